@@ -30,24 +30,27 @@ _LETTER_HEADER_BYTES: Final = 16 * 1024
 #: (name, type, default, allowed, broker synonyms from the strongest to the weakest, documentation)
 _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = (
     ("cleanup.policy", "LIST", "delete", "compact|delete", "log.cleanup.policy",
-     "How the topic removes old records. `delete` applies retention.ms and retention.bytes. `compact` keeps the"
-     " latest record for each key."),
+     "How the topic removes old records. `delete` removes records that exceed the age limit retention.ms or the size"
+     " limit retention.bytes. `compact` keeps the latest record for each key."),
     ("compression.gzip.level", "INT", "-1", "-1 1..9", "compression.gzip.level",
-     "Compression level used when this node compresses with gzip; -1 is the library's default."),
+     "Level at which the node compresses records with gzip. Higher levels save more space, but are slower. -1"
+     " selects gzip's default level."),
     ("compression.lz4.level", "INT", "9", "1..17", "compression.lz4.level",
-     "Compression level used when this node compresses with lz4."),
+     "Level at which the node compresses records with lz4. Higher levels save more space, but are slower."),
     ("compression.type", "STRING", "producer", "uncompressed|zstd|lz4|snappy|gzip|producer",
      "compression.type",
-     "Compression of the stored records. `producer` keeps the compression that the producer chose."),
+     "Compression of the stored records. `producer` keeps the compression that the producer chose. With any other"
+     " value, the node converts incoming records to that format."),
     ("compression.zstd.level", "INT", "3", "-131072..22", "compression.zstd.level",
-     "Compression level used when this node compresses with zstd."),
+     "Level at which the node compresses records with zstd. Higher levels save more space, but are slower."),
     ("delete.retention.ms", "LONG", "86400000", ">=0", "log.cleaner.delete.retention.ms",
      "How long compaction keeps a tombstone, which is a record with a null value that marks its key as deleted."),
     ("errors.deadletterqueue.group.enable", "BOOLEAN", "false", "", "",
      "Whether queues and other share groups may store their dead letters (messages that failed for good) in this"
      " topic."),
     ("file.delete.delay.ms", "LONG", "60000", ">=0", "log.segment.delete.delay.ms",
-     "How long a deleted file stays on disk, so that reads in progress can finish."),
+     "How long a segment's files stay on disk after the segment is removed from its partition, so that reads in"
+     " progress can finish."),
     ("flush.messages", "LONG", "1", ">=1", "log.flush.interval.messages",
      "Number of records after which the node calls fsync. With 1, every record is on disk before the node"
      " acknowledges it. With a higher value, a power failure can lose acknowledged records."),
@@ -57,7 +60,8 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
      "Replicas to which the speed limit follower.replication.throttled.rate applies, as `partition:broker` pairs, or"
      " `*` for all."),
     ("index.interval.bytes", "INT", "4096", ">=0", "log.index.interval.bytes",
-     "Bytes of records between entries in the index that maps offsets to file positions."),
+     "Each segment has an index, with which the node finds an offset in the file. The node adds an index entry each"
+     " time it has written this many bytes of records."),
     ("internal.restore.id", "STRING", "", "", "",
      "Odradek sets this while it fills the topic from a backup or from another cluster. During that time, the topic"
      " rejects other"
@@ -72,26 +76,30 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
     ("local.retention.ms", "LONG", "-2", ">=-2", "log.local.retention.ms",
      "Has no effect: there is no tiered storage."),
     ("max.compaction.lag.ms", "LONG", str(INT64_MAX), ">=1", "log.cleaner.max.compaction.lag.ms",
-     "Longest time that a record of a compacted topic waits for compaction."),
+     "Age of a record at which its partition is due for compaction, even if min.cleanable.dirty.ratio has not been"
+     " reached."),
     ("max.decompressed.message.bytes", "INT", "2147483639", "1..2147483639", "max.decompressed.message.bytes",
      "Maximum size of one record in a compressed batch, measured after decompression."),
     ("max.message.bytes", "INT", "1048588", ">=0", "message.max.bytes",
      "Maximum size of a batch of records, measured after compression. This also limits the size of a single message."),
     ("message.timestamp.after.max.ms", "LONG", "3600000", ">=0", "log.message.timestamp.after.max.ms",
-     "How far ahead of the node's clock a producer's timestamp may be."),
+     "How far a record's timestamp may be ahead of the node's clock. The node rejects a record with a later"
+     " timestamp."),
     ("message.timestamp.before.max.ms", "LONG", str(INT64_MAX), ">=0", "log.message.timestamp.before.max.ms",
-     "How far behind the node's clock a producer's timestamp may be."),
+     "How far a record's timestamp may be behind the node's clock. The node rejects a record with an earlier"
+     " timestamp."),
     ("message.timestamp.type", "STRING", "CreateTime", "CreateTime|LogAppendTime",
      "log.message.timestamp.type",
      "Whether a record keeps the producer's timestamp (`CreateTime`) or gets the time at which the node stored it"
      " (`LogAppendTime`)."),
     ("min.cleanable.dirty.ratio", "DOUBLE", "0.5", "0..1", "log.cleaner.min.cleanable.ratio",
-     "Compaction of a partition starts once this fraction of its bytes has not been compacted yet."),
+     "The node compacts a partition when the records written since the last compaction make up this fraction of the"
+     " partition's size."),
     ("min.compaction.lag.ms", "LONG", "0", ">=0", "log.cleaner.min.compaction.lag.ms",
      "Minimum age that a record must reach before compaction may remove it."),
     ("min.insync.replicas", "INT", "1", ">=1", "min.insync.replicas",
-     "Minimum number of in-sync replicas that a partition needs to accept writes with `acks=all`. If the value exceeds"
-     " the partition's number of replicas, all its replicas must be in sync."),
+     "Minimum number of in-sync replicas that a partition needs to accept writes with `acks=all`. If the value"
+     " exceeds the partition's number of replicas, such writes need all its replicas to be in sync."),
     ("odradek.queue.enable", "BOOLEAN", "false", "", "",
      "Whether the topic supports the extra options of queue messages: a delay, an expiry time, a priority, a tenant"
      " (customer name) and a route (a label by which queues select messages). Once enabled,"

@@ -53,8 +53,8 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
         )
     ),
     ("errors.deadletterqueue.copy.record.enable", "BOOLEAN", "false", "",
-     "Whether a dead letter contains a copy of the failed record. If false, the dead letter has only headers that"
-     " identify the record."),
+     "Whether a dead letter contains a copy of the failed record. If false, the dead letter has no key or value, and"
+     " its headers give the topic, partition and offset of the failed record."),
     (DEAD_LETTER_TOPIC, "STRING", "", "",
      "Topic that receives the records that a consumer rejected, or that failed on every allowed delivery. By default,"
      " its name must begin"
@@ -65,26 +65,27 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
      "Delay before a failed record is redelivered for the first time. The delay doubles with each further attempt."),
     (BINDINGS, "LIST", "", "",
      "Filters that select records by their route, a label that the producer sets. Write each filter as"
-     " `topic:pattern`. If a topic has filters, the group receives only the records whose"
-     " route matches one of the patterns."),
+     " `topic:pattern`. If a topic has filters, the group receives only the records whose route matches one of the"
+     " patterns. From a topic without filters, the group receives every record. In a pattern such as `order.*`, `*`"
+     " matches one word and `#` matches any number of words."),
     (DELETING, "BOOLEAN", "false", "",
-     "Set automatically while a queue is being deleted, so that a new queue with the same name does not inherit its"
-     " settings."),
+     "Do not set this yourself. Odradek uses it to mark a queue that is being deleted, so that a new queue with the"
+     " same name does not inherit the old queue's settings."),
     ("odradek.share.max.deliveries", "INT", "0", "0..32767",
-     "Maximum number of times that a record is delivered. Any value except 0 overrides share.delivery.count.limit,"
-     " which by default allows only 2 to 10 deliveries."),
+     "Maximum number of times that a record is delivered. With 0, share.delivery.count.limit applies instead. Use"
+     " this setting for a limit outside the range that share.delivery.count.limit allows."),
     ("odradek.share.max.open.records", "INT", "20000", "100..100000",
      "Maximum number of records per partition that are in progress or waiting for a retry. At the limit, delivery of"
      " new records pauses."),
     ("share.auto.offset.reset", "STRING", "latest", "",
-     "Where a new share group starts reading: `earliest`, `latest`, or a time in the past such as `by_duration:PT1H`"
-     " (one hour ago)."),
+     "Where a new share group starts reading: at the oldest record (`earliest`), after the newest record (`latest`),"
+     " or at a time in the past such as `by_duration:PT1H` (one hour ago)."),
     ("share.delivery.count.limit", "INT", ..., ">=2",
      "Maximum number of times that a record is delivered. After the last failed attempt, the record goes to the"
-     " dead-letter topic, if the group has one."),
+     " group's dead-letter topic. A group without a dead-letter topic skips the record."),
     ("share.isolation.level", "STRING", "read_uncommitted", "read_committed|read_uncommitted",
      "With read_committed, the group receives no records from transactions that are unfinished or were aborted"
-     " (cancelled)."),
+     " (cancelled). With `read_uncommitted`, the group receives those records too."),
     ("share.partition.max.record.locks", "INT", ..., ">=100",
      "Maximum number of records per partition that the group's consumers can have in progress at once."),
     (_LOCK, "INT", ..., ">=1000",
@@ -93,10 +94,11 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
     ("share.renew.acknowledge.enable", "BOOLEAN", "true", "",
      "Whether a consumer may renew its lock on a record to get more processing time."),
     ("streams.acceptable.recovery.lag", "LONG", ..., ">=0",
-     "Number of updates that a member's copy of a task's state may lack and still count as up to date. The node sends"
-     " this value to the members, and does not use the value itself."),
+     "Number of records by which a backup copy of a task's state may be behind and still count as up to date. The"
+     " node only passes this number on to the application, and ignores it when assigning tasks."),
     (ASSIGNOR_NAME, "STRING", None, "",
-     "Strategy for dividing tasks among the members. The default is the first entry of group.streams.assignors."),
+     "Strategy for dividing tasks among the members. The only strategy is `sticky`, which spreads the tasks evenly"
+     " and avoids moving them."),
     ("streams.initial.rebalance.delay.ms", "INT", ..., ">=0",
      "How long an empty streams group waits for more members to join before it assigns tasks."),
     ("streams.num.standby.replicas", "INT", ..., ">=0",
@@ -104,9 +106,8 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
     ("streams.num.warmup.replicas", "INT", ..., ">=0",
      "Has no effect: no warm-up tasks are assigned."),
     (_TAGS, "LIST", ..., "",
-     "Names of the tags, such as `zone`, with which each member should tell the node where the member runs. The node"
-     " tells a member if a tag is missing,"
-     " but does not use tags to assign tasks."),
+     "Names of the location labels (tags), such as `zone`, that each member is expected to send to the node. The"
+     " node warns a member that omits one of these labels, but ignores the labels when assigning tasks."),
     ("streams.task.offset.interval.ms", "INT", ..., ">=1",
      "How often a member of a streams group reports the progress of its tasks."),
 )  # fmt: skip

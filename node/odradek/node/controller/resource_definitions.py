@@ -16,7 +16,7 @@ _CLIENT_METRICS_CONFIGS: Final = (
     ("interval.ms", "INT", "300000", "100..3600000",
      "How often the clients that this subscription selects send their metrics to a node."),
     ("match", "LIST", "", "",
-     "Selects the clients that send metrics. A client must match every selector in the list, such as"
+     "Selects the clients that send metrics. A client must meet every condition in the list, such as"
      " client_id=REGEX."),
     ("metrics", "LIST", "", "",
      "Metrics that the clients send. Give prefixes of metric names, or `*` for all metrics."),

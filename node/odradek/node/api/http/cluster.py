@@ -126,13 +126,14 @@ def write_cluster(page: Page, node: Node, offsets: ClusterOffsets) -> Iterator[N
     yield from _write_lag(page, offsets, per_partition)
     page.gauge(
         "odradek_cluster_unknown_shards",
-        "Coordinator shards that did not respond. The groups that they store are missing from this scrape",
+        "Number of coordinator shards (the logs that store groups) that could not be read. The groups in those"
+        " shards are missing from this scrape",
     ).add(offsets.unknown_shards)
 
 
 def _write_brokers(page: Page, image: MetadataImage) -> None:
     # Only live brokers, because kafka_exporter counts the brokers that it can reach.
-    page.gauge("kafka_brokers", "Brokers that serve clients").add(len(image.live_brokers))
+    page.gauge("kafka_brokers", "Number of brokers that are in service").add(len(image.live_brokers))
     info = page.family(Metric("kafka_broker", "Always 1. The labels give a broker's ID and address", "info"))
     for node_id, broker in sorted(image.brokers.items()):
         endpoint = next(iter(broker.endpoints.values()), None)
@@ -177,7 +178,8 @@ def _write_offsets(
     oldest = page.gauge("kafka_topic_partition_oldest_offset", "Oldest offset that a partition still stores")
     unknown = page.gauge(
         "odradek_cluster_unknown_partitions",
-        "Partitions whose leader did not respond. Their topic's offsets and lag are missing from this scrape",
+        "Number of partitions whose leader did not report their offsets in time. Their topic's offsets and lag"
+        " are missing from this scrape",
     )
     for topic_id, topic in image.topics_by_id.items():
         known = held[topic_id].partitions

@@ -72,8 +72,8 @@ def _process(page: Page, sources: Sources) -> None:
     info = page.family(
         Metric(
             "odradek_node",
-            "Always 1. The labels give the node's ID, its version, and whether it runs a compiled build or plain"
-            " Python",
+            "Always 1. The labels give the node's ID, its version, and whether it runs compiled code (`core` is `c`)"
+            " or plain Python (`python`)",
             "info",
         )
     )
@@ -84,10 +84,18 @@ def _process(page: Page, sources: Sources) -> None:
         "How late the event loop runs its timers. High values mean that the node is overloaded",
     )
     lag.add_durations(sources.loop_lag.durations)
-    turns = page.counter("odradek_event_loop_long_turns", "Event loop stalls longer than 100 ms")
+    turns = page.counter(
+        "odradek_event_loop_long_turns",
+        "Times that the event loop was blocked for more than 100 ms. The label names the request type or"
+        " function that blocked it",
+    )
     for cause, count in {"unknown": 0, **long_turns.COUNTS}.items():
         turns.add(count, labels(cause=cause))
-    pauses = page.histogram("odradek_gc_pause_seconds", "Duration of one garbage collection")
+    pauses = page.histogram(
+        "odradek_gc_pause_seconds",
+        "Duration of each run of Python's garbage collector, by the generation (age group) of the objects that"
+        " it examined",
+    )
     for generation, durations in enumerate(sources.gc_pauses.durations):
         pauses.add_durations(durations, labels(generation=generation))
     for metric in (*PROCESS_COLLECTOR.collect(), *PLATFORM_COLLECTOR.collect()):
@@ -134,8 +142,7 @@ def _traffic(page: Page, sources: Sources) -> Iterator[None]:
     received = page.counter(_TOPICS + "bytesin", "Bytes of record batches that clients produced to this node")
     sent = page.counter(_TOPICS + "bytesout", "Bytes of record batches that this node sent to consumers")
     records = page.counter(_TOPICS + "messagesin", "Records that clients produced to this node")
-    text = "{} requests completed. In the count for one topic, a request that covers three of the topic's partitions"
-    " counts three times"
+    text = "{} requests completed. The series for a topic counts a request once for each partition that it covers"
     produces = page.counter(_TOPICS + "totalproducerequests", text.format("Produce (write)"))
     fetches = page.counter(_TOPICS + "totalfetchrequests", text.format("Fetch (read)"))
     failed_produces = page.counter(
@@ -159,7 +166,10 @@ def _traffic(page: Page, sources: Sources) -> Iterator[None]:
 
 def _replication(page: Page, sources: Sources) -> None:
     replicas, prefix = sources.node.replicas, "kafka_server_replicamanager_isr"
-    fetched = page.counter(_TOPICS + "replicationbytesin", "Bytes of record batches fetched from leaders")
+    fetched = page.counter(
+        _TOPICS + "replicationbytesin",
+        "Bytes of records that this node, as a follower, has copied from leaders",
+    )
     sent = page.counter(_TOPICS + "replicationbytesout", "Bytes of record batches sent to followers")
     joined = page.counter(
         prefix + "expands", "Times that a replica got back in sync, in partitions that this node leads"
@@ -237,11 +247,16 @@ def _security(page: Page, sources: Sources) -> None:
             handshakes.add(node.certificates.failed_handshakes[listener], labels(listener=listener))
         if tls.expires_ms:
             expiry.add(tls.expires_ms // 1000, labels(listener=listener))
-    denials = page.counter("odradek_denials", "Operations that the ACLs denied")
+    denials = page.counter(
+        "odradek_denials",
+        "Operations that the ACLs denied, by the kind of resource, such as a topic or a group",
+    )
     for resource, count in node.access.denials.items():
         denials.add(count, labels(resource_type=resource))
     throttled = page.counter(
-        "odradek_throttle_seconds", "Time by which clients were delayed for exceeding a quota"
+        "odradek_throttle_seconds",
+        "Total time by which the node has delayed clients for exceeding a quota (rate limit). The label names"
+        " the quota",
     )
     for quota in QuotaType:
         throttled.add(node.quotas.throttled_ms[quota] / 1000, labels(quota=quota.value))
@@ -300,7 +315,9 @@ def _log_dirs(page: Page, sources: Sources) -> None:
 
 def _compaction(page: Page, sources: Sources) -> None:
     cleaner, prefix = sources.cleaner, "odradek_compaction_"
-    page.counter(prefix + "runs", "Completed compactions of a partition").add(cleaner.compactions)
+    page.counter(prefix + "runs", "Number of times that this node has compacted a partition").add(
+        cleaner.compactions
+    )
     page.counter(prefix + "failures", "Compactions that failed because of a full disk or a damaged file").add(
         cleaner.failures
     )
@@ -325,7 +342,8 @@ def _raft(page: Page, sources: Sources) -> None:
         prefix + "commit_index", "Index of the last entry that this node knows to be committed"
     )
     applied = page.gauge(
-        prefix + "applied_index", "Index of the last Raft log entry whose change this node has carried out"
+        prefix + "applied_index",
+        "Index of the last entry that this node has applied to its copy of the state",
     )
     match = page.gauge(
         prefix + "match_index",
@@ -343,7 +361,11 @@ def _raft(page: Page, sources: Sources) -> None:
         applied.add(status.applied_index, series)
         for member in status.members:
             match.add(member.match_index, labels(group=group.group_id, node=member.node_id))
-    times = page.histogram(prefix + "fsync_seconds", "Duration of one fsync of the Raft log")
+    times = page.histogram(
+        prefix + "fsync_seconds",
+        "Duration of each fsync of Raft's files. The label says whether the file is the log or a snapshot (a"
+        " complete copy of the state)",
+    )
     for name, durations in sources.node.quorum.sync_durations.items():
         times.add_durations(durations, labels(file=name))
 

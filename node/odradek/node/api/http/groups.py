@@ -31,7 +31,7 @@ def write_groups(page: Page, node: Node) -> Iterator[None]:
             if group.rebalance is not None:
                 oldest_ms[group.TYPE] = max(oldest_ms[group.TYPE], now_ms - group.rebalance.record.started_ms)
             yield
-    states = page.gauge("odradek_groups", "Groups that this node coordinates")
+    states = page.gauge("odradek_groups", "Number of groups that this node manages as their coordinator")
     for (kind, state), count in counts.items():
         states.add(count, labels(type=kind, state=state))
     prefix, totals = "odradek_group_", node.group_ports.totals

@@ -118,7 +118,7 @@ def write_controller(page: Page, node: Node) -> Iterator[None]:
 
 
 def _write_counts(page: Page, image: MetadataImage) -> Iterator[None]:
-    up = page.gauge("odradek_broker_up", "1 if a registered broker serves clients, 0 if it is fenced")
+    up = page.gauge("odradek_broker_up", "1 if the broker with this node id is in service, 0 if it is fenced")
     for node_id, broker in sorted(image.brokers.items()):
         up.add(int(not broker.fenced), labels(node_id=node_id))
     active, offline, not_preferred = len(image.live_brokers), 0, 0
@@ -127,7 +127,7 @@ def _write_counts(page: Page, image: MetadataImage) -> Iterator[None]:
         not_preferred += count * (leader != replicas[0])
         yield
     for name, documentation, value in (
-        ("activebrokercount", "Brokers that serve clients", active),
+        ("activebrokercount", "Number of brokers that are in service", active),
         (
             "fencedbrokercount",
             "Brokers that belong to the cluster but are fenced (out of service)",

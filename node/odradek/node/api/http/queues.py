@@ -36,7 +36,7 @@ _STATES: Final = {
     "dead_pending": "archiving",
 }
 _TOTALS: Final = {
-    "expired": "Messages whose time to live (TTL) expired",
+    "expired": "Messages that reached their expiry time (TTL) before a worker had finished them",
     "discarded": "Failed messages that were dropped because the queue had no dead-letter topic",
     "lost": "Unfinished messages and dead letters that were deleted by the topic's retention limits, or by a request"
     " to delete its oldest records",

@@ -26,9 +26,8 @@ ROWS = (
     Row("broker.session.timeout.ms", "INT", "6500", ">=1", SUPPORTED,
         doc="Time without a heartbeat after which the controller takes a broker out of service (Apache Kafka: 9000)."),
     Row("config.providers", "LIST", "", "", SUPPORTED, CLUSTER_WIDE,
-        doc="Names of config providers, which keep secrets out of the settings file. At startup, a provider replaces"
-        " `${NAME:PATH:KEY}` in other settings with a"
-        " secret from a file or an environment variable."),
+        doc="Names that you choose for config providers, which keep passwords out of the settings file. At startup,"
+        " a provider replaces placeholders in other settings with text from a file or an environment variable."),
     Row("controlled.shutdown.enable", "BOOLEAN", "true", "", SUPPORTED,
         doc="Whether a node hands the leadership of its partitions to other nodes before it shuts down."),
     Row("controller.listener.names", "LIST", None, "nonempty", SUPPORTED,
@@ -38,7 +37,7 @@ ROWS = (
     Row("controller.quorum.append.linger.ms", "INT", "25", ">=0", NOT_IMPLEMENTED),
     Row("controller.quorum.auto.join.enable", "BOOLEAN", "false", "", SUPPORTED,
         doc="Whether a controller that joins through controller.quorum.bootstrap.servers automatically becomes a"
-        " voter."),
+        " voter. If false, the controller only copies the metadata until you run `odradek cluster voters add`."),
     Row("controller.quorum.bootstrap.servers", "LIST", "", "", SUPPORTED,
         doc="Addresses of controllers, as `host:port`, that a node contacts to find its cluster."),
     Row("controller.quorum.election.backoff.max.ms", "INT", "1000", ">=0", NOT_IMPLEMENTED),
@@ -46,8 +45,8 @@ ROWS = (
     Row("controller.quorum.fetch.max.bytes", "INT", "1048576", ">=1", NOT_IMPLEMENTED),
     Row("controller.quorum.fetch.snapshot.max.bytes", "INT", "1048576", ">=1", NOT_IMPLEMENTED),
     Row("controller.quorum.fetch.timeout.ms", "INT", "2000", ">=10", SUPPORTED,
-        doc="Time without a message from the active controller after which the voters elect a new one. The voters wait"
-        " three times as long before they replace a silent leader of a coordinator shard."),
+        doc="Time without a message from the active controller after which the voters elect a new one. Each"
+        " coordinator shard also has an elected leader, which the voters replace after three times this timeout."),
     Row("controller.quorum.request.timeout.ms", "INT", "2000", ">=0", NOT_IMPLEMENTED),
     Row("controller.quorum.retry.backoff.ms", "INT", "20", ">=0", NOT_IMPLEMENTED),
     Row("controller.quorum.voters", "LIST", "", "", SUPPORTED,
@@ -64,7 +63,8 @@ ROWS = (
     Row("delete.topic.enable", "BOOLEAN", "true", "", SUPPORTED,
         doc="Whether topics can be deleted."),
     Row("initial.broker.registration.timeout.ms", "INT", "60000", "", SUPPORTED,
-        doc="How long a starting node tries to register with the controller before it exits."),
+        doc="How long a starting node tries to join its cluster by contacting the active controller. After this"
+        " time, the node gives up and exits."),
     Row("inter.broker.listener.name", "STRING", None, "", SUPPORTED,
         doc="Name of the listener that brokers use to reach each other."),
     Row("internal.metadata.delete.delay.millis", "LONG", "60000", "", NOT_APPLICABLE, is_internal=True),
@@ -104,16 +104,16 @@ ROWS = (
         doc="ID to give a new cluster, random by default. A node does not start if its data belongs to a cluster"
         " with a different ID."),
     Row("odradek.coordinator.shards", "INT", "8", "1..1024", SUPPORTED,
-        doc="Number of shards over which the controllers spread groups, committed offsets and transactions. Give all"
-        " controllers the same value. The number is fixed once the cluster exists."),
+        doc="Number of coordinator shards, the logs in which the controllers store groups, committed offsets and"
+        " transactions. Give all controllers the same value. The number is fixed once the cluster exists."),
     Row("odradek.grpc.advertised.listener", "STRING", "", "", SUPPORTED,
         doc="Address that gRPC clients are told to use for this node, as `host:port`. The default is"
         " odradek.grpc.listener."),
     Row("odradek.grpc.internal.listener", "STRING", "", "", SUPPORTED,
-        doc="Address of a second gRPC listener, as `host:port`, for clients inside the cluster's network. The cluster"
-        " directs those clients to the second listener of each node. If that listener's host is 0.0.0.0, the clients"
-        " get the machine's host name instead. Both gRPC"
-        " listeners have the same security settings."),
+        doc="Address of a second gRPC listener, as `host:port`, for clients inside the cluster's network. A client"
+        " that connects to this listener is told to use the second listener on the other nodes too. If you give"
+        " 0.0.0.0 as the host, clients are told to connect to the machine's host name. Both gRPC listeners have the"
+        " same security settings."),
     Row("odradek.grpc.listener", "STRING", "", "", SUPPORTED,
         doc="Address of the gRPC listener, as `host:port`. An empty value disables gRPC. A node without"
         " process.roles uses port 50051 by default."),
@@ -122,13 +122,14 @@ ROWS = (
         " starts without gRPC."),
     Row("odradek.http.advertised.port", "INT", "0", "0..65535", SUPPORTED,
         doc="Port that the `odradek` command uses to reach the schema registry. Set it if a container publishes the"
-        " HTTP listener on a different port. The setting does not apply to clients that connect through"
-        " odradek.grpc.internal.listener."),
+        " HTTP listener on a different port. With 0, or if the command connects through"
+        " odradek.grpc.internal.listener, the command uses the port of odradek.http.listener."),
     Row("odradek.http.api", "STRING", "auto", "auto|off|read-only|read-write", SUPPORTED,
-        doc="Whether the web console and the HTTP API are off, can only read, or can also make changes. With `auto`"
-        " and no authentication, they allow changes"
-        " only if the listener has a loopback address. In a cluster created before 0.3.0, a node that sets"
-        " odradek.http.listener serves the console and the API only if you also set odradek.http.api."),
+        doc="Whether the web console and the HTTP API are off, can only read, or can also make changes. `auto` means"
+        " `read-write` if the HTTP listener requires authentication or has a loopback address such as 127.0.0.1, and"
+        " `read-only` otherwise. However, `auto` means `off` if other listeners require authentication and the HTTP"
+        " listener does not. In a cluster created before Odradek 0.3.0, the default is `off` on nodes that set"
+        " odradek.http.listener."),
     Row("odradek.http.api.default", "STRING", "auto", "auto|read-only|read-write", SUPPORTED,
         doc="Value to use if odradek.http.api is not set. A cluster created before 0.3.0 ignores this setting, so that"
         " upgrading such a cluster does not turn on its console unexpectedly."),
@@ -142,11 +143,12 @@ ROWS = (
         doc="Metrics that the node asks Kafka clients to send every 30 seconds. Give prefixes of metric names, or"
         " `*` for all metrics."),
     Row("odradek.http.metrics.partitions", "BOOLEAN", "true", "", SUPPORTED,
-        doc="Whether the metrics include series for individual partitions. Set it to false to make scrapes smaller."),
+        doc="Whether the metrics include a separate value for each partition. Set it to false to make scrapes"
+        " smaller."),
     Row("odradek.http.required", "BOOLEAN", "true", "", SUPPORTED,
         doc="Whether the node exits if it cannot open the configured odradek.http.listener. If false, the node uses"
-        " a free port instead, or starts without HTTP. With false and `--processes`, only the first process"
-        " serves HTTP."),
+        " a free port instead, or starts without HTTP. If false and you run several processes with `odradek start"
+        " --processes`, only the first process serves HTTP."),
     Row("odradek.log.format", "STRING", "text", "text|json", SUPPORTED,
         doc="Format of the node's log messages. With `json`, each line is one JSON object."),
     Row("odradek.processes", "STRING", "1", "", SUPPORTED,
@@ -155,13 +157,13 @@ ROWS = (
         doc="Amount by which each process's ports exceed those of the previous process, if odradek.processes is above"
         " 1."),
     Row("odradek.reassignment.throttled.rate", "LONG", "9223372036854775807", ">=1", SUPPORTED, CLUSTER_WIDE,
-        doc="Maximum bytes per second that a node sends when partitions move between nodes. A node also receives moved"
-        " partitions no faster than this rate."),
+        doc="Maximum bytes per second that a node sends when partitions move between nodes. The same limit applies"
+        " to the bytes that a node receives for such moves."),
     Row("odradek.schema.registry", "STRING", "auto", "auto|auto-write|off|read-only|read-write", SUPPORTED,
         doc="Whether the schema registry is off, only serves schemas, or also accepts changes. With `auto`, the"
-        " registry allows the same access as odradek.http.api."
-        " `auto-write` also allows unauthenticated changes from the network, as long as odradek.http.api is"
-        " `auto`."),
+        " registry allows the same access as odradek.http.api. `auto-write` differs from `auto` in one case: where"
+        " odradek.http.api=auto makes the console read-only, the registry still accepts changes from anyone, without"
+        " authentication."),
     Row("odradek.storage.open.files.max", "INT", "16384", ">=16", SUPPORTED,
         doc="Maximum number of partition files that the node keeps open, capped at a quarter of `ulimit -n`. The"
         " node opens other files on demand."),
@@ -169,7 +171,8 @@ ROWS = (
         doc="Roles of this node: broker, controller or both."),
     Row("producer.purgatory.purge.interval.requests", "INT", "1000", "", NOT_APPLICABLE),
     Row("security.inter.broker.protocol", "STRING", "PLAINTEXT", "PLAINTEXT|SSL|SASL_PLAINTEXT|SASL_SSL", SUPPORTED,
-        doc="Security protocol of the listener that brokers use to reach each other."),
+        doc="Alternative to inter.broker.listener.name: brokers reach each other through the listener that is named"
+        " after this security protocol. Do not set both settings."),
     Row("server.max.startup.time.ms", "LONG", "9223372036854775807", ">=0", NOT_APPLICABLE, is_internal=True),
     Row("unclean.leader.election.enable", "BOOLEAN", "false", "", SUPPORTED, CLUSTER_WIDE,
         doc="Default of the topic setting unclean.leader.election.enable."),

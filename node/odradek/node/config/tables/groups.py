@@ -14,8 +14,9 @@ ROWS = (
     Row("group.consumer.assignor.offload.enable", "BOOLEAN", "true", "", NOT_APPLICABLE, CLUSTER_WIDE,
         is_internal=True),
     Row("group.consumer.assignors", "LIST", "uniform,range", "nonempty", SUPPORTED,
-        doc="Strategies for dividing partitions among members that a consumer group may use: `uniform`, `range` or"
-        " both. A group uses the first strategy in the list unless its members request another."),
+        doc="Strategies for dividing partitions among members that a consumer group may use. `uniform` spreads all"
+        " partitions evenly and avoids moving them. `range` gives each member a block of consecutive partitions of"
+        " each topic. A group uses the first strategy in the list unless its members request another."),
     Row("group.consumer.heartbeat.interval.ms", "INT", "5000", ">=1", SUPPORTED,
         doc="How often a member of a consumer group sends a heartbeat to show that it is still running."),
     Row("group.consumer.max.assignment.interval.ms", "INT", "15000", ">=0", SUPPORTED,
@@ -44,7 +45,9 @@ ROWS = (
     Row("group.coordinator.cached.buffer.max.bytes", "INT", "1048588", ">=524288", NOT_APPLICABLE, CLUSTER_WIDE),
     Row("group.coordinator.rebalance.protocols", "LIST", "classic,consumer,streams", "n:consumer|classic|share|streams",
         SUPPORTED,
-        doc="Group protocols that clients may use. The list must contain `classic`. Share groups are always enabled."),
+        doc="Kinds of groups that clients may form: consumer groups with the older (`classic`) or newer (`consumer`)"
+        " protocol, and Kafka Streams groups (`streams`). The list must contain `classic`. Share groups and queues"
+        " work even if the list omits `share`."),
     Row("group.coordinator.threads", "INT", "4", ">=1", NOT_APPLICABLE),
     Row("group.initial.rebalance.delay.ms", "INT", "3000", "", SUPPORTED,
         doc="How long an empty classic group waits for more members to join before it assigns partitions."),
@@ -58,7 +61,8 @@ ROWS = (
         doc="Minimum time between two rebalances of a share group."),
     Row("group.share.assignor.offload.enable", "BOOLEAN", "true", "", NOT_APPLICABLE, CLUSTER_WIDE, is_internal=True),
     Row("group.share.assignors", "LIST", "simple", "nonempty", SUPPORTED,
-        doc="Strategy for dividing partitions among the members of a share group. Only `simple` is available."),
+        doc="Strategy for dividing partitions among the members of a share group. The only strategy is `simple`,"
+        " which spreads the partitions evenly and lets several members share a partition."),
     Row("group.share.delivery.count.limit", "INT", "5", "2..10", SUPPORTED,
         doc="Maximum number of times that a share group delivers a record."),
     Row("group.share.dlq.manager.class.name", "STRING", "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager",
@@ -82,8 +86,8 @@ ROWS = (
         doc="Maximum number of share group consumers, such as queue workers, that can fetch from one broker at a"
         " time."),
     Row("group.share.max.size", "INT", "200", "1..1000", SUPPORTED,
-        doc="Maximum number of members of a share group. If you do not set it, the limit for a queue is"
-        " group.share.max.share.sessions instead."),
+        doc="Maximum number of members of a share group. Queues ignore the default of 200: unless you give a value"
+        " here, a queue may have as many workers as group.share.max.share.sessions allows."),
     Row("group.share.min.assignment.interval.ms", "INT", "0", ">=0", SUPPORTED,
         doc="Minimum allowed value of the group setting share.assignment.interval.ms."),
     Row("group.share.min.delivery.count.limit", "INT", "2", "2..5", SUPPORTED,
@@ -111,7 +115,8 @@ ROWS = (
         doc="Minimum time between two rebalances of a streams group."),
     Row("group.streams.assignor.offload.enable", "BOOLEAN", "true", "", NOT_APPLICABLE, CLUSTER_WIDE, is_internal=True),
     Row("group.streams.assignors", "LIST", "sticky", "", SUPPORTED,
-        doc="Strategies for dividing tasks among the members of a streams group. Only `sticky` is available."),
+        doc="Strategies for dividing tasks among the members of a streams group. The only strategy is `sticky`,"
+        " which spreads the tasks evenly and avoids moving them."),
     Row("group.streams.heartbeat.interval.ms", "INT", "5000", ">=1", SUPPORTED,
         doc="How often a member of a streams group sends a heartbeat to show that it is still running."),
     Row("group.streams.initial.rebalance.delay.ms", "INT", "3000", ">=0", SUPPORTED,
@@ -151,13 +156,14 @@ ROWS = (
         doc="Milliseconds that an offset commit waits for its replication."),
     Row("offsets.load.buffer.size", "INT", "5242880", ">=1", NOT_APPLICABLE),
     Row("offsets.retention.check.interval.ms", "LONG", "600000", ">=1", SUPPORTED,
-        doc="How often the cluster looks for committed offsets that have expired."),
+        doc="How often the cluster deletes the committed offsets that have expired under offsets.retention.minutes."),
     Row("offsets.retention.minutes", "INT", "10080", ">=1", SUPPORTED,
-        doc="How long the cluster keeps the committed offsets of a group that has no members."),
+        doc="How long the cluster keeps the committed offsets of a group that has no members. After this time, the"
+        " group loses its saved position."),
     Row("offsets.topic.compression.codec", "INT", "0", "", NOT_APPLICABLE),
     Row("offsets.topic.num.partitions", "INT", "8", ">=1", SUPPORTED,
         doc="Number of coordinator shards of a new cluster, up to 1024, if odradek.coordinator.shards is not set"
-        " (Apache Kafka: 50). The topic `__consumer_offsets` has one partition per shard."),
+        " (Apache Kafka: 50)."),
     Row("offsets.topic.replication.factor", "SHORT", "3", ">=1", NOT_APPLICABLE),
     Row("offsets.topic.segment.bytes", "INT", "104857600", ">=1", NOT_APPLICABLE),
     Row("producer.id.expiration.check.interval.ms", "INT", "600000", ">=1", NOT_IMPLEMENTED, is_internal=True),
@@ -181,7 +187,8 @@ ROWS = (
     Row("share.fetch.purgatory.purge.interval.requests", "INT", "1000", "", NOT_APPLICABLE),
     Row("transaction.abort.timed.out.transaction.cleanup.interval.ms", "INT", "10000", ">=1", NOT_APPLICABLE),
     Row("transaction.max.timeout.ms", "INT", "900000", ">=1", SUPPORTED,
-        doc="Longest transaction timeout, in milliseconds, that a producer may set."),
+        doc="Longest transaction timeout, in milliseconds, that a producer may set. The cluster cancels a"
+        " transaction that is still unfinished when its timeout expires."),
     Row("transaction.partition.verification.enable", "BOOLEAN", "true", "", NOT_APPLICABLE, CLUSTER_WIDE),
     Row("transaction.remove.expired.transaction.cleanup.interval.ms", "INT", "3600000", ">=1", NOT_APPLICABLE),
     Row("transaction.state.log.load.buffer.size", "INT", "5242880", ">=1", NOT_APPLICABLE),

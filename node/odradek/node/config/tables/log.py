@@ -12,7 +12,8 @@ ROWS = (
     Row("compression.zstd.level", "INT", "3", "-131072..22", SUPPORTED, CLUSTER_WIDE,
         doc="Default of the topic setting compression.zstd.level."),
     Row("cordoned.log.dirs", "LIST", "", "", NOT_IMPLEMENTED, PER_BROKER,
-        doc="If it is set to `*` at runtime, the broker gets no new replicas. Any other value has no effect."),
+        doc="Set this to `*` with `odradek config set node:ID` to stop the cluster from placing new replicas on that"
+        " broker. Any other value has no effect."),
     Row("delete.records.purgatory.purge.interval.requests", "INT", "1", "", NOT_APPLICABLE),
     Row("follower.fetch.last.tiered.offset.enable", "BOOLEAN", "false", "", NOT_IMPLEMENTED, CLUSTER_WIDE),
     Row("follower.replication.throttled.rate", "LONG", "9223372036854775807", ">=0", SUPPORTED, CLUSTER_WIDE,

@@ -47,16 +47,16 @@ ROWS = (
         doc="Maximum number of fetch sessions on this node. A fetch session remembers which partitions a client reads,"
         " so that the client need not list them in every request."),
     Row("max.request.partition.size.limit", "INT", "2000", ">=1", SUPPORTED,
-        doc="Maximum number of partitions that the node lists in one response when a client asks for details of topics"
-        " (DescribeTopicPartitions)."),
+        doc="Maximum number of partitions that the node lists in one response when a client asks for details of"
+        " topics. The client gets the remaining partitions with further requests."),
     Row("num.io.threads", "INT", "8", ">=1", NOT_APPLICABLE, CLUSTER_WIDE),
     Row("num.network.threads", "INT", "3", ">=1", NOT_APPLICABLE, CLUSTER_WIDE),
     Row("num.replica.alter.log.dirs.threads", "INT", None, "", NOT_APPLICABLE),
     Row("num.replica.fetchers", "INT", "1", ">=1", NOT_APPLICABLE, CLUSTER_WIDE),
     Row("odradek.connections.max.stall.ms", "INT", "2000", ">=1", SUPPORTED,
-        doc="How long a client may stall in the middle of a request or response before the node disconnects it to free"
-        " memory. This timeout applies only"
-        " while the memory limit queued.max.request.bytes is reached."),
+        doc="How long a client may stall in the middle of a request or response before the node disconnects it to"
+        " free memory. The node disconnects such clients only when it has used up the memory that"
+        " queued.max.request.bytes allows."),
     Row("queued.max.request.bytes", "LONG", "-1", "", SUPPORTED,
         doc="Memory limit for requests and responses in progress. With -1, the limit is 25% of the memory of the"
         " machine or container."),
@@ -85,7 +85,8 @@ ROWS = (
         doc="How long a follower may stay behind its leader before it no longer counts as an in-sync replica."),
     Row("replica.selector.class", "STRING", None, "", SUPPORTED,
         doc="Set this to org.apache.kafka.common.replica.RackAwareReplicaSelector to let consumers read from a"
-        " replica in their own rack. The node ignores other classes, and logs a warning."),
+        " replica whose broker.rack equals the consumer's client.rack setting. Otherwise, consumers read from the"
+        " leader. The node ignores any other value, and logs a warning."),
     Row("replica.socket.receive.buffer.bytes", "INT", "65536", "", NOT_IMPLEMENTED),
     Row("replica.socket.timeout.ms", "INT", "30000", "", SUPPORTED,
         doc="How long a follower waits for the leader's response before it closes the connection."),

@@ -21,20 +21,21 @@ ROWS = (
         doc="Users whose passwords a controller resets at every start, in the format of odradek.scram.users. Use"
         " this setting to regain access after losing a password."),
     Row("odradek.scram.users", "PASSWORD", None, "", SUPPORTED,
-        doc="Initial users, created only if the cluster has never had a SCRAM user. Write each as"
-        " `SCRAM-SHA-256=[name=NAME,password=PASSWORD]`, separated by commas."),
+        doc="The first users of a new cluster. Once the cluster has had any SCRAM user, it ignores this setting."
+        " Write each as `SCRAM-SHA-256=[name=NAME,password=PASSWORD]`, separated by commas."),
     Row("principal.builder.class", "CLASS",
         "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", "", ONLY_DEFAULT, PER_BROKER),
     Row("sasl.client.callback.handler.class", "CLASS", None, "", SUPPORTED,
-        doc="Java class that supplies a broker's credentials in Kafka. Odradek accepts only the names of Kafka's"
-        " built-in classes."),
+        doc="Leave this unset. For existing Kafka files, the node accepts `SaslClientCallbackHandler` and"
+        " `OAuthBearerSaslClientCallbackHandler`, but neither value changes what the node does."),
     Row("sasl.enabled.mechanisms", "LIST", "GSSAPI", "", SUPPORTED, PER_BROKER,
         doc="Authentication mechanisms that clients may use: `PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512` or"
         " `OAUTHBEARER`. A SASL listener needs this setting, because Odradek does not support the default, `GSSAPI`"
         " (Kerberos)."),
     Row("sasl.jaas.config", "PASSWORD", None, "", SUPPORTED, PER_BROKER,
-        doc="JAAS entry with the node's own credentials and, for `PLAIN`, the users and their passwords. To"
-        " limit it to one listener and mechanism, add the prefix `listener.name.LISTENER.MECHANISM.`."),
+        doc="The credentials with which the node authenticates to other nodes, in JAAS syntax. For the mechanism"
+        " `PLAIN`, the value also lists the clients' user names and passwords. To set a value for one listener and"
+        " mechanism, put `listener.name.LISTENER.MECHANISM.` before the setting's name."),
     Row("sasl.kerberos.kinit.cmd", "STRING", "/usr/bin/kinit", "", NOT_APPLICABLE, PER_BROKER),
     Row("sasl.kerberos.min.time.before.relogin", "LONG", "60000", "", NOT_APPLICABLE, PER_BROKER),
     Row("sasl.kerberos.principal.to.local.rules", "LIST", "DEFAULT", "", NOT_APPLICABLE, PER_BROKER),
@@ -42,11 +43,13 @@ ROWS = (
     Row("sasl.kerberos.ticket.renew.jitter", "DOUBLE", "0.05", "", NOT_APPLICABLE, PER_BROKER),
     Row("sasl.kerberos.ticket.renew.window.factor", "DOUBLE", "0.8", "", NOT_APPLICABLE, PER_BROKER),
     Row("sasl.login.callback.handler.class", "CLASS", None, "", SUPPORTED,
-        doc="Java class that obtains a broker's own OAuth token in Kafka. Odradek accepts only the names of Kafka's"
-        " built-in classes."),
+        doc="How the node gets the OAuth token with which it authenticates to other nodes. With"
+        " `OAuthBearerLoginCallbackHandler`, the node gets the token from sasl.oauthbearer.token.endpoint.url. With"
+        " `OAuthBearerUnsecuredLoginCallbackHandler`, the node creates an unsigned token, which is suitable only for"
+        " tests. By default, the node uses the URL if one is set, and an unsigned token otherwise."),
     Row("sasl.login.class", "CLASS", None, "", SUPPORTED,
-        doc="Java class that authenticates a broker to other nodes in Kafka. Odradek accepts only the names of"
-        " Kafka's built-in classes."),
+        doc="Leave this unset. For existing Kafka files, the node accepts `DefaultLogin` and"
+        " `OAuthBearerRefreshingLogin`, but neither value changes what the node does."),
     Row("sasl.login.connect.timeout.ms", "INT", None, "", NOT_APPLICABLE),
     Row("sasl.login.read.timeout.ms", "INT", None, "", SUPPORTED,
         doc="How long the node waits for a response from the OAuth provider. If it is not set, the node waits 10"
@@ -82,7 +85,8 @@ ROWS = (
     Row("sasl.oauthbearer.client.credentials.client.secret", "PASSWORD", None, "", SUPPORTED,
         doc="Client secret that the node uses to request its own token from the OAuth provider."),
     Row("sasl.oauthbearer.clock.skew.seconds", "INT", "30", "", SUPPORTED,
-        doc="Allowed difference between the clocks of the node and the OAuth provider."),
+        doc="Number of seconds by which the clocks of the node and the OAuth provider may differ when the node"
+        " checks whether a token has expired."),
     Row("sasl.oauthbearer.expected.audience", "LIST", "", "", SUPPORTED,
         doc="Names by which the OAuth provider refers to this cluster. A token's `aud` (audience) claim must contain"
         " at least one of these names."),
@@ -94,25 +98,28 @@ ROWS = (
     Row("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", "LONG", "100", "", NOT_APPLICABLE),
     Row("sasl.oauthbearer.jwks.endpoint.url", "STRING", None, "", SUPPORTED,
         doc="URL of the OAuth provider's public keys, which the node uses to verify tokens. The scheme can be"
-        " `https`, `http` or `file`."),
+        " `https`, `http` or `file`. Always set this URL if you enable `OAUTHBEARER`: without it, the node either"
+        " does not start or accepts unsigned tokens, which anyone can forge."),
     Row("sasl.oauthbearer.jwt.retriever.class", "CLASS",
         "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever", "", SUPPORTED,
-        doc="Java class that fetches tokens in Kafka. Odradek accepts only Kafka's `DefaultJwtRetriever`,"
-        " `ClientCredentialsJwtRetriever` and `FileJwtRetriever`."),
+        doc="Keep the default. For existing Kafka files, the node also accepts `ClientCredentialsJwtRetriever` and"
+        " `FileJwtRetriever`, but neither value changes what the node does."),
     Row("sasl.oauthbearer.jwt.validator.class", "CLASS",
         "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", "", SUPPORTED,
-        doc="Java class that validates tokens in Kafka. Odradek accepts only the names of Kafka's built-in classes."),
+        doc="Keep the default. For existing Kafka files, the node also accepts `BrokerJwtValidator`, which does not"
+        " change what the node does."),
     Row("sasl.oauthbearer.scope", "STRING", None, "", SUPPORTED,
-        doc="OAuth scope that the node requests for its own token."),
+        doc="Permissions (the OAuth scope) that the node asks the OAuth provider to include in the node's own token."),
     Row("sasl.oauthbearer.scope.claim.name", "STRING", "scope", "", NOT_APPLICABLE),
     Row("sasl.oauthbearer.sub.claim.name", "STRING", "sub", "", SUPPORTED,
         doc="Name of the token claim that holds the user name."),
     Row("sasl.oauthbearer.token.endpoint.url", "STRING", None, "", SUPPORTED,
         doc="URL from which the node gets the token that it uses to authenticate to other nodes."),
     Row("sasl.server.callback.handler.class", "CLASS", None, "", SUPPORTED,
-        doc="Java class that checks credentials in Kafka. Odradek accepts only the names of Kafka's built-in"
-        " classes. With `OAuthBearerUnsecuredValidatorCallbackHandler`, the node accepts unsigned OAuth tokens, which"
-        " anyone can forge."),
+        doc="Whether the node checks the signatures of OAuth tokens. With `OAuthBearerValidatorCallbackHandler`, the"
+        " node requires signed tokens. With `OAuthBearerUnsecuredValidatorCallbackHandler`, the node accepts"
+        " unsigned OAuth tokens, which anyone can forge. The node also accepts `PlainServerCallbackHandler` and"
+        " `ScramServerCallbackHandler`, which do not change how it checks passwords."),
     Row("sasl.server.max.receive.size", "INT", "524288", "", SUPPORTED,
         doc="Maximum size in bytes of a request from a client that has not authenticated yet."),
 )  # fmt: skip

@@ -11,11 +11,12 @@ ROWS = (
         doc="Whether a running node accepts a replacement for its certificate that lacks some of the old certificate's"
         " host names or addresses (subject alternative names)."),
     Row("ssl.cipher.suites", "LIST", "", "", SUPPORTED, PER_BROKER,
-        doc="The cipher suites (sets of encryption algorithms) that TLS connections may use. Give their standard IANA"
-        " names."),
+        doc="The cipher suites (sets of encryption algorithms) that TLS connections may use. Use their standard"
+        " names, such as `TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384`."),
     Row("ssl.client.auth", "STRING", "none", "required|requested|none", SUPPORTED, PER_BROKER,
-        doc="Whether clients must present a certificate (`required`) or may do so (`requested`). On a `SASL_SSL`"
-        " listener, this setting applies only with the prefix `listener.name.NAME.`."),
+        doc="Whether a client's certificate is mandatory (`required`), optional (`requested`) or not asked for"
+        " (`none`). A `SASL_SSL` listener ignores this setting, unless you write it as"
+        " `listener.name.NAME.ssl.client.auth` with that listener's name."),
     Row("ssl.enabled.protocols", "LIST", "TLSv1.2,TLSv1.3", "", SUPPORTED, PER_BROKER,
         doc="The versions of TLS that are allowed."),
     Row("ssl.endpoint.identification.algorithm", "STRING", "https", "", SUPPORTED, PER_BROKER,
@@ -26,7 +27,8 @@ ROWS = (
         doc="Password of the private key. The default is ssl.keystore.password."),
     Row("ssl.keymanager.algorithm", "STRING", "SunX509", "", NOT_APPLICABLE, PER_BROKER),
     Row("ssl.keystore.certificate.chain", "PASSWORD", None, "", SUPPORTED, PER_BROKER,
-        doc="The certificates for ssl.keystore.key, in PEM."),
+        doc="The node's certificate, followed by any intermediate CA certificates, as PEM text. Use this setting"
+        " together with ssl.keystore.key."),
     Row("ssl.keystore.key", "PASSWORD", None, "", SUPPORTED, PER_BROKER,
         doc="The node's private key as PEM text, as an alternative to ssl.keystore.location."),
     Row("ssl.keystore.location", "STRING", None, "", SUPPORTED, PER_BROKER,
@@ -36,17 +38,19 @@ ROWS = (
     Row("ssl.keystore.type", "STRING", "JKS", "", SUPPORTED, PER_BROKER,
         doc="Format of the key store: `JKS`, `PKCS12` or `PEM`."),
     Row("ssl.principal.mapping.rules", "STRING", "DEFAULT", "", SUPPORTED,
-        doc="Rules that turn the subject of a client certificate into a user name."),
+        doc="Rules that turn the owner's name in a client certificate, such as `CN=alice`, into a user name."
+        " `DEFAULT` keeps the name unchanged, and `RULE:REGEX/REPLACEMENT/` rewrites it."),
     Row("ssl.protocol", "STRING", "TLSv1.3", "", SUPPORTED, PER_BROKER,
-        doc="The highest version of TLS, if ssl.enabled.protocols is empty."),
+        doc="The highest version of TLS that the node allows. The node uses this setting only when"
+        " ssl.enabled.protocols is empty."),
     Row("ssl.provider", "STRING", None, "", NOT_APPLICABLE, PER_BROKER),
     Row("ssl.secure.random.implementation", "STRING", None, "", NOT_APPLICABLE, PER_BROKER),
     Row("ssl.trustmanager.algorithm", "STRING", "PKIX", "", NOT_APPLICABLE, PER_BROKER),
     Row("ssl.truststore.certificates", "PASSWORD", None, "", SUPPORTED, PER_BROKER,
         doc="Trusted CA certificates as PEM text, as an alternative to ssl.truststore.location."),
     Row("ssl.truststore.location", "STRING", None, "", SUPPORTED, PER_BROKER,
-        doc="Path of the file with the trusted CA certificates. By default, the node uses the file named by"
-        " `-Djavax.net.ssl.trustStore`, or else the system's CAs."),
+        doc="Path of the file with the trusted CA certificates. By default, the node uses the operating system's"
+        " CAs, unless a variable such as `KAFKA_OPTS` contains `-Djavax.net.ssl.trustStore=FILE`."),
     Row("ssl.truststore.password", "PASSWORD", None, "", SUPPORTED, PER_BROKER,
         doc="Password of the trust store."),
     Row("ssl.truststore.type", "STRING", "JKS", "", SUPPORTED, PER_BROKER,
