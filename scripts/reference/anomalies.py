@@ -11,6 +11,7 @@ The [fault tests](../../jepsen-lite/README.md) report their findings under these
 fail, but [some are allowed](../../jepsen-lite/README.md#allowed-anomalies). `realtime-lag`, `consume-counts` and
 `amqp-duplicate` are only measurements, and `gave-up` makes the test inconclusive.
 
+A *fault* is a failure that the test causes on purpose, such as a killed node or a cut network link.
 A partition's *log start offset* is the offset of its oldest record. Its *high watermark* is the offset up to which
 consumers may read. [Concepts](../start/concepts.md) explains the other terms.
 

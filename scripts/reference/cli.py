@@ -21,12 +21,16 @@ This page lists every command and option. Add `--help` to a command to read the 
 such as partition, offset and replica. An option marked *repeatable* can be given several times. A default with dots in
 its name, such as num.partitions, stands for the value of that [setting](settings.md).
 
+Describe, Read and Delete are names of [permissions](../secure/permissions.md). A *dead message*, or dead letter, is a
+message that a [queue](../use/queues.md) has given up on, for example after too many failed attempts.
+
 Commands that delete data ask for confirmation only in a terminal. **In a script, they delete without asking, even
 without `--yes`.**
 """
 _CONNECTING = """\
-Commands that connect to a cluster accept these options, before or after the name of the command. You can also set each
-security option in a profile, or as an environment variable such as `ODRADEK_TLS_CA` for `--tls-ca`. Options override
+Commands that connect to a cluster accept these options, before or after the name of the command. A *profile* is a saved
+set of these options. The *security options* are those for TLS, passwords and tokens. You can also set each security
+option as an environment variable, such as `ODRADEK_TLS_CA` for `--tls-ca`. Options override
 variables, and variables override the profile.
 """
 _SHARED = {

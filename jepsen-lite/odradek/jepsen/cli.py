@@ -87,6 +87,13 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
+_WORKLOAD_HELP = (
+    "what the test clients exercise: queue (plain writes and reads), idempotent (retried"
+    " writes), groups (consumer groups), transactions, compaction, share (queues), amqp,"
+    " metadata (topic changes), or all"
+)
+
+
 def _add_run(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     run = commands.add_parser(
         "run", help="run clients against a cluster while injecting faults, and check the results"
@@ -97,15 +104,20 @@ def _add_run(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> N
         run.add_argument(name, type=type(default), default=default, metavar=metavar, help=text)
 
     add("--nodes", 3, "N", "size of the cluster")
-    add("--controllers", 0, "N", "run N nodes as dedicated controllers, and the rest as brokers")
     add(
-        "--workload",
-        "queue",
-        "W,...",
-        "the workloads to run: queue, idempotent, groups, transactions, compaction, share, amqp,"
-        " metadata, or all",
+        "--controllers",
+        0,
+        "N",
+        "run N nodes only as controllers, and the rest only as brokers; with 0, each node has both roles",
     )
-    add("--nemesis", "all", "N,...", "the kinds or groups of faults to inject, or none")
+    add("--workload", "queue", "W,...", _WORKLOAD_HELP)
+    add(
+        "--nemesis",
+        "all",
+        "N,...",
+        "the faults to inject, such as kill (kill nodes), power (cut their power) or none;"
+        " jepsen-lite/README.md lists all names",
+    )
     add("--seconds", 60, "S", "how long faults are injected")
     run.add_argument(
         "--seed",
@@ -118,7 +130,8 @@ def _add_run(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> N
         "--at-least",
         "",
         "KIND=N,...",
-        "require the run to inject at least N faults of this kind; all=N counts every fault",
+        "report the run as inconclusive if it injected fewer than N faults of this kind, as in"
+        " kill=3; all=N counts faults of every kind",
     )
     add(
         "--acknowledged",
@@ -133,7 +146,7 @@ def _add_run(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> N
         "LO-HI",
         "a run is divided into periods with or without faults, each lasting LO to HI seconds",
     )
-    add("--spacing", "3-9", "LO-HI", "seconds between two faults of a period")
+    add("--spacing", "3-9", "LO-HI", "during a period with faults, wait LO to HI seconds between faults")
     add("--quiet", 0.25, "P", "fraction of periods without faults, 0 to 1")
     add("--command", "", "COMMAND", "the command that starts a node, instead of odradek")
     add("--image-mib", 256, "N", "size of each node's disk in MiB")
@@ -143,7 +156,7 @@ def _add_run(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> N
         help="enable TLS, SCRAM and ACLs on all listeners, and add a workload that tests access control",
     )
     for name, text in (
-        ("--set", "a line for server.properties"),
+        ("--set", "a setting for every node of the test cluster"),
         ("--topic-config", "a setting of every topic"),
     ):
         run.add_argument(name, action="append", default=[], metavar="NAME=VALUE", help=f"{text}; repeatable")
@@ -158,12 +171,16 @@ def _add_others(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -
         "check", help="search the saved results of a test run again for broken guarantees"
     )
     again.add_argument(
-        "folder", type=Path, help="a run's results directory, or any directory with *.jsonl files"
+        "folder",
+        type=Path,
+        help="a run's results directory, or any directory with the *.jsonl files in which a run"
+        " recorded its operations",
     )
     again.set_defaults(do=_check)
     canary = commands.add_parser(
         "canary",
-        help="test the checkers: run a cluster without fsync, and exit with 0 if they detect that it loses data",
+        help="verify that the fault tests notice data loss: simulate a power cut in a cluster that"
+        " skips fsync, and exit with 0 if the loss is detected",
     )
     canary.add_argument("--seed", type=int, default=1, metavar="K", help="the random seed (default: 1)")
     canary.add_argument("--folder", type=Path, metavar="DIR", help="a new directory for the results")

@@ -102,7 +102,9 @@ def _parser() -> CommandParser:
         epilog=_START_EXAMPLES,
     )
     start.add_argument(
-        "--config", metavar="FILE", help="a configuration file in the format of Kafka's server.properties"
+        "--config",
+        metavar="FILE",
+        help="a configuration file with one NAME=VALUE setting per line, like Kafka's server.properties",
     )
     start.add_argument(
         "--set", metavar="NAME=VALUE", action="append", default=[], help="set one setting; repeatable"
@@ -124,8 +126,9 @@ def _parser() -> CommandParser:
     start.add_argument(
         "--force-voters",
         action="store_true",
-        help="recover from the permanent loss of most controllers by making this node the only voter. First"
-        " list only this node in controller.quorum.voters. Metadata that only the other controllers had is"
+        help="recover from the permanent loss of most controllers by making this node the only voter."
+        " Before you use this option, remove all other nodes from the setting"
+        " controller.quorum.voters. Metadata that only the other controllers had is"
         " LOST",
     )
     start.add_argument(
@@ -133,7 +136,8 @@ def _parser() -> CommandParser:
         metavar="ID",
         action="append",
         default=[],
-        help="start without the permanently lost data directory that had this directory.id. Its partitions"
+        help="start although a data directory is permanently lost. Take the ID from the error with"
+        " which the node refuses to start. The directory's partitions"
         " start EMPTY unless they have another replica; repeatable",
     )
     start.add_argument(

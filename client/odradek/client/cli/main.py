@@ -32,7 +32,7 @@ COMMANDS: Final = (
     ("consume", "read records (the same as `topic consume`)"),
     ("schema", "list, get, register and check schemas, and import another registry"),
     ("queue", "create, describe and delete queues; view, drop and retry their messages"),
-    ("worker", "run a worker, such as a WorkQueue, that a Python module defines"),
+    ("worker", "run a worker (code that processes messages) from a Python module"),
     ("group", "list, describe and delete consumer groups, and change their offsets"),
     ("transaction", "list, describe and abort transactions"),
     ("cluster", "inspect the cluster, move partitions, and add or remove nodes"),

@@ -13,15 +13,15 @@ MEANINGS: Final = {
     "G1a": "A record was read although its send had failed.",
     "G1b": "A reader saw only a part of a transaction.",
     "G1c": (
-        "Operations cannot be put in any order: for example, each of two transactions read a"
+        "Operations depend on each other in a circle: for example, each of two transactions read a"
         " record that the other wrote."
     ),
     "G1c-realtime": (
         "A client read a record from the future: the record resulted from an operation that began after the read ended."
     ),
     "G1c-process": (
-        "A client read a record from its own future: the record resulted from an operation"
-        " that the client ran only later."
+        "A client read a record before that same client had begun the operation that caused the"
+        " record, which is impossible in a correct run."
     ),
     "realtime-order": "Record B was sent after record A had been acknowledged or read, yet B has the lower offset.",
     "G0": "The records of two transactions are interleaved in the log, which Kafka also allows.",
@@ -46,21 +46,29 @@ MEANINGS: Final = {
     "replica-sequence": (
         "The numbers that an idempotent producer gave its batches repeat or are out of order in a replica."
     ),
-    "watermark-regression": "A high watermark is lower than one that a client had seen before.",
-    "log-start-regression": "A log start offset is lower than one that a client had seen before.",
+    "watermark-regression": (
+        "The offset up to which consumers may read a partition moved backward, although it must only rise."
+    ),
+    "log-start-regression": "The offset of a partition's oldest record moved backward, although it must only rise.",
     "watermarks-crossed": (
         "A partition appeared to start after its end: its log start offset was above its high watermark."
     ),
-    "acknowledged-above-watermark": "A record that was acknowledged or read lies above the high watermark.",
+    "acknowledged-above-watermark": (
+        "A node reported that a partition's readable records end before a record that was already"
+        " acknowledged or read."
+    ),
     "committed-offset-regression": "A group's committed offset is lower than the last one that was acknowledged.",
-    "commit-lost": "An acknowledged commit is lost: the group has the offset of an earlier commit, or none.",
+    "commit-lost": (
+        "The cluster confirmed that it had saved a group's offset, but later reported an older"
+        " offset or none."
+    ),
     "committed-offset-invented": "A group has a committed offset that no member committed.",
     "failed-commit-visible": "A group's offset was saved, although the consumer was told that the commit had failed.",
     "ownership-overlap": (
         "A group member could still commit an offset for a partition that had moved to another member."
     ),
     "group-skip": "A group committed an offset that skips records which none of its members had received.",
-    "torn-transaction": "One part of a transaction is visible, and another part is not.",
+    "torn-transaction": "Only some of a transaction's writes took effect, although all or none must.",
     "aborted-visible": "A record of a transaction that failed was read.",
     "hanging-transaction": "A partition still has an open transaction after all transactions have timed out.",
     "consumed-twice": "Two committed transactions of one group consumed the same record.",
@@ -68,14 +76,19 @@ MEANINGS: Final = {
         "A group that processes records in transactions skipped one record, but processed later records."
     ),
     "compaction-lost-value": "Compaction removed the latest value of a key.",
-    "compaction-resurrection": "A deleted key shows an older value again.",
+    "compaction-resurrection": (
+        "A key was deleted from a compacted topic, but a reader later got one of the key's old values."
+    ),
     "compaction-order": "The offsets of a compacted log do not increase.",
     "compaction-changed-record": "Compaction changed the record at an offset.",
     "compaction-invented": "A compacted log holds a value that was never written.",
-    "compaction-tombstone-gone-early": "Compaction removed a tombstone before its retention time was over.",
+    "compaction-tombstone-gone-early": (
+        "Compaction removed a tombstone before the topic's `delete.retention.ms` had passed, so"
+        " readers could miss the deletion."
+    ),
     "nonlinearizable-metadata": (
-        "Concurrent requests to change a topic got results that are impossible if the"
-        " requests ran one at a time, in any order."
+        "Concurrent requests to change a topic got contradictory results: no order of running the"
+        " requests one at a time would give those results."
     ),
     "stale-metadata-refusal": (
         "A node rejected a change to a topic based on outdated metadata, such as by claiming"
@@ -93,7 +106,8 @@ MEANINGS: Final = {
     ),
     "share-held-twice": "A record went to a second worker while it was still reserved for the first worker.",
     "share-false-confirmation": (
-        "A queue confirmed a worker's result for a record that was not reserved for that worker."
+        "A queue let a worker report a record as done or failed, although that worker did not"
+        " hold the record at the time."
     ),
     "share-delivery-count": (
         "A queue miscounted how often it had delivered a record, or delivered it more often than allowed."
@@ -104,15 +118,22 @@ MEANINGS: Final = {
     "share-uncommitted": (
         "A queue set to read only committed records delivered a record of an aborted or open transaction."
     ),
-    "share-unbound": "A queue took a record whose route (routing label) matches none of the queue's patterns.",
+    "share-unbound": (
+        "A queue received a record whose route (a label such as order.paid) matches none of the"
+        " queue's bindings."
+    ),
     "share-unexpected": "A delivered record or a dead letter differs from the record that was written at its offset.",
     "share-letter-missing": (
         "A queue gave up on a record, but wrote no dead letter with the correct failure"
         " reason and number of deliveries."
     ),
-    "share-letter-wrong": "A record was dead-lettered without cause, or without its value and headers.",
+    "share-letter-wrong": (
+        "A queue wrote a dead letter for a record that had not failed, or the dead letter lacks"
+        " the record's value or headers."
+    ),
     "share-removed-early": (
-        "A record was deleted before the retention time had passed since its scheduled delivery time."
+        "A topic deleted a record too early. For a delayed record, the retention time must count"
+        " from the scheduled delivery."
     ),
     "share-removed-unfinished": "A record was deleted because of its age, although a queue had not finished it.",
     "share-arrival": (
@@ -120,11 +141,11 @@ MEANINGS: Final = {
         " after it was acknowledged."
     ),
     "share-false-change": (
-        "A queue let a client cancel a record that was not waiting, or retry or drop as a"
-        " dead letter a record that was not dead."
+        "A queue let a client cancel a record that was not waiting for delivery, or treat a"
+        " record as a dead letter although the queue had not given up on it."
     ),
     "share-counts": (
-        "A queue reported message counts, lag or a start offset that contradict what happened to its records."
+        "A queue reported wrong numbers of messages, or a wrong offset for its oldest unfinished message."
     ),
     "share-priority": "A record was delivered while one of a higher priority waited in its partition.",
     "share-unfair": (
@@ -147,19 +168,25 @@ MEANINGS: Final = {
         " node unsubscribed a consumer."
     ),
     "amqp-stuck": "A queue delivered nothing within 10 s of the last fault's end.",
-    "access-granted": "A wrong or outdated password was accepted, or a user without ACLs was served.",
+    "access-granted": (
+        "A wrong or outdated password was accepted, or a request succeeded although its user had"
+        " no permissions."
+    ),
     "access-refused": "A correct password was rejected, or a request that the ACLs permit was denied.",
     "unrecovered": "A partition acknowledged no write within 10 s after the last fault ended.",
-    "no-convergence": "Replicas were not in sync, or had no leader, long after the faults were healed.",
-    "no-final-reads": "A reader could not read all partitions to their end after the faults were healed.",
+    "no-convergence": (
+        "Long after all faults had ended, a partition still had no leader, or had replicas that"
+        " were not in sync."
+    ),
+    "no-final-reads": "A reader could not read all partitions to their end after all faults had ended.",
     "server-crash": "A node logged an unhandled exception or a failed assertion.",
     "server-ended": "A node exited although no fault stopped it, or did not exit on SIGTERM.",
     "gave-up": (
-        "A check could not decide whether the cluster behaved correctly, because the search"
-        " was too large or data was missing."
+        "A check could not decide whether the cluster behaved correctly, for example because"
+        " there were too many possible orders of events to try."
     ),
     "realtime-lag": "How far a consumer was behind the records that were known to exist.",
-    "consume-counts": "A consumer received the same record more than once, without subscribing again in between.",
+    "consume-counts": "A consumer received the same record more than once during one subscription to the topic.",
     "amqp-duplicate": "An AMQP consumer received a message that a consumer had already acknowledged or rejected.",
 }
 

@@ -47,7 +47,10 @@ def fill(parser: CommandParser) -> None:
         verb.add_argument(
             "source", metavar="KAFKA", type=argument(_addresses), help="the Kafka brokers, as HOST:PORT,..."
         )
-        config_help = "a Java client.properties file with the TLS settings and credentials for Kafka"
+        config_help = (
+            "a file of NAME=VALUE lines with the TLS settings and credentials for Kafka, as Kafka's"
+            " Java clients use it"
+        )
         completes(verb.add_argument("--source-config", metavar="FILE", help=config_help), "file")
         verb.add_argument(
             "--source-registry",
@@ -67,7 +70,7 @@ def fill(parser: CommandParser) -> None:
             "--replicas",
             metavar="N",
             type=argument(positive),
-            help="replicas per partition; default: as many as in Kafka, if there are enough nodes",
+            help="replicas per partition; default: as many as in Kafka, but at most one per machine",
         )
         verb.add_argument(
             "--throttle",

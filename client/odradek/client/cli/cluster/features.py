@@ -15,7 +15,10 @@ _NO_WAY_BACK = "There is no way back: afterwards no node can run a release witho
 def fill(parser: CommandParser) -> None:
     verbs = Verbs(parser)
     verbs.add(
-        "list", _list, "show each feature's current level, and the level that a new cluster gets", output=True
+        "list",
+        _list,
+        "show each feature's current level, and the level with which a newly created cluster would start",
+        output=True,
     )
     upgrade = verbs.add(
         "upgrade",
@@ -25,8 +28,8 @@ def fill(parser: CommandParser) -> None:
     )
     upgrade.add_argument(
         "features", nargs="*", metavar="NAME[=LEVEL]", type=argument(_parse_feature),
-        help="a feature to raise, to LEVEL or else to its highest level; default: raise all features to the"
-        " levels of a new cluster",
+        help="a feature from `features list` and its new level, by default the highest. Without this"
+        " argument, all features rise to the levels with which a new cluster starts",
     )  # fmt: skip
     upgrade.add_argument("--dry-run", action="store_true", help="check the change, but do not make it")
     add_yes(upgrade)

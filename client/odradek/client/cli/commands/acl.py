@@ -53,10 +53,27 @@ _EXAMPLES: Final = """\
 
 _DETAILS: Final = {
     "add": """\
-The names in an ACL are compared literally, not as patterns.
-The command therefore rejects names that can never match, and
-warns about names that look mistyped. Write `--topic prod --prefixed` instead of `--topic 'prod*'`,
-and repeat an option instead of listing names with commas.""",
+An ACL matches a user, topic or group by its exact name, and * is a wildcard only when it stands
+alone. The command rejects names that can never match, and warns about names that look mistyped.
+Write `--topic prod --prefixed` instead of `--topic 'prod*'`, and repeat an option instead of
+listing names with commas.
+
+The values of --operation stand for these actions:
+
+  all               every operation
+  read              read a topic, or consume in a group or queue
+  write             write to a topic, or use a transactional id
+  create            create topics
+  delete            delete topics, records or groups
+  alter             add partitions; with --cluster, also set ANY password and grant ANY permission
+  describe          see that a resource exists, and view its state
+  describe_configs  view settings
+  alter_configs     change settings
+  cluster_action    act as a node; NEVER grant this to an application
+  idempotent_write  start an idempotent producer; write on any topic allows this too
+  create_tokens     create delegation tokens (temporary passwords) for the user in --user
+  describe_tokens   list the delegation tokens of the user in --user
+  two_phase_commit  nothing; Odradek accepts this name for compatibility with Kafka""",
 }
 
 
@@ -66,10 +83,16 @@ def fill(parser: CommandParser) -> None:
     listing.add_argument(
         "principal", nargs="?", type=_principal, metavar="PRINCIPAL", help="list only this user's ACLs"
     )
-    add = verbs.add("add", _add, "allow or deny operations", examples=_EXAMPLES)
+    add = verbs.add(
+        "add", _add, "add ACLs that allow or deny a user actions such as reading a topic", examples=_EXAMPLES
+    )
     delete = verbs.add("delete", _delete, "delete ACLs; give the same arguments as you gave to `acl add`")
     add_yes(delete)
-    for verb in (add, delete):
+    _acl_arguments(add, delete)
+
+
+def _acl_arguments(*verbs: CommandParser) -> None:
+    for verb in verbs:
         verb.add_argument(
             "principal",
             type=_principal,
@@ -83,22 +106,26 @@ def fill(parser: CommandParser) -> None:
             action="append",
             default=[],
             metavar="NAME",
-            help=f"the operation to allow or deny; repeatable; one of {', '.join(_OPERATIONS)}",
+            help="the action to allow or deny, such as read or write; `acl add --help` explains all values; repeatable",
         )
         verb.add_argument(
             "--producer",
             action="store_true",
-            help="the permissions that a producer needs: Write, Describe and Create on topics; Write"
-            " and Describe on transactional ids",
+            help="the permissions that a producer needs: to write to, view and create each --topic, and to"
+            " use and view each --transactional-id",
         )
         verb.add_argument(
             "--consumer",
             action="store_true",
-            help="the permissions that a consumer needs: Read and Describe on topics; Read on groups",
+            help="the permissions that a consumer needs: to read and view each --topic, and to consume in each --group",
         )
         for kind, words in _RESOURCES.items():
             flag = f"--{kind.replace('_', '-')}"
-            resource = "this user's delegation tokens" if kind == "user" else f"this {kind.replace('_', ' ')}"
+            resource = (
+                "the delegation tokens (temporary passwords) of this user"
+                if kind == "user"
+                else f"this {kind.replace('_', ' ')}"
+            )
             completes(
                 verb.add_argument(
                     flag,
@@ -114,12 +141,12 @@ def fill(parser: CommandParser) -> None:
             action="store_const",
             const=["kafka-cluster"],
             default=[],
-            help="apply the ACL to the cluster itself",
+            help="apply the ACL to cluster-wide actions, such as managing users or viewing metrics",
         )
         verb.add_argument(
             "--prefixed",
             action="store_true",
-            help="apply the ACL to every name that starts with a given name",
+            help="treat resource names as prefixes, so that `--topic shop` covers all topics that start with shop",
         )
         verb.add_argument(
             "--deny", action="store_true", help="deny instead of allow; a deny overrides any allow"
@@ -128,7 +155,7 @@ def fill(parser: CommandParser) -> None:
             "--host",
             default="*",
             metavar="IP",
-            help="apply the ACL only to clients at this IP address or in this range",
+            help="apply the ACL only to clients at this IP address, or in a range such as 10.0.0.0/8",
         )
 
 

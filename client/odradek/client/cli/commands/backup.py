@@ -61,7 +61,9 @@ def fill(parser: CommandParser) -> None:
         metavar="N",
         help="afterwards, keep only the newest N backups of this cluster",
     )
-    _add_location(verbs.add("list", list_backups, "list the backups of a location", output=True))
+    _add_location(
+        verbs.add("list", list_backups, "list the backups in a directory or an S3 bucket", output=True)
+    )
     verb = verbs.add("prune", prune, "delete old backups, and the files that no remaining backup needs")
     _add_location(verb)
     verb.add_argument(
@@ -69,7 +71,8 @@ def fill(parser: CommandParser) -> None:
         type=argument(positive),
         metavar="N",
         required=True,
-        help="keep the newest N backups of the cluster that was backed up last; other clusters' backups stay",
+        help="keep the newest N backups. If several clusters share LOCATION, only the cluster with the"
+        " most recent backup is pruned",
     )
     verb = verbs.add(
         "verify", verify, "check backups for damage, by reading them and verifying their checksums"
@@ -114,14 +117,15 @@ def _fill_restore(verb: CommandParser) -> None:
     verb.add_argument(
         "--keep-expired",
         action="store_true",
-        help="remove the retention limits and message expiry times that would immediately delete restored records",
+        help="keep records that would be deleted right after the restore, by removing the retention"
+        " limits and expiry times that they exceed",
     )
     verb.add_argument(
         "--replicas",
         "--replication-factor",
         type=argument(positive),
         metavar="N",
-        help="replicas per partition; default: as in the backup, if there are enough nodes",
+        help="replicas per partition; default: as many as in the backup, but at most one per machine",
     )
     verb.add_argument(
         "-c",
@@ -135,7 +139,7 @@ def _fill_restore(verb: CommandParser) -> None:
         "-y",
         "--yes",
         action="store_true",
-        help="do not ask about restored records that are past their retention time; they are"
+        help="do not ask whether to keep restored records that are past their retention time; they are"
         " deleted unless you add --keep-expired",
     )
     verb.add_argument(

@@ -67,7 +67,7 @@ def fill(parser: CommandParser) -> None:
         "--list",
         type=int,
         metavar="N",
-        help="pass N records to each `send_many` call; default: one call per record",
+        help="hand records to the Python producer in lists of N, with its `send_many` method; default: one at a time",
     )
     produce.add_argument(
         "-z",

@@ -48,9 +48,8 @@ With `-o json`, the output includes these keys:
 A broker that has just crashed can count as running for up to broker.session.timeout.ms.""",
     "reassign": """\
 In a terminal, the command asks for confirmation if a partition would get fewer replicas than it has
-now, or fewer than
-min.insync.replicas. Without a terminal, it only warns. If a node that is down blocks a move, --wait
-names the node and keeps waiting.""",
+now, or fewer than min.insync.replicas. Without a terminal, the command prints a warning and moves
+the partition anyway. If a node that is down blocks a move, --wait names the node and keeps waiting.""",
 }
 
 
@@ -59,7 +58,10 @@ def fill(parser: CommandParser) -> None:
     verbs = Verbs(parser, _DETAILS)
     verbs._subparsers.required = False
     verbs.add(
-        "info", _info, "show the cluster, its nodes and their versions (the default command)", output=True
+        "info",
+        _info,
+        "show the cluster, its nodes and their versions (the same as plain `odradek cluster`)",
+        output=True,
     )
     health = verbs.add(
         "health",
@@ -69,7 +71,11 @@ def fill(parser: CommandParser) -> None:
         examples="  odradek cluster health\n  odradek cluster health --without 2 && systemctl restart odradek",
     )
     without = health.add_argument(
-        "--without", type=int, metavar="NODE", help="exit with 0 only if this node can safely stop"
+        "--without",
+        type=int,
+        metavar="NODE",
+        help="check whether the cluster would keep working without this node; exit with 0 if so, and"
+        " with 1 if not",
     )
     completes(without, "node")
     verbs.add("brokers", _brokers, "list the brokers with their versions and addresses", output=True)
@@ -99,7 +105,9 @@ def fill(parser: CommandParser) -> None:
         ),
         "node",
     )
-    logdirs.add_argument("--partitions", action="store_true", help="show every partition")
+    logdirs.add_argument(
+        "--partitions", action="store_true", help="show every partition, not only the largest"
+    )
     verbs.add("quorum", _quorum, "show the state of the controllers that replicate the metadata", output=True)
     unregister = verbs.add(
         "unregister", _unregister, "remove a node that is permanently down and has no replicas"

@@ -85,7 +85,11 @@ def fill(parser: CommandParser) -> None:
     verbs = Verbs(parser)
     for shell in SCRIPTS:
         verbs.add(shell, _script, f"print the script for {shell}").set_defaults(shell=shell)
-    words = verbs.add("words", _words, "print completions of the last word (used by the scripts)")
+    words = verbs.add(
+        "words",
+        _words,
+        "print the possible endings of a partly typed command; your shell calls this when you press Tab",
+    )
     words.add_argument(
         "words", nargs=argparse.REMAINDER, metavar="-- WORD", help="the command line typed so far"
     )

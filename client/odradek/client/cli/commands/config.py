@@ -77,7 +77,9 @@ def _resource(parser: CommandParser) -> None:
             "resource",
             metavar="RESOURCE",
             type=argument(parse_resource),
-            help=f"what the settings apply to: {_RESOURCES}",
+            help="what the settings apply to: topic:NAME, group:ID, node:ID, cluster (defaults for all"
+            " nodes), loggers:NODE (a node's log levels) or client-metrics:NAME (a rule that asks"
+            " clients to report their metrics)",
         ),
         "resource",
     )

@@ -105,8 +105,8 @@ def fill(parser: CommandParser) -> None:
     )  # fmt: skip
     parser.add_argument(
         "--group-protocol", choices=("classic", "consumer"),
-        help="the rebalance protocol for -g: classic (default) pauses all partitions, and consumer pauses only"
-        " the partitions that move",
+        help="how the group of -g rebalances: with `classic` (default), reading pauses on all"
+        " partitions; with `consumer`, only on partitions that move to another member",
     )  # fmt: skip
     parser.add_argument("--no-commit", action="store_true", help="with -g, do not save the group's position")
 
@@ -135,7 +135,7 @@ def _add_format_flags(parser: CommandParser) -> None:
         dest="decode",
         nargs=1,
         choices=("key", "value"),
-        help="decode only the key or only the value",
+        help="like --decode, but only for the key or only for the value",
     )
     add_registry_option(parser)
 

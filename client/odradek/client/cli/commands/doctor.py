@@ -39,8 +39,8 @@ _EXAMPLES = """\
   odradek doctor --data /var/lib/odradek -o json         also measure a disk of this machine
 
 The command checks nodes, controllers, advertised addresses, partitions, groups, queues, disks,
-clocks and security settings. It detects each problem that Odradek's Prometheus alerts cover, and
-warns about topics that cannot survive the loss of a node.
+clocks and security settings. It detects the same problems as the alert rules that Odradek supplies
+for the monitoring system Prometheus, and warns about topics that cannot survive the loss of a node.
 
 At most 200 groups are examined, starting with groups that are rebalancing or have the most lag. Use
 --group to choose others.

@@ -49,24 +49,43 @@ def _snake_case(name: str) -> str:
 
 
 _DETAILS: Final = {
+    "list": """\
+A group is in one of these states:
+
+  empty                 the group has no members
+  stable                all members have their partitions
+  preparing_rebalance   a rebalance has begun, and the group waits for its members to join
+  completing_rebalance  the members have joined, and wait to be given their partitions
+  assigning             the cluster is deciding which member gets which partitions
+  reconciling           some members are switching to their new partitions
+  not_ready             a streams group's topics are missing or have the wrong partition count
+  dead                  the group is being deleted
+
+A group has one of these types:
+
+  classic   a consumer group in which all members take part in each rebalance
+  consumer  a consumer group in which a rebalance pauses only the partitions that move
+  share     a queue
+  streams   the instances of an application of the Java library Kafka Streams""",
     "describe": """\
 The tables include these columns:
 
   LAG       the number of records after the committed offset
   BEHIND    the age of the first unread record, or - if the age is unknown (lag_ms in JSON)
-  TARGET    the partitions that a member will have after the rebalance, or "reached"
-  PROTOCOL  whether a member still uses the classic protocol
+  TARGET    the partitions that a member will have after the rebalance; "reached" if it has them
+  PROTOCOL  whether a member still rebalances in the older (classic) way
 
 If the group has committed no offset in a partition, the command cannot know how far the group has
 read there. The total lag may then be too high, and is marked "or less". The total excludes topics
 that no member subscribes to any more. For applications of the Java library Kafka Streams, a task
 name such as 0_3 means processing stage (subtopology) 0 on partition 3.
 
-Unless a group's type is classic, you need the Describe permission on all the group's topics. To
-see the messages of a queue (share group), use `odradek queue describe`.""",
+You need the Describe permission on the group. If `group list` shows a type other than classic for
+the group, you also need Describe on all the group's topics. To see the messages of a queue (share
+group), use `odradek queue describe`.""",
     "seek": """\
 Without --topic, --to changes only the partitions in which the group has committed an offset. The
-command warns if that leaves out some partitions of a topic.""",
+command warns if the group has committed offsets in only some of a topic's partitions.""",
 }
 
 
@@ -74,7 +93,7 @@ def fill(parser: CommandParser) -> None:
     verbs = Verbs(parser, _DETAILS)
     listing = verbs.add("list", _list, "list groups", output=True)
     for flag, names, which in ("--state", STATES, "in this state"), ("--type", TYPES, "of this type"):
-        text = f"only groups {which}; repeatable"
+        text = f"list only groups {which}, as explained above; repeatable"
         listing.add_argument(flag, type=_snake_case, choices=names, action="append", default=[], help=text)
     describe = verbs.add(
         "describe",
@@ -100,13 +119,16 @@ def fill(parser: CommandParser) -> None:
         f" or @TIME. TIME is {TIMES}",
     )
     completes(
-        target.add_argument("--to-group", metavar="GROUP", help="copy the committed offsets of this group"),
+        target.add_argument(
+            "--to-group", metavar="GROUP", help="move to the offsets that this other group has committed"
+        ),
         "group",
     )
     completes(
         seek.add_argument(
             "-t", "--topic", metavar="TOPIC[/0,2]", type=argument(parse_topic_partitions), action="append", default=[],
-            help="the topic or partitions to change; repeatable; default: all that have a committed offset",
+            help="a topic to change, or some of its partitions, as in orders/0,2; repeatable; default: all"
+            " that have a committed offset",
         ),
         "topic",
     )  # fmt: skip
@@ -131,12 +153,19 @@ def fill(parser: CommandParser) -> None:
         "topic",
     )  # fmt: skip
     add_yes(forget)
+    _fill_remove_member(verbs)
+
+
+def _fill_remove_member(verbs: Verbs) -> None:
     remove = verbs.add("remove-member", _remove_member, "remove a member from a group")
     completes(remove.add_argument("group", metavar="GROUP", help="the group's name"), "group")
     who = remove.add_mutually_exclusive_group(required=True)
     who.add_argument("--member", metavar="ID", default="", help="the member id, as `group describe` shows it")
     who.add_argument(
-        "--instance", metavar="ID", default="", help="the member's own group.instance.id setting"
+        "--instance",
+        metavar="ID",
+        default="",
+        help="the fixed name that the consumer gave itself in its group.instance.id setting",
     )
 
 

@@ -61,7 +61,8 @@ The format (-f) is json, csv, or a pattern with these placeholders:
   \n \t    newline, tab; \xHH is any byte
 
 With `-f json`, each line is an object as `odradek consume -f json` or `kcat -J` prints it. Only the
-field `value` is required. If the topic is new, the command adds the partitions that the lines name.
+field `value` is required. If the topic is new, the command gives it enough partitions for the
+numbers in the lines' `partition` fields.
 If a line names a partition that an existing topic lacks, the command warns and chooses a partition
 from the record's key.
 
@@ -72,8 +73,8 @@ row.
 Input can be UTF-8, or UTF-16 with a byte-order mark. Lines can end in LF or CRLF.
 
 Without -p or --partitioner, --tombstone searches the topic for up to 10 seconds, and writes to
-every partition that contains the key. If the search is denied or times out, the command warns and
-writes to the partition that the default partitioner chooses for the key.
+every partition that contains the key. If you may not read the topic, or the search times out,
+the command warns and writes to the partition that the default hash chooses for the key.
 The command exits with 5 if the search timed out before it found the key."""
 
 
@@ -83,7 +84,8 @@ def fill(parser: CommandParser) -> None:
         parser.add_argument(
             "topic",
             metavar="TOPIC",
-            help="the topic to write to, or - if the input names each record's topic (%%t or json)",
+            help="the topic to write to, or - to take each record's topic from the input, with `-f json`"
+            " or a %%t in the format",
         ),
         "topic",
     )
@@ -104,8 +106,8 @@ def fill(parser: CommandParser) -> None:
     _add_partition_flags(parser)
     parser.add_argument(
         "-T", "--timestamp", type=argument(parse_timestamp), metavar="TIME",
-        help=f"the timestamp of every record: {TIMES}. Numbers below 1000000000 are ms, and -1 means"
-        " no timestamp; default: now",
+        help=f"the timestamp of every record: {TIMES}. A number below 1000000000 counts as"
+        " milliseconds since 1970, and -1 means no timestamp; default: now",
     )  # fmt: skip
     parser.add_argument(
         "-z",
@@ -130,7 +132,9 @@ def fill(parser: CommandParser) -> None:
     )
     parser.add_argument("--whole-files", action="store_true", help="write each file as one record")
     parser.add_argument(
-        "--skip-bad", action="store_true", help="skip records that do not match -f, and count them"
+        "--skip-bad",
+        action="store_true",
+        help="skip input that does not have the format given by -f, and report how many records were skipped",
     )
     parser.add_argument("-v", "--verbose", action="store_true", help="print a line for each written record")
     parser.add_argument(
@@ -224,7 +228,8 @@ def _add_queue_flags(parser: CommandParser) -> None:
         "--ttl",
         metavar="DURATION",
         type=argument(parse_duration_with_unit_ms),
-        help="expire a message if no worker receives it within this time, counted from the end of any delay",
+        help="make a message a dead letter if no worker receives it within this time, counted from the"
+        " end of any --delay",
     )
     queue.add_argument(
         "--priority",

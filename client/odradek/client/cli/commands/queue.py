@@ -48,22 +48,27 @@ _DETAILS: Final = {
     "unbind": "The queue drops waiting messages that no longer match. Count them first with --dry-run.",
     "create": """\
 For a new queue, the command also creates the topic and the dead-letter topic. For an existing
-queue, a different --topic adds that topic to the queue. Durations need a unit, as in 30s.
+queue, a different --topic makes the queue read that topic too. Durations need a unit, as in 30s.
+
+Without --from-start or --from-end, a new queue normally receives only messages published from now
+on. If the topic has the queue's name, the queue also receives older messages that no group or queue
+has read. A queue that replaces a deleted queue of the same name receives the messages published
+since the deletion.
 
 If an AMQP (RabbitMQ) client created the queue, this command can change the queue's settings, but
 not its topic, bindings or dead-letter topic.""",
     "describe": """\
 The command exits with 5 if it cannot count a partition's messages, for example because the leader
-does not respond. It also exits with 5 if the queue has no topic on which you have the Describe
-permission. For a queue that an AMQP (RabbitMQ) client created, the output also shows the name,
-options and bindings that the client gave the queue.""",
+does not respond. It also exits with 5 if all the queue's topics are hidden from you, because you
+lack the Describe permission. For a queue that an AMQP (RabbitMQ) client created, the output also
+shows the name, options and bindings that the client gave the queue.""",
     "purge": """\
 The records stay in the topic, so other queues and consumers still receive them.""",
     "redrive": """\
-If some of the requested messages cannot be retried, the command explains why. It then exits with
-5, or with 1 if it retried no message.""",
+If some of the requested messages cannot be retried, the command explains why. The exit code is then
+5 if the command retried some messages, and 1 if it retried none.""",
     "delete": """\
-The queue's settings are deleted, and its topics remain.
+The command deletes the queue's settings, but keeps the queue's topics with their records.
 
 If an AMQP (RabbitMQ) client created the queue, its topic, messages and bindings are deleted too,
 and its consumers are unsubscribed. Deleting such a queue needs the Delete permission on the topic.""",
@@ -110,7 +115,11 @@ def fill(parser: CommandParser) -> None:
     peek.add_argument("--full", action="store_true", help="show keys, headers and whole values")
     purge = verbs.add("purge", _purge, "drop all waiting messages: ready, delayed, and waiting for a retry")
     _queues(purge)
-    purge.add_argument("--dead", action="store_true", help="drop the dead messages instead")
+    purge.add_argument(
+        "--dead",
+        action="store_true",
+        help="drop the messages that the queue gave up on, instead of the waiting messages",
+    )
     add_yes(purge)
     queue_messages.add_verbs(verbs)
     redrive = verbs.add(
@@ -127,8 +136,8 @@ def fill(parser: CommandParser) -> None:
     redrive.add_argument(
         "--copy",
         action="store_true",
-        help="if the original record has been deleted, publish a copy of the dead letter, which"
-        " all the topic's queues get",
+        help="if the original record has been deleted, publish the dead letter to the topic as a new"
+        " message, which the topic's other queues receive too",
     )
     delete = verbs.add(
         "delete",
@@ -152,7 +161,8 @@ def _fill_create(verbs: Verbs) -> None:
     completes(add("-t", "--topic", help="the topic that the queue reads; default: the queue's name"), "topic")
     add(
         "--bind", metavar="PATTERN", action="append", default=[],
-        help="receive only messages whose route matches; * matches one word and # any number of words;"
+        help="receive only messages whose route, such as order.paid, matches this pattern; * matches"
+        " one dot-separated word and # any number of words;"
         " repeatable. On an existing queue, this replaces the bindings and drops waiting messages that no"
         " longer match; count them first with `queue bind --replace --dry-run`",
     )  # fmt: skip
@@ -183,7 +193,10 @@ def _fill_create(verbs: Verbs) -> None:
         metavar="N",
         help="replicas per partition of new topics; default: default.replication.factor",
     )
-    for flags, owner in (("-c", "--config"), "the queue itself"), (("--topic-config",), "a new topic"):
+    for flags, owner in (
+        (("-c", "--config"), "the queue, not of its topic"),
+        (("--topic-config",), "the queue's topic, if this command creates the topic"),
+    ):
         add(
             *flags,
             metavar="NAME=VALUE",
@@ -234,7 +247,11 @@ def _fill_bind(verbs: Verbs) -> None:
         _bind,
         "add bindings (patterns) to a queue, which then receives only messages whose route matches a pattern",
     )
-    bind.add_argument("--replace", action="store_true", help="remove all other bindings")
+    bind.add_argument(
+        "--replace",
+        action="store_true",
+        help="remove the queue's existing bindings, so that only the given patterns apply",
+    )
     unbind = verbs.add("unbind", _bind, "remove bindings from a queue; at least one binding must remain")
     for parser, patterns in (bind, "add"), (unbind, "remove"):
         parser.set_defaults(add=[], remove=[], replace=False)
@@ -243,7 +260,7 @@ def _fill_bind(verbs: Verbs) -> None:
             patterns,
             nargs="+",
             metavar="PATTERN",
-            help="a route pattern; * matches one word and # any number of words",
+            help="a pattern for routes such as order.paid; * matches one dot-separated word and # any number of words",
         )
         completes(
             parser.add_argument(

@@ -24,7 +24,9 @@ def add_verbs(verbs: Verbs) -> None:
 
 
 def add_ids(parser: CommandParser, nargs: str) -> None:
-    text = "a message id such as mails/0@17, as `queue peek` and `produce -v` show it"
+    text = (
+        "a message id such as mails/0@17 (topic/partition@offset), as `queue peek` and `produce -v` show it"
+    )
     parser.add_argument("ids", nargs=nargs, default=[], type=argument(_checked), metavar="ID", help=text)
 
 

@@ -30,27 +30,42 @@ _EXAMPLES: Final = f"""\
   odradek quota set --ip '{_DEFAULT}' connection_creation_rate=100"""
 
 
+_MEANINGS: Final = """\
+The quotas limit these rates:
+
+  producer_byte_rate        bytes per second written to each node
+  consumer_byte_rate        bytes per second read from each node
+  request_percentage        percentage of each node's processing time
+  controller_mutation_rate  partitions created or deleted per second, in the whole cluster
+  connection_creation_rate  new connections per second to each node; only with --ip
+
+A client id is a name that an application chooses for itself when it connects."""
+
+
 def fill(parser: CommandParser) -> None:
-    verbs = Verbs(parser)
+    verbs = Verbs(parser, {"set": _MEANINGS, "delete": _MEANINGS})
     verbs.add("list", _list, "list quotas", output=True)
-    change = verbs.add("set", _set, "set quotas, which each node enforces separately", examples=_EXAMPLES)
+    change = verbs.add(
+        "set", _set, "set rate limits for a user, an application or an IP address", examples=_EXAMPLES
+    )
     change.add_argument(
         "values",
         nargs="+",
         type=argument(_parse),
         metavar="NAME=VALUE",
-        help=f"NAME is one of {', '.join(_NAMES)}",
+        help="a quota from the list above with its limit, such as producer_byte_rate=10MiB",
     )
     delete = verbs.add("delete", _delete, "delete quotas")
     delete.add_argument(
-        "names", nargs="+", choices=_NAMES, metavar="NAME", help=f"NAME is one of {', '.join(_NAMES)}"
+        "names", nargs="+", choices=_NAMES, metavar="NAME", help="the quotas to remove, from the list above"
     )
     for verb in (change, delete):
         for kind, noun in zip(_KINDS, ("user", "client id", "IP address"), strict=True):
             verb.add_argument(
                 f"--{kind.replace('_', '-')}",
                 metavar="NAME",
-                help=f"the {noun} to limit; {_DEFAULT} covers each {noun} that has no quota of its own",
+                help=f"the {noun} that the quota limits; the name {_DEFAULT} stands for each {noun}"
+                " that has no quota of its own",
             )
 
 

@@ -52,7 +52,8 @@ def fill(parser: CommandParser) -> None:
         add(
             "check",
             _check,
-            "test whether a schema is compatible with the subject's earlier versions; exit with 1 if not",
+            "test whether the registry would accept a schema as a subject's next version; exit with 1"
+            " if the change is incompatible",
             "orders-value order.avsc",
         ),
     ):
@@ -63,7 +64,8 @@ def fill(parser: CommandParser) -> None:
         )  # fmt: skip
         verb.add_argument(
             "--reference", action="append", default=[], type=_reference, metavar="NAME=SUBJECT:VERSION",
-            help="a registered schema that FILE refers to; NAME is the type name, import path or $ref; repeatable",
+            help="a registered schema that FILE uses; NAME is what FILE calls it: an Avro type name, a"
+            " Protobuf import path or a JSON Schema $ref; repeatable",
         )  # fmt: skip
     copy = add(
         "import",
@@ -71,12 +73,21 @@ def fill(parser: CommandParser) -> None:
         "copy all schemas from another registry, keeping their ids",
         "http://registry:8081 --dry-run",
     )
+    _import_arguments(copy)
+
+
+def _import_arguments(copy: CommandParser) -> None:
     copy.add_argument("url", metavar="URL", help="the source registry, which is not modified")
-    copy.add_argument("--dry-run", action="store_true", help="check and count, but change nothing")
+    copy.add_argument(
+        "--dry-run",
+        action="store_true",
+        help="check that the schemas can be imported and count them, but import nothing",
+    )
     copy.add_argument(
         "--drop-rules",
         action="store_true",
-        help="import schemas that have Confluent's validation or transformation rules attached, but omit those rules",
+        help="import schemas without the rules for validating or transforming records that Confluent's"
+        " registry can attach, which Odradek does not support",
     )
     group = copy.add_argument_group(
         "credentials for the source (or use variables such as ODRADEK_SOURCE_PASSWORD)"

@@ -41,11 +41,20 @@ def fill(parser: CommandParser) -> None:
     )  # fmt: skip
     create.add_argument(
         "--lifetime", default=0, type=argument(_duration_ms), metavar="DURATION",
-        help="the token's maximum lifetime, including renewals; default and limit:"
-        " delegation.token.max.lifetime.ms",
+        help="the token's maximum lifetime, including renewals; the setting"
+        " delegation.token.max.lifetime.ms is both the default and the highest value",
     )  # fmt: skip
-    verbs.add("list", _list, "list the tokens that you may see", output=True)
-    renew = verbs.add("renew", _renew, "renew tokens for the period in delegation.token.expiry.time.ms")
+    verbs.add(
+        "list",
+        _list,
+        "list the tokens that you own, created or may renew, and those that an ACL lets you view",
+        output=True,
+    )
+    renew = verbs.add(
+        "renew",
+        _renew,
+        "keep tokens valid for another day (delegation.token.expiry.time.ms), up to their maximum lifetime",
+    )
     renew.add_argument("ids", nargs="+", metavar="ID", help="ids of tokens")
     delete = verbs.add("delete", _delete, "revoke tokens")
     delete.add_argument("ids", nargs="+", metavar="ID", help="ids of tokens")

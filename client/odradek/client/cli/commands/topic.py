@@ -35,9 +35,10 @@ if TYPE_CHECKING:
 
 _DETAILS: Final = {
     "redrive": """\
-Use this command for records that failed in a worker of the Python client that reads with a consumer
-group. For a queue, use `odradek queue redrive`. The command saves its progress in a consumer group
-named TOPIC.redrive, so a second run does not send the same records again.""",
+A Python program that reads in a consumer group can move failed records to a dead-letter topic. Use
+this command to retry those records. For a queue, use `odradek queue redrive`. The command saves its
+progress in a consumer group named TOPIC.redrive, so a second run does not send the same records
+again.""",
     "add-partitions": """\
 Existing records stay where they are, but keys may map to different partitions afterwards. Running
 producers can take 5 minutes to notice the new partitions.""",
@@ -57,8 +58,9 @@ def fill(parser: CommandParser) -> None:
         help="list only topics whose whole name matches this regular expression",
     )
     listing.add_argument(
-        "-i", "--internal", action="store_true", help="also list _odradek_schemas, and your topics named __*"
-    )
+        "-i", "--internal", action="store_true",
+        help="also list the schema registry's own topic, and topics whose names begin with two underscores",
+    )  # fmt: skip
     _fill_create(verbs)
     describe = verbs.add("describe", _describe, "describe topics, their partitions and settings", output=True)
     _topics(describe)

@@ -17,8 +17,17 @@ STATES = ("empty", "ongoing", "prepare_commit", "prepare_abort", "complete_commi
 _COLUMNS = ("transactional_id", "state", "started", "timeout_ms", "producer_id", "coordinator")
 
 _DETAILS: Final = {
+    "list": """\
+A transaction is in one of these states:
+
+  empty            the producer has not begun a transaction
+  ongoing          the transaction has begun, and is neither committed nor aborted
+  prepare_commit   the commit is decided, and is being recorded in the partitions
+  prepare_abort    the abort is decided, and is being recorded in the partitions
+  complete_commit  the transaction is committed in every partition
+  complete_abort   the transaction is aborted in every partition""",
     "abort": """\
-If the id has no open transaction, the command changes nothing and exits with 1.""",
+If the transactional id has no unfinished transaction, the command changes nothing and exits with 1.""",
 }
 
 
@@ -36,9 +45,14 @@ def fill(parser: CommandParser) -> None:
         choices=STATES,
         action="append",
         default=[],
-        help="list only transactions in this state; repeatable",
+        help="list only transactions in this state, as explained above; repeatable",
     )
-    describe = verbs.add("describe", _describe, "describe transactions with their partitions", output=True)
+    describe = verbs.add(
+        "describe",
+        _describe,
+        "show the state of transactions, and the partitions that they write to",
+        output=True,
+    )
     abort = verbs.add("abort", _abort, "abort open transactions; their producers must then be restarted")
     for verb in (describe, abort):
         completes(

@@ -32,9 +32,9 @@ _DETAILS: Final = {
     "set": """\
 The password works with both authentication mechanisms, SCRAM-SHA-256 and SCRAM-SHA-512.""",
     "delete": """\
-The command warns if few super users (users with every permission) would still have a password.
-Deleting your own user could lock everyone out. In a script, that deletion therefore needs --yes,
-unless the command can confirm that another super user remains.""",
+If you delete a super user (a user with every permission), the command warns when at most five super
+users with a password remain. Deleting your own user could lock everyone out. In a script, that
+deletion therefore needs --yes, unless the command can confirm that another super user remains.""",
 }
 
 

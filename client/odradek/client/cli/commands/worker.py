@@ -25,23 +25,25 @@ _EPILOG: Final = f"""examples:
   odradek worker shop.tasks:make_workers
   odradek worker images:worker --processes 8
 
-NAME is a service such as a WorkQueue, a list of services, or a function without arguments that
-returns either. The function may be async, or an async context manager.
+A service is an object of the Python client, such as a WorkQueue, that calls your function (the
+handler) for each message. NAME is a service, a list of services, or a function without arguments
+that returns either. The function may be async, or an async context manager.
 
 If your code gives a service no cluster address, the service connects with this command's address
 and credentials. Addresses and credentials in your code override the command's options. If your code
 names a different address, the command's credentials are not sent to that address.
-A Producer, Consumer or Admin that the program creates needs its
-own address and credentials.
+If your code creates its own Producer, Consumer or Admin object, pass that object an address and
+credentials, because the command's options do not apply to it.
 
 The first SIGTERM or Ctrl-C lets the running handlers finish. A second signal exits immediately, and
 unfinished messages are redelivered. A worker that reaches no node within 30 seconds of starting
 exits with an error. Once a worker has joined its queue, it keeps reconnecting however long the
 cluster is down.
 
-With --processes, a handler that crashes or exceeds attempt_timeout_ms fails only its own message,
-and its process is replaced. Each process imports the module separately. In a child process, the
-variable ODRADEK_WORKER_PROCESS holds the child's number, starting at 1.
+With --processes, a handler that crashes or exceeds the WorkQueue's time limit (attempt_timeout_ms)
+fails only its own message. The worker then replaces that handler's process. Each process imports
+the module separately. In a child process, the variable ODRADEK_WORKER_PROCESS holds the child's
+number, starting at 1.
 
 {exits.EXPLANATION}"""
 
@@ -57,8 +59,8 @@ def fill(parser: CommandParser) -> None:
         "--processes",
         type=_process_count,
         metavar="N",
-        help="run each WorkQueue's handler in N child processes, one message per process; overrides"
-        " concurrency",
+        help="handle a queue's messages in N child processes, each with one message at a time;"
+        " overrides the `concurrency` argument of WorkQueue",
     )
     parser.add_argument(
         "--log-level",

@@ -77,8 +77,8 @@ def _add_nodes(parser: CommandParser) -> None:
 def _add_move_options(parser: CommandParser) -> None:
     parser.add_argument(
         "--throttle", metavar="RATE", type=argument(parse_rate),
-        help="limit each node's copying to this many bytes per second, such as 200MiB, or off; default: the"
-        " setting odradek.reassignment.throttled.rate, or 50MiB",
+        help="limit each node's copying to this many bytes per second, such as 200MiB; off means no"
+        " limit; default: odradek.reassignment.throttled.rate if it is set, otherwise 50MiB",
     )  # fmt: skip
     parser.add_argument(
         "--ignore-space",
