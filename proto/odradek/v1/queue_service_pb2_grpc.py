@@ -9,14 +9,15 @@ from odradek.v1 import queue_service_pb2 as odradek_dot_v1_dot_queue__service__p
 
 class QueueServiceStub:
     """Delivers queue messages to workers, and manages queues. Each message goes to one worker, and is redelivered if the
-    worker fails. A queue is a Kafka share group, and its messages are the records of a topic. Send messages with
-    RecordService.Publish, and delete a queue with GroupService.DeleteGroup.
+    worker fails. A queue's messages are the records of a topic. The cluster stores the queue's progress and settings in
+    a group with the queue's name, here called the queue's group. Send messages with RecordService.Publish, and delete a
+    queue with GroupService.DeleteGroup.
 
-    You can call any node. Calls fail with NOT_FOUND if the queue does not exist, and with UNAVAILABLE during an
-    election. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if queues are turned off, which is the case when the
-    cluster feature `share.version` is at level 0.
+    You can call any node. Calls fail with NOT_FOUND if the queue does not exist, and with UNAVAILABLE while the cluster
+    chooses a new leader or coordinator. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if queues are turned off,
+    which is the case when the cluster's feature level `share.version` is 0.
 
-    Unless a method says otherwise, the caller needs Read on the queue's group and on its topics.
+    Unless a method says otherwise, the caller needs the Read permission on the queue's group and on its topics.
     """
 
     def __init__(self, channel):
@@ -89,14 +90,15 @@ class QueueServiceStub:
 
 class QueueServiceServicer:
     """Delivers queue messages to workers, and manages queues. Each message goes to one worker, and is redelivered if the
-    worker fails. A queue is a Kafka share group, and its messages are the records of a topic. Send messages with
-    RecordService.Publish, and delete a queue with GroupService.DeleteGroup.
+    worker fails. A queue's messages are the records of a topic. The cluster stores the queue's progress and settings in
+    a group with the queue's name, here called the queue's group. Send messages with RecordService.Publish, and delete a
+    queue with GroupService.DeleteGroup.
 
-    You can call any node. Calls fail with NOT_FOUND if the queue does not exist, and with UNAVAILABLE during an
-    election. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if queues are turned off, which is the case when the
-    cluster feature `share.version` is at level 0.
+    You can call any node. Calls fail with NOT_FOUND if the queue does not exist, and with UNAVAILABLE while the cluster
+    chooses a new leader or coordinator. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if queues are turned off,
+    which is the case when the cluster's feature level `share.version` is 0.
 
-    Unless a method says otherwise, the caller needs Read on the queue's group and on its topics.
+    Unless a method says otherwise, the caller needs the Read permission on the queue's group and on its topics.
     """
 
     def Receive(self, request_iterator, context):
@@ -104,40 +106,46 @@ class QueueServiceServicer:
 
         The worker must settle each message, which means reporting its outcome in a `Settlement`. The worker can accept the
         message (done), release it (retry) or reject it (give up). `credit` is the number of messages that the worker may
-        hold at once. A message counts toward that number until the node confirms its settlement with `Settled`. This is so
-        even if the message's lock, its time-limited reservation for this worker, has expired.
+        hold at once. A message counts toward that number until the node confirms its settlement with `Settled`. The
+        message counts even if the message's lock, its time-limited reservation for this worker, has expired.
 
-        When the worker half-closes the stream (closes its sending side), the node stores the pending settlements, releases
-        all other messages and ends the stream with OK. A broken stream also releases its messages. The interrupted
-        delivery counts toward each message's `max_deliveries`, unless you use `Join.resume` or `last_seen_id`. If the
-        stream's node dies, the messages wait until their locks expire.
+        When the worker half-closes the stream (closes its sending side), the node stores the outcomes that the worker has
+        sent. The node then returns the worker's other messages to the queue, and ends the stream with OK. The messages of
+        a broken stream also return to the queue. Each returned message has used up one of its delivery attempts. To save
+        those attempts, use `Join.resume` or `ReceiveRequest.last_seen_id`. If the node that serves the stream dies, the
+        messages return to the queue only when their locks expire.
 
-        INVALID_ARGUMENT means that a request is malformed. DEADLINE_EXCEEDED means that no request arrived within 30
-        seconds. FAILED_PRECONDITION means that another type of group has the queue's name (INCONSISTENT_GROUP_PROTOCOL),
-        or that the queue has no topic (INVALID_GROUP_ID). RESOURCE_EXHAUSTED (SHARE_SESSION_LIMIT_REACHED) means that a
-        broker already has `group.share.max.share.sessions` workers. After UNAVAILABLE, reopen the stream at any node.
+        INVALID_ARGUMENT means that a request is malformed. DEADLINE_EXCEEDED means that the worker sent no first request
+        within 30 seconds of opening the stream. FAILED_PRECONDITION means that the name belongs to a group that is not a
+        queue, such as a consumer group (INCONSISTENT_GROUP_PROTOCOL), or that the queue has no topic (INVALID_GROUP_ID).
+        RESOURCE_EXHAUSTED (SHARE_SESSION_LIMIT_REACHED) means that a broker already serves as many workers as its setting
+        `group.share.max.share.sessions` allows. After UNAVAILABLE, reopen the stream at any node.
 
         A lock reserves a delivered message for its worker, and survives a change of the partition's leader. A new leader
-        may not know about the most recent deliveries. It therefore delivers nothing for 1.5 seconds, while streams tell it
-        which messages their workers hold. If one partition's leader stops responding, the stream's messages from other
-        partitions can be held up too. Such pauses last up to 7 seconds each, and recur until that leader is replaced. If
-        the queue's only topic is deleted, the stream waits for the topic to be recreated.
+        may not know about the most recent deliveries. The new leader therefore delivers nothing for 1.5 seconds, while the
+        nodes report to it which messages their workers hold. If one partition's leader stops responding, the stream's
+        messages from other partitions can be held up too. Such pauses last up to 7 seconds each, and recur until that
+        leader is replaced. If the queue's only topic is deleted, the stream waits for the topic to be recreated.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CreateQueue(self, request, context):
-        """Creates a queue, its topic and its dead-letter topic, unless they exist. On an existing topic, the call enables
-        `odradek.queue.enable`. On an existing queue, it changes only the settings in the request and keeps the queue's
-        progress through the topic. The call is safe to repeat, so every worker can make it at startup.
+        """Creates a queue, its topic and its dead-letter topic, unless they exist. The dead-letter topic stores the messages
+        that the queue gives up on. If the queue's topic already exists, the call turns on its setting
+        `odradek.queue.enable`, which allows delays, priorities and other message options. On an existing queue, the call
+        changes only the settings in the request and keeps the queue's progress through the topic. The call is safe to
+        repeat, so every worker can make it at startup.
 
-        Besides Read, the caller needs AlterConfigs on a group or topic that the call changes, and Create on a new topic.
+        The caller needs the Read permission on the queue's group and topic. Changing the settings of either also needs
+        AlterConfigs, and creating a topic needs Create.
 
-        FAILED_PRECONDITION (INCONSISTENT_GROUP_PROTOCOL) means that another type of group has the name. INVALID_ARGUMENT
-        means that a value is not allowed or the topic is compacted. You also cannot change the topic, bindings or
-        dead-letter topic of an AMQP queue, or add a second queue to its topic. A call that is rejected for these reasons
-        changes nothing.
+        FAILED_PRECONDITION (INCONSISTENT_GROUP_PROTOCOL) means that the name belongs to a group that is not a queue, such
+        as a consumer group. INVALID_ARGUMENT means that a value is not allowed or that the topic uses compaction, which
+        could delete unprocessed messages. If an AMQP client created the queue, this call cannot change the queue's topic,
+        bindings or dead-letter topic. The call also cannot create a second queue on such a queue's topic. A call that is
+        rejected for these reasons changes nothing.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -146,50 +154,54 @@ class QueueServiceServicer:
     def BindQueue(self, request, context):
         """Adds and removes bindings, which are patterns such as `order.*`. A queue with bindings receives only the messages
         whose `route` field matches one of them. The call is safe to repeat, and concurrent calls do not undo each other.
-        Besides Read, it needs AlterConfigs on the group. It fails with INVALID_ARGUMENT if a pattern is invalid or no
-        binding would remain.
+        The caller needs the Read and AlterConfigs permissions on the queue's group, and Read on the topic. The call fails
+        with INVALID_ARGUMENT if a pattern is invalid, or if the change would leave the queue without bindings.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DescribeQueue(self, request, context):
-        """Returns a queue's settings, workers and message counts. The caller needs Describe on the group and its topics.
-        Settings and bindings also need DescribeConfigs on the group.
+        """Returns a queue's settings, workers and message counts. The caller needs the Describe permission on the queue's
+        group and topics. To see the settings and bindings, the caller also needs DescribeConfigs on that group.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListQueues(self, request, context):
-        """Lists queues, sorted by name. It needs the same permissions as GroupService.ListGroups.
+        """Lists queues, sorted by name. A caller with the Describe permission on the cluster sees all queues. Other callers
+        see only the queues on whose groups they have Describe.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListExchanges(self, request, context):
-        """Lists the exchanges (message routers) of AMQP clients with their bindings (routing rules), sorted by `resource`.
-        Bindings count toward the page size, so an exchange can continue on the next page. ACLs treat an exchange as a
-        topic whose name is the exchange's `resource`. The caller needs Describe on that name to see the exchange, and
-        Describe on a binding's destination to see the binding. Built-in exchanges, such as "amq.topic", are listed only if
-        they have bindings.
+        """Lists the exchanges (message routers) of AMQP clients with their bindings (routing rules), sorted by the field
+        `AmqpExchange.resource`. Each binding counts as an entry of the page, so an exchange's bindings can continue on the
+        next page. Exchanges that exist without being created, such as "amq.topic", are listed only if they have bindings.
+
+        ACLs treat an exchange as a topic: for example, the exchange `orders` counts as the topic `amqp.orders`. The caller
+        sees only the exchanges on which it has the Describe permission. To see a binding, the caller also needs Describe
+        on the queue or exchange that the binding leads to.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def PeekQueue(self, request, context):
-        """Returns messages without taking them from the queue. For dead messages, the caller also needs Read on the
-        dead-letter topic.
+        """Returns messages without taking them from the queue. To see the messages that the queue has given up on, the caller
+        also needs the Read permission on the queue's dead-letter topic.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def PurgeQueue(self, request, context):
-        """Drops a queue's messages. The records stay in the topic, and other groups still receive them. A failed call may
-        have purged some partitions.
+        """Removes messages from a queue without delivering them. By default, the call removes all messages that are waiting
+        for delivery. The records stay in the topic, and other queues and consumer groups still receive them. A failed call
+        may already have removed the messages of some partitions.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -204,25 +216,27 @@ class QueueServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def CancelMessage(self, request, context):
-        """Removes one waiting message from this queue. Fails with NOT_FOUND (RESOURCE_NOT_FOUND) if the message is not
-        waiting, and with FAILED_PRECONDITION (INVALID_RECORD_STATE) if a worker holds it. A malformed id gives
-        INVALID_ARGUMENT.
+        """Removes one message that is waiting for delivery, including a delayed message or a pending retry. Fails with
+        NOT_FOUND (RESOURCE_NOT_FOUND) if the message is unknown, finished or dead. Fails with FAILED_PRECONDITION
+        (INVALID_RECORD_STATE) if a worker is processing the message, and with INVALID_ARGUMENT if `message_id` is
+        malformed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RedriveMessage(self, request, context):
-        """Retries one dead message. Fails with NOT_FOUND (RESOURCE_NOT_FOUND) if the queue has no such dead message, and with
-        OUT_OF_RANGE if the topic no longer contains the original.
+        """Puts one dead message, which the queue had given up on, back into the queue. Fails with NOT_FOUND
+        (RESOURCE_NOT_FOUND) if the queue has no such dead message, and with OUT_OF_RANGE if the message's record has
+        meanwhile been deleted from the queue's topic.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DropMessage(self, request, context):
-        """Removes one dead message from the queue. Its copy stays in the dead-letter topic. Fails with NOT_FOUND
-        (RESOURCE_NOT_FOUND) if the queue has no such dead message.
+        """Makes the queue forget one dead message, so that the message is no longer counted and cannot be redriven. Its copy
+        stays in the dead-letter topic. Fails with NOT_FOUND (RESOURCE_NOT_FOUND) if the queue has no such dead message.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -301,14 +315,15 @@ def add_QueueServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class QueueService:
     """Delivers queue messages to workers, and manages queues. Each message goes to one worker, and is redelivered if the
-    worker fails. A queue is a Kafka share group, and its messages are the records of a topic. Send messages with
-    RecordService.Publish, and delete a queue with GroupService.DeleteGroup.
+    worker fails. A queue's messages are the records of a topic. The cluster stores the queue's progress and settings in
+    a group with the queue's name, here called the queue's group. Send messages with RecordService.Publish, and delete a
+    queue with GroupService.DeleteGroup.
 
-    You can call any node. Calls fail with NOT_FOUND if the queue does not exist, and with UNAVAILABLE during an
-    election. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if queues are turned off, which is the case when the
-    cluster feature `share.version` is at level 0.
+    You can call any node. Calls fail with NOT_FOUND if the queue does not exist, and with UNAVAILABLE while the cluster
+    chooses a new leader or coordinator. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if queues are turned off,
+    which is the case when the cluster's feature level `share.version` is 0.
 
-    Unless a method says otherwise, the caller needs Read on the queue's group and on its topics.
+    Unless a method says otherwise, the caller needs the Read permission on the queue's group and on its topics.
     """
 
     @staticmethod

@@ -8,10 +8,11 @@ from odradek.v1 import record_service_pb2 as odradek_dot_v1_dot_record__service_
 
 
 class RecordServiceStub:
-    """Writes and reads records. You can call any node for any topic or group, and the node forwards the work as needed.
+    """Writes and reads records. You can call any node for any topic or group, and that node forwards the request to the
+    nodes in charge.
 
-    Any call can fail with UNAVAILABLE while a node stops or a leader is elected. Retry such a call, preferably at
-    another node. A request that is too large fails with RESOURCE_EXHAUSTED.
+    Any call can fail with UNAVAILABLE while a node shuts down or a partition gets a new leader. Retry such a call,
+    preferably at another node. A request that is too large fails with RESOURCE_EXHAUSTED.
     """
 
     def __init__(self, channel):
@@ -43,19 +44,22 @@ class RecordServiceStub:
 
 
 class RecordServiceServicer:
-    """Writes and reads records. You can call any node for any topic or group, and the node forwards the work as needed.
+    """Writes and reads records. You can call any node for any topic or group, and that node forwards the request to the
+    nodes in charge.
 
-    Any call can fail with UNAVAILABLE while a node stops or a leader is elected. Retry such a call, preferably at
-    another node. A request that is too large fails with RESOURCE_EXHAUSTED.
+    Any call can fail with UNAVAILABLE while a node shuts down or a partition gets a new leader. Retry such a call,
+    preferably at another node. A request that is too large fails with RESOURCE_EXHAUSTED.
     """
 
     def Publish(self, request, context):
-        """Writes records, and responds when they are stored as `acks` requires. Put many records into each request for
-        throughput. The node waits for replicas until the call's deadline, or for 30 seconds if there is no deadline.
+        """Writes records to a topic. By default, the call responds when all in-sync replicas have the records on disk. Put
+        many records into each request, because that is much faster than many small requests. The node waits for replicas
+        until the call's deadline, or for 30 seconds if there is no deadline.
 
-        INVALID_ARGUMENT means that the request lacks a topic or records, names an unknown partition, or contains a record
-        that the topic rejects. NOT_FOUND means that the topic does not exist and `auto.create.topics.enable` is false.
-        ABORTED (OUT_OF_ORDER_SEQUENCE_NUMBER) means that `sequence` is too low.
+        INVALID_ARGUMENT means that the request lacks a topic or records, names an unknown partition, or contains an
+        invalid record, such as a record without a key for a compacted topic. NOT_FOUND means that the topic does not exist
+        and `auto.create.topics.enable` is false. ABORTED (OUT_OF_ORDER_SEQUENCE_NUMBER) means that the cluster has already
+        stored records with a higher `sequence` under this `producer_name`.
 
         After UNAVAILABLE (NOT_ENOUGH_REPLICAS, LEADER_NOT_AVAILABLE), no record was written, and you can retry. After a
         timeout, a broken connection or another error, some or all records may have been written. Retry with the same
@@ -67,10 +71,12 @@ class RecordServiceServicer:
 
     def PublishStream(self, request_iterator, context):
         """Writes the records of many requests, and responds once after the last request. It fails with the same statuses as
-        Publish. The entry `records` in the ErrorInfo's metadata says how many records were written before the failure.
+        Publish. A failed call's status details contain a `google.rpc.ErrorInfo`, whose `metadata["records"]` says how many
+        records were written before the failure.
 
         After a broken connection, the number of written records is unknown. With a `producer_name`, you can safely repeat
-        a whole stream of up to five requests. For more requests, use Publish to avoid duplicates.
+        a whole stream of up to five requests. Repeating a longer stream can duplicate records, because a partition
+        remembers only a producer's last five batches. Use Publish if you must avoid such duplicates.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -80,32 +86,37 @@ class RecordServiceServicer:
         """Reads records for as long as the stream is open. The first request must grant credit and contain `subscribe` or
         `assign`. Credit is the number of records that the node may send, so keep granting more as you process records.
 
-        A group divides its partitions among its streams and Kafka consumers. The node tells the group that the stream is
-        alive, so your client need not send heartbeats. When the client half-closes the stream (closes its sending side),
-        the node commits the acknowledged offsets, leaves the group and ends the stream with OK.
+        A consumer group divides the partitions among its members, which can be both Consume streams and Kafka clients. The
+        node tells the group that the stream is alive, so your client need not send heartbeats. When the client half-closes
+        the stream (closes its sending side), the node saves the positions that the client has sent with `Acknowledge`. The
+        node then removes the client from the group, and ends the stream with OK.
 
         INVALID_ARGUMENT means that the first request is incomplete or has an invalid value. DEADLINE_EXCEEDED means that
-        no request arrived within 30 seconds. NOT_FOUND means that `assign` names an unknown topic or partition.
-        OUT_OF_RANGE means that the position is outside the partition and `offset_reset` is OFFSET_RESET_NONE.
+        the client sent no first request within 30 seconds of opening the stream. NOT_FOUND means that `assign` names an
+        unknown topic or partition. OUT_OF_RANGE means that the offset to read is before the partition's oldest record or
+        past its end, and that `offset_reset` is OFFSET_RESET_NONE.
 
-        FAILED_PRECONDITION means that you committed without a group (INVALID_GROUP_ID), or that the group cannot use the
-        requested protocol (INCONSISTENT_GROUP_PROTOCOL). ABORTED (FENCED_INSTANCE_ID) means that another stream with the
-        same `instance_id` replaced this stream. After UNAVAILABLE, reopen the stream at any node.
+        FAILED_PRECONDITION (INVALID_GROUP_ID) means that you tried to commit offsets on a stream without a `group_id`.
+        FAILED_PRECONDITION (INCONSISTENT_GROUP_PROTOCOL) means that the stream cannot join this group, for example because
+        `group_id` names a queue. ABORTED (FENCED_INSTANCE_ID) means that another stream with the same `instance_id`
+        replaced this stream. After UNAVAILABLE, reopen the stream at any node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReadRecords(self, request, context):
-        """Reads one page of a topic's records, forward or backward, with an optional filter. The call needs Read on the
-        topic, uses no group and changes nothing. It can also read `__consumer_offsets`, the internal topic that shows the
-        offsets that groups have committed.
+        """Reads one page of a topic's records, oldest first or newest first, with an optional filter. The call needs the Read
+        permission on the topic, uses no group and changes nothing. It can also read `__consumer_offsets`, the internal
+        topic that shows the offsets that groups have committed.
 
-        To continue, pass `next_page_token` to any node. No record is skipped or repeated between pages. Prefer calling a
-        broker, because a node that is only a controller reads much more slowly and may fail on batches above 16 MiB.
+        To get the next page, repeat the call at any node with the response's `next_page_token` as `page_token`. No record
+        is skipped or repeated between pages. Prefer calling a broker, because a node that is only a controller reads much
+        more slowly and may fail on batches above 16 MiB.
 
-        NOT_FOUND means that the topic or partition does not exist, or that the topic was recreated after the token was
-        issued. INVALID_ARGUMENT means that a field is out of range or the token belongs to a different request.
+        NOT_FOUND means that the topic or partition does not exist, or that the topic was deleted and created again since
+        the previous page. INVALID_ARGUMENT means that a field is out of range or that `page_token` comes from a request
+        with other options, such as another topic.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -143,10 +154,11 @@ def add_RecordServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class RecordService:
-    """Writes and reads records. You can call any node for any topic or group, and the node forwards the work as needed.
+    """Writes and reads records. You can call any node for any topic or group, and that node forwards the request to the
+    nodes in charge.
 
-    Any call can fail with UNAVAILABLE while a node stops or a leader is elected. Retry such a call, preferably at
-    another node. A request that is too large fails with RESOURCE_EXHAUSTED.
+    Any call can fail with UNAVAILABLE while a node shuts down or a partition gets a new leader. Retry such a call,
+    preferably at another node. A request that is too large fails with RESOURCE_EXHAUSTED.
     """
 
     @staticmethod

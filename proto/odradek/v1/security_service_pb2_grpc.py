@@ -8,11 +8,13 @@ from odradek.v1 import security_service_pb2 as odradek_dot_v1_dot_security__serv
 
 
 class SecurityServiceStub:
-    """Manages users, delegation tokens, ACLs and quotas. Kafka's tools manage the same data. You can call any node.
+    """Manages users, delegation tokens (temporary credentials), ACLs and quotas. Kafka's command-line tools see and change
+    the same users, tokens, ACLs and quotas. You can call any node.
 
     The ACL methods fail with FAILED_PRECONDITION (SECURITY_DISABLED) if the cluster is not configured to enforce ACLs.
-    The token methods fail with FAILED_PRECONDITION if `delegation.token.secret.key` is not set. They also reject callers
-    that are anonymous or authenticated with a delegation token.
+    The token methods fail with FAILED_PRECONDITION if the nodes lack the setting `delegation.token.secret.key`, the
+    secret from which token passwords are computed. The token methods also reject anonymous callers. They reject callers
+    who authenticated with a delegation token too, because such callers could otherwise extend their own access forever.
     """
 
     def __init__(self, channel):
@@ -84,11 +86,13 @@ class SecurityServiceStub:
 
 
 class SecurityServiceServicer:
-    """Manages users, delegation tokens, ACLs and quotas. Kafka's tools manage the same data. You can call any node.
+    """Manages users, delegation tokens (temporary credentials), ACLs and quotas. Kafka's command-line tools see and change
+    the same users, tokens, ACLs and quotas. You can call any node.
 
     The ACL methods fail with FAILED_PRECONDITION (SECURITY_DISABLED) if the cluster is not configured to enforce ACLs.
-    The token methods fail with FAILED_PRECONDITION if `delegation.token.secret.key` is not set. They also reject callers
-    that are anonymous or authenticated with a delegation token.
+    The token methods fail with FAILED_PRECONDITION if the nodes lack the setting `delegation.token.secret.key`, the
+    secret from which token passwords are computed. The token methods also reject anonymous callers. They reject callers
+    who authenticated with a delegation token too, because such callers could otherwise extend their own access forever.
     """
 
     def ListUsers(self, request, context):
@@ -100,8 +104,8 @@ class SecurityServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetUser(self, request, context):
-        """Creates a user or changes a password, for both authentication methods, SCRAM-SHA-256 and SCRAM-SHA-512. The node
-        does not store the password itself.
+        """Creates a user or changes a password. The password works with both variants of SCRAM authentication, SCRAM-SHA-256
+        and SCRAM-SHA-512. The cluster stores only hashes of the password.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -115,22 +119,24 @@ class SecurityServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def CreateToken(self, request, context):
-        """Creates a delegation token, a temporary credential that authenticates as its owner.
+        """Creates a delegation token, which is a temporary user name and password. A client that uses the token acts as the
+        token's owner, without knowing the owner's password.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListTokens(self, request, context):
-        """Lists the tokens that the caller owns, requested, may renew or may describe, sorted by id.
+        """Lists delegation tokens, sorted by id. The caller sees the tokens that it owns, has created or may renew. To see
+        another token, the caller needs the Describe permission on that token, or DescribeTokens on its owner.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RenewToken(self, request, context):
-        """Extends a token's validity, at most until its `max_time_ms`. Only the token's owner and the users in its `renewers`
-        list may do this. Fails with NOT_FOUND for an unknown token.
+        """Postpones a delegation token's expiry, at most until the final date (`max_time_ms`) that was fixed at its creation.
+        Only the token's owner and the users in its `renewers` list may do this. Fails with NOT_FOUND for an unknown token.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -152,15 +158,16 @@ class SecurityServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def CreateAcls(self, request, context):
-        """Creates ACLs, and ignores ACLs that already exist. After INVALID_ARGUMENT, the request's valid ACLs may have been
-        created.
+        """Creates ACLs, and ignores ACLs that already exist. If one ACL is invalid, the call fails with INVALID_ARGUMENT, but
+        may still have created the other ACLs.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteAcls(self, request, context):
-        """Deletes the ACLs that match exactly, and ignores ACLs that do not exist.
+        """Deletes each stored ACL that equals one of the request's ACLs in every field. Naming an ACL that does not exist is
+        not an error.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -174,8 +181,8 @@ class SecurityServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def UpdateQuotas(self, request, context):
-        """Changes the quotas of one user, client id or address atomically. Fails with INVALID_ARGUMENT if a change is
-        invalid.
+        """Changes the quotas of one user, client id (the name that a client reports for itself) or IP address. Either all of
+        the request's changes take effect, or none does. Fails with INVALID_ARGUMENT if a change is invalid.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -253,11 +260,13 @@ def add_SecurityServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class SecurityService:
-    """Manages users, delegation tokens, ACLs and quotas. Kafka's tools manage the same data. You can call any node.
+    """Manages users, delegation tokens (temporary credentials), ACLs and quotas. Kafka's command-line tools see and change
+    the same users, tokens, ACLs and quotas. You can call any node.
 
     The ACL methods fail with FAILED_PRECONDITION (SECURITY_DISABLED) if the cluster is not configured to enforce ACLs.
-    The token methods fail with FAILED_PRECONDITION if `delegation.token.secret.key` is not set. They also reject callers
-    that are anonymous or authenticated with a delegation token.
+    The token methods fail with FAILED_PRECONDITION if the nodes lack the setting `delegation.token.secret.key`, the
+    secret from which token passwords are computed. The token methods also reject anonymous callers. They reject callers
+    who authenticated with a delegation token too, because such callers could otherwise extend their own access forever.
     """
 
     @staticmethod

@@ -8,14 +8,15 @@ from odradek.v1 import topic_service_pb2 as odradek_dot_v1_dot_topic__service__p
 
 
 class TopicServiceStub:
-    """Creates, lists and deletes topics and partitions. You can call any node. Calls fail with UNAVAILABLE (NOT_CONTROLLER)
-    while the cluster has no active controller, and can be retried.
+    """Creates, lists and deletes topics, lists and adds partitions, and deletes old records. You can call any node. Calls
+    fail with UNAVAILABLE (NOT_CONTROLLER) while the cluster has no active controller, and can be retried.
 
-    In all services, administrative calls wait while a controller or coordinator is being elected. The node stops waiting
-    shortly before the call's deadline, so that it can still tell you why the call failed. A call that creates or deletes
-    something ends with DEADLINE_EXCEEDED if its outcome is unknown.
+    In all services, calls that manage the cluster, such as CreateTopic, wait while a controller or coordinator is being
+    elected. The node stops waiting shortly before the call's deadline, so that it can still tell you why the call
+    failed. If the node cannot tell whether a creation or deletion took effect, the call ends with DEADLINE_EXCEEDED.
 
-    Kafka's internal topics `__consumer_offsets` and `__transaction_state` are not listed, and you cannot write to them.
+    The topic names `__consumer_offsets` and `__transaction_state` are reserved, because Kafka uses them for its own
+    bookkeeping. ListTopics omits these topics, and you cannot write to them.
     """
 
     def __init__(self, channel):
@@ -62,14 +63,15 @@ class TopicServiceStub:
 
 
 class TopicServiceServicer:
-    """Creates, lists and deletes topics and partitions. You can call any node. Calls fail with UNAVAILABLE (NOT_CONTROLLER)
-    while the cluster has no active controller, and can be retried.
+    """Creates, lists and deletes topics, lists and adds partitions, and deletes old records. You can call any node. Calls
+    fail with UNAVAILABLE (NOT_CONTROLLER) while the cluster has no active controller, and can be retried.
 
-    In all services, administrative calls wait while a controller or coordinator is being elected. The node stops waiting
-    shortly before the call's deadline, so that it can still tell you why the call failed. A call that creates or deletes
-    something ends with DEADLINE_EXCEEDED if its outcome is unknown.
+    In all services, calls that manage the cluster, such as CreateTopic, wait while a controller or coordinator is being
+    elected. The node stops waiting shortly before the call's deadline, so that it can still tell you why the call
+    failed. If the node cannot tell whether a creation or deletion took effect, the call ends with DEADLINE_EXCEEDED.
 
-    Kafka's internal topics `__consumer_offsets` and `__transaction_state` are not listed, and you cannot write to them.
+    The topic names `__consumer_offsets` and `__transaction_state` are reserved, because Kafka uses them for its own
+    bookkeeping. ListTopics omits these topics, and you cannot write to them.
     """
 
     def ListTopics(self, request, context):
@@ -89,7 +91,7 @@ class TopicServiceServicer:
 
     def CreateTopic(self, request, context):
         """Creates a topic. Fails with ALREADY_EXISTS (TOPIC_ALREADY_EXISTS) if the name is taken. Fails with INVALID_ARGUMENT
-        if the name, a count, the replica assignment or a setting is not allowed.
+        if a field has an invalid value, such as a replication factor above the number of brokers.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -104,15 +106,17 @@ class TopicServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListPartitions(self, request, context):
-        """Lists the partitions of one topic or of all topics, in order. Fails with NOT_FOUND for an unknown topic.
+        """Lists the partitions of one topic or of all topics, sorted by topic name and partition number. Fails with NOT_FOUND
+        for an unknown topic.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CreatePartitions(self, request, context):
-        """Adds partitions to a topic. Keys may map to different partitions afterwards. Fails with NOT_FOUND for an unknown
-        topic, and with INVALID_ARGUMENT (INVALID_PARTITIONS) unless the count increases.
+        """Adds partitions to a topic. Afterwards, a key's new records may go to a different partition than its old records,
+        so consumers can read them out of order. Fails with NOT_FOUND for an unknown topic, and with INVALID_ARGUMENT
+        (INVALID_PARTITIONS) if `partition_count` is not higher than the current number of partitions.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -120,8 +124,8 @@ class TopicServiceServicer:
 
     def DeleteRecords(self, request, context):
         """Deletes the records before an offset. Fails with NOT_FOUND for an unknown partition, and with OUT_OF_RANGE for an
-        offset beyond its end. Fails with FAILED_PRECONDITION (POLICY_VIOLATION) if the topic's `cleanup.policy` does not
-        include "delete".
+        offset beyond its end. Fails with FAILED_PRECONDITION (POLICY_VIOLATION) if the topic uses only compaction, that
+        is, if its setting `cleanup.policy` does not include "delete".
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -174,14 +178,15 @@ def add_TopicServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class TopicService:
-    """Creates, lists and deletes topics and partitions. You can call any node. Calls fail with UNAVAILABLE (NOT_CONTROLLER)
-    while the cluster has no active controller, and can be retried.
+    """Creates, lists and deletes topics, lists and adds partitions, and deletes old records. You can call any node. Calls
+    fail with UNAVAILABLE (NOT_CONTROLLER) while the cluster has no active controller, and can be retried.
 
-    In all services, administrative calls wait while a controller or coordinator is being elected. The node stops waiting
-    shortly before the call's deadline, so that it can still tell you why the call failed. A call that creates or deletes
-    something ends with DEADLINE_EXCEEDED if its outcome is unknown.
+    In all services, calls that manage the cluster, such as CreateTopic, wait while a controller or coordinator is being
+    elected. The node stops waiting shortly before the call's deadline, so that it can still tell you why the call
+    failed. If the node cannot tell whether a creation or deletion took effect, the call ends with DEADLINE_EXCEEDED.
 
-    Kafka's internal topics `__consumer_offsets` and `__transaction_state` are not listed, and you cannot write to them.
+    The topic names `__consumer_offsets` and `__transaction_state` are reserved, because Kafka uses them for its own
+    bookkeeping. ListTopics omits these topics, and you cannot write to them.
     """
 
     @staticmethod

@@ -8,17 +8,19 @@ from odradek.v1 import transaction_service_pb2 as odradek_dot_v1_dot_transaction
 
 
 class TransactionServiceStub:
-    """Runs transactions, which commit records and group offsets together or not at all. You can call any node. If your
-    program only reads, transforms and writes records, `Transact` on a Consume stream is simpler.
+    """Runs transactions, in which written records and a consumer group's new offsets take effect together or not at all.
+    You can call any node. If your program only reads, transforms and writes records, sending `Transact` requests on a
+    RecordService.Consume stream is simpler.
 
-    A producer calls InitTransactions once. A transaction begins with its first Publish, Produce or SendOffsets.
-    CommitTransaction and AbortTransaction end it, and return the `Transaction` to use next.
+    A producer calls InitTransactions once. There is no call to begin a transaction. It begins when you first pass the
+    returned `Transaction` to RecordService.Publish, LogService.Produce or SendOffsets. CommitTransaction and
+    AbortTransaction end it, and return the `Transaction` to use next.
 
     After UNAVAILABLE, DEADLINE_EXCEEDED or a broken connection, repeat the call unchanged. After ABORTED
-    (PRODUCER_FENCED, INVALID_PRODUCER_ID_MAPPING), the producer must stop, because its id has expired or another
-    producer has taken it. If a write fails with ABORTED (INVALID_PRODUCER_EPOCH), the cause may be just a transaction
-    timeout, from which the producer can recover. In that case, abort the transaction, and continue if the abort
-    succeeds.
+    (PRODUCER_FENCED, INVALID_PRODUCER_ID_MAPPING), the producer must stop, because another producer has taken over its
+    transactional id, or the cluster has forgotten that id after long disuse. If a write fails with ABORTED
+    (INVALID_PRODUCER_EPOCH), the transaction may only have timed out. Call AbortTransaction to find out: if that call
+    succeeds, start the next transaction, and if it fails with ABORTED, stop the producer.
     """
 
     def __init__(self, channel):
@@ -65,43 +67,47 @@ class TransactionServiceStub:
 
 
 class TransactionServiceServicer:
-    """Runs transactions, which commit records and group offsets together or not at all. You can call any node. If your
-    program only reads, transforms and writes records, `Transact` on a Consume stream is simpler.
+    """Runs transactions, in which written records and a consumer group's new offsets take effect together or not at all.
+    You can call any node. If your program only reads, transforms and writes records, sending `Transact` requests on a
+    RecordService.Consume stream is simpler.
 
-    A producer calls InitTransactions once. A transaction begins with its first Publish, Produce or SendOffsets.
-    CommitTransaction and AbortTransaction end it, and return the `Transaction` to use next.
+    A producer calls InitTransactions once. There is no call to begin a transaction. It begins when you first pass the
+    returned `Transaction` to RecordService.Publish, LogService.Produce or SendOffsets. CommitTransaction and
+    AbortTransaction end it, and return the `Transaction` to use next.
 
     After UNAVAILABLE, DEADLINE_EXCEEDED or a broken connection, repeat the call unchanged. After ABORTED
-    (PRODUCER_FENCED, INVALID_PRODUCER_ID_MAPPING), the producer must stop, because its id has expired or another
-    producer has taken it. If a write fails with ABORTED (INVALID_PRODUCER_EPOCH), the cause may be just a transaction
-    timeout, from which the producer can recover. In that case, abort the transaction, and continue if the abort
-    succeeds.
+    (PRODUCER_FENCED, INVALID_PRODUCER_ID_MAPPING), the producer must stop, because another producer has taken over its
+    transactional id, or the cluster has forgotten that id after long disuse. If a write fails with ABORTED
+    (INVALID_PRODUCER_EPOCH), the transaction may only have timed out. Call AbortTransaction to find out: if that call
+    succeeds, start the next transaction, and if it fails with ABORTED, stop the producer.
     """
 
     def InitTransactions(self, request, context):
         """Makes the caller the only producer that may use a transactional id, the name that identifies a producer across
         restarts. The id's previous producer can no longer write, and its open transaction is aborted. Fails with
-        INVALID_ARGUMENT (INVALID_TRANSACTION_TIMEOUT) if the timeout is not allowed.
+        INVALID_ARGUMENT (INVALID_TRANSACTION_TIMEOUT) if `timeout_ms` is out of range.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SendOffsets(self, request, context):
-        """Adds a group's offsets to the transaction, so that they are committed with it. ABORTED (ILLEGAL_GENERATION) means
-        that the member may have lost its partitions. In that case, abort and read again from the committed offsets.
+        """Adds a consumer group's new read positions to the transaction, so that they are saved only if the transaction
+        commits. ABORTED (ILLEGAL_GENERATION) means that the group has rebalanced, so another consumer may now have your
+        partitions. In that case, abort the transaction, and read again from the group's committed offsets.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CommitTransaction(self, request, context):
-        """Commits the transaction. Call it only after all writes have succeeded. The records become visible shortly after the
-        response.
+        """Commits the transaction. Call it only after all writes have succeeded. Consumers with
+        ISOLATION_LEVEL_READ_COMMITTED see the records shortly after the response.
 
-        If a commit gets no response, repeat the commit and never abort. If the repeated commit fails with ABORTED, the
-        outcome stays unknown. FAILED_PRECONDITION (INVALID_TXN_STATE) means that the transaction is empty, aborted or
-        timed out. Abort such a transaction before you start the next.
+        If a commit gets no response, repeat the commit and never abort, because the first attempt may have succeeded. If
+        the repeated commit fails with ABORTED, you cannot tell whether the first attempt succeeded. FAILED_PRECONDITION
+        (INVALID_TXN_STATE) means that the transaction contains no writes or offsets, was aborted, or has timed out. In
+        each of these cases, call AbortTransaction before you start the next transaction.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -130,9 +136,9 @@ class TransactionServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def TerminateTransaction(self, request, context):
-        """Lets an administrator abort an open transaction and block its producer from further writes. A simultaneous commit
-        may still succeed. Fails with NOT_FOUND for an unknown id. If no transaction is open, the call changes nothing and
-        fails with FAILED_PRECONDITION (INVALID_TXN_STATE).
+        """Lets an administrator abort an open transaction and block its producer from further writes. If the producer commits
+        at the same moment, the transaction may be committed instead. Fails with NOT_FOUND for an unknown id. If no
+        transaction is open, the call changes nothing and fails with FAILED_PRECONDITION (INVALID_TXN_STATE).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -185,17 +191,19 @@ def add_TransactionServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class TransactionService:
-    """Runs transactions, which commit records and group offsets together or not at all. You can call any node. If your
-    program only reads, transforms and writes records, `Transact` on a Consume stream is simpler.
+    """Runs transactions, in which written records and a consumer group's new offsets take effect together or not at all.
+    You can call any node. If your program only reads, transforms and writes records, sending `Transact` requests on a
+    RecordService.Consume stream is simpler.
 
-    A producer calls InitTransactions once. A transaction begins with its first Publish, Produce or SendOffsets.
-    CommitTransaction and AbortTransaction end it, and return the `Transaction` to use next.
+    A producer calls InitTransactions once. There is no call to begin a transaction. It begins when you first pass the
+    returned `Transaction` to RecordService.Publish, LogService.Produce or SendOffsets. CommitTransaction and
+    AbortTransaction end it, and return the `Transaction` to use next.
 
     After UNAVAILABLE, DEADLINE_EXCEEDED or a broken connection, repeat the call unchanged. After ABORTED
-    (PRODUCER_FENCED, INVALID_PRODUCER_ID_MAPPING), the producer must stop, because its id has expired or another
-    producer has taken it. If a write fails with ABORTED (INVALID_PRODUCER_EPOCH), the cause may be just a transaction
-    timeout, from which the producer can recover. In that case, abort the transaction, and continue if the abort
-    succeeds.
+    (PRODUCER_FENCED, INVALID_PRODUCER_ID_MAPPING), the producer must stop, because another producer has taken over its
+    transactional id, or the cluster has forgotten that id after long disuse. If a write fails with ABORTED
+    (INVALID_PRODUCER_EPOCH), the transaction may only have timed out. Call AbortTransaction to find out: if that call
+    succeeds, start the next transaction, and if it fails with ABORTED, stop the producer.
     """
 
     @staticmethod
