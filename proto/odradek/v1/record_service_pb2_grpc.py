@@ -74,9 +74,10 @@ class RecordServiceServicer:
         Publish. A failed call's status details contain a `google.rpc.ErrorInfo`, whose `metadata["records"]` says how many
         records were written before the failure.
 
-        After a broken connection, the number of written records is unknown. With a `producer_name`, you can safely repeat
-        a whole stream of up to five requests. Repeating a longer stream can duplicate records, because a partition
-        remembers only a producer's last five batches. Use Publish if you must avoid such duplicates.
+        After a broken connection, the number of written records is unknown. Repeating the stream without a `producer_name`
+        can duplicate records. With a `producer_name`, the repeat fails with ABORTED if the first attempt wrote more than
+        five batches to one partition. Each request makes at least one batch per partition that it writes to, and large
+        requests make several. Use Publish if you need reliable retries.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
