@@ -20,8 +20,7 @@ from odradek.node.config.definitions import (
     is_foreign,
     plain_name,
 )
-from odradek.node.config.row import Support, UpdateMode
-from odradek.node.config.tables.network import RACK_AWARE_SELECTOR
+from odradek.node.config.row import RACK_AWARE_SELECTOR, Support, UpdateMode
 from odradek.proto.kafka.config_types import ConfigDefinition, split_list
 from odradek.storage.log_config import topic_definitions
 

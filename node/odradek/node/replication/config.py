@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Self
 
 from odradek.node.config import NodeConfig
-from odradek.node.config.tables.network import RACK_AWARE_SELECTOR
+from odradek.node.config.row import RACK_AWARE_SELECTOR
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """The settings of replication come from the node's."""
 
 from odradek.node.config import NodeConfig
-from odradek.node.config.tables.network import RACK_AWARE_SELECTOR
+from odradek.node.config.row import RACK_AWARE_SELECTOR
 from odradek.node.replication.config import ReplicationConfig
 
 

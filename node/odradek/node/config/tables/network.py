@@ -10,8 +10,6 @@ from odradek.node.config.row import (
     Row,
 )
 
-RACK_AWARE_SELECTOR = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
-
 ROWS = (
     Row("advertised.listeners", "LIST", None, "nonempty", SUPPORTED,
         doc="Addresses that Kafka clients are told to use for this node, as `NAME://host:port`. If it is not set,"
