@@ -142,7 +142,11 @@ MUTANTS = [
     Mutant(share.share_replaced_leader_delivers_on, scenario="tests/apis/test_share_leaders.py"),
     Mutant(share.share_permissions_of_a_connection_outlast_their_acls, scenario=_SHARE_FRAMES),
     Mutant(share.share_partition_stays_empty_after_a_release, scenario=_SHARE_FRAMES),
-    Mutant(share.share_renewal_does_not_extend_the_lock, 30, conditions=_SHARE),
+    Mutant(
+        share.share_renewal_does_not_extend_the_lock,
+        scenario="tests/unit/node/api/kafka/handlers/test_share_fetch.py"
+        "::test_a_lock_expires_unless_it_is_renewed",
+    ),
     Mutant(share.share_session_end_releases_the_records_of_all_members, 30, conditions=_SHARE),
     Mutant(share.share_record_that_was_not_sent_counts_as_delivered, 30, conditions=_SHARE),
     Mutant(share.share_record_early_after_a_clock_went_back, 60, conditions=_SHARE),

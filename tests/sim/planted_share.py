@@ -266,8 +266,10 @@ def share_aborted_records_counted(patch: Patches) -> None:
 def share_unmatched_records_counted_as_lost(patch: Patches) -> None:
     original = QueueIndex.backlog
 
-    def unbound(self: QueueIndex, selection: Any, end: int, now_ms: int) -> Any:
-        return original(self, selection if now_ms else selection._replace(bindings=None), end, now_ms)
+    def unbound(self: QueueIndex, selection: Any, end: int, now_ms: int, **options: Any) -> Any:
+        return original(
+            self, selection if now_ms else selection._replace(bindings=None), end, now_ms, **options
+        )
 
     patch.setattr(QueueIndex, "backlog", unbound)
 
