@@ -77,7 +77,8 @@ class EventStore(Generic[S]):
     * `aggregate`: the `Aggregate` that defines how events change the state.
     * `snapshots`: where the method `snapshot` saves copies of the states, such as a `SnapshotTopic`. With these copies,
       a restarted store needs to read only the newer events.
-    * `partitions`: the partition numbers to load, if you divide the aggregates among processes. The default is all.
+    * `partitions`: the partition numbers to load; the default is all. An aggregate's partition is the one that
+      `Producer` chooses when the aggregate's id is the key. The store raises ValueError for other aggregates.
 
     Open the store with `async with`, which loads the snapshots and replays the later events. Several processes may
     write to the same aggregate, because the store detects conflicting writes.
