@@ -114,7 +114,7 @@ class Step:
 
 class Saga:
     """Defines a saga: a workflow whose `steps` run in order, and are undone if a later step fails. Do not rename or
-    remove steps while sagas are running. `name` is your own label for the workflow."""
+    remove steps while sagas are running. Runners with the same topic and saga `name` share the work."""
 
     def __init__(self, name: str, steps: Sequence[Step]) -> None:
         self.name = check_name("the name of a saga", name)
