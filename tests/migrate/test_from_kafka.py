@@ -53,6 +53,7 @@ class Shop:
 
     def __init__(self, cluster):
         self.committed, self.steps = [], 0
+        self.sends_offsets = True
         self._random, self._open = random.Random(1), {}
         committed_offset(cluster, "pipeline")  # a producer can hang if the group has no coordinator yet
         with contextlib.closing(confluent.consumer(cluster, "pipeline")) as member:
@@ -100,7 +101,8 @@ class Shop:
         producer, values = self._producers[index], self._open.pop(index)
         try:
             offset = TopicPartition("shop.orders", 0, self.steps // 10, f"step {self.steps}")
-            producer.send_offsets_to_transaction([offset], self._group, PATIENCE_S)
+            if self.sends_offsets:
+                producer.send_offsets_to_transaction([offset], self._group, PATIENCE_S)
             if self._random.random() < 0.7:
                 producer.commit_transaction(PATIENCE_S)
                 self.committed += values
@@ -136,7 +138,7 @@ def await_empty_groups(cluster):
     wait_for(lambda: states() == {"Empty"}, "groups without members")
 
 
-def copy_under_kills(kafka, target, copy):
+def copy_under_kills(kafka, target, copy, shop):
     def await_progress():
         before = stored_bytes(target, "shop.orders")
         wait_for(lambda: stored_bytes(target, "shop.orders") > before + 15_000, "more copied records", copy)
@@ -146,6 +148,7 @@ def copy_under_kills(kafka, target, copy):
         await_progress()
         copy.kill()
         copy.start()
+    shop.sends_offsets = False  # librdkafka can hang in that call after a broker has failed
     for cluster, victim in (kafka, kafka.leader_of("shop.orders")), (target, 1), (target, 2):
         await_progress()
         cluster.kill(victim)
@@ -176,7 +179,7 @@ def test_three_brokers_move_under_transactions_compaction_and_kills(brokers, tmp
             await_compaction(kafka, "shop.stock")
             assert "shop.stock" in move.run("plan")
             with Program(move.command("copy"), tmp_path / "copy.log") as copy:
-                copy_under_kills(kafka, target, copy)
+                copy_under_kills(kafka, target, copy, shop)
             assert "shop." in move.run("finish", status=1)
         wait_for(lambda: all(is_settled(kafka, topic) for topic in TOPICS), "the last markers")
         move.run("finish")
