@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.docs.follow import COURSE, SKIPPED, first_blocks, matches
+from tests.docs.follow import SKIPPED, first_blocks, matches
 from tests.support.markdown import blocks
 from tests.support.places import ROOT
 
@@ -144,8 +144,7 @@ def resolves(path: Path, anchor: str) -> bool:
 
 
 def test_every_page_is_in_the_index() -> None:
-    indexes = (INDEX, ROOT / COURSE / "README.md")
-    listed = {INDEX, *(index.parent / target for index in indexes for target in links(index))}
+    listed = {INDEX, *(INDEX.parent / target for target in links(INDEX))}
     assert [page for page in PAGES if ROOT / page not in listed] == []
 
 
