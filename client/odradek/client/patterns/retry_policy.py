@@ -11,7 +11,12 @@ from odradek.client.patterns.argument_checks import check_like, check_number
 
 log = logging.getLogger(__name__)
 
-_DEFAULT_MAX_DELAY_MS: Final = 60_000
+
+class _Default(int):
+    """A default value that can be told from the same number given by the caller."""
+
+
+_DEFAULT_MAX_DELAY_MS: Final = _Default(60_000)
 
 
 class Reject(Exception):
@@ -28,7 +33,7 @@ class RetryPolicy:
     first_delay_ms: int = 1_000
     #: Each retry multiplies the delay by this number.
     factor: float = 2.0
-    #: The limit at which the delay stops growing. If you leave the limit at its default, a longer `first_delay_ms`
+    #: The limit at which the delay stops growing. If you do not pass a limit, a longer `first_delay_ms`
     #: becomes the limit.
     max_delay_ms: int = _DEFAULT_MAX_DELAY_MS
     #: The fraction by which delays vary at random, so that retries do not all happen together.
@@ -40,8 +45,8 @@ class RetryPolicy:
             check_number(name, getattr(self, name), least)
         if self.jitter > 1:
             raise ValueError(f"jitter must be between 0 and 1, not {self.jitter}")
-        if self.max_delay_ms == _DEFAULT_MAX_DELAY_MS:
-            object.__setattr__(self, "max_delay_ms", max(self.max_delay_ms, self.first_delay_ms))
+        if self.max_delay_ms is _DEFAULT_MAX_DELAY_MS:
+            object.__setattr__(self, "max_delay_ms", max(int(self.max_delay_ms), self.first_delay_ms))
 
     def delay_ms(self, attempts: int, error: BaseException, random: Random) -> int | None:
         """Return the backoff after `attempts` failed attempts (1, 2, ...), or None if there is to be no retry."""

@@ -17,6 +17,7 @@ def test_only_a_chosen_limit_shortens_the_first_delay():
     policy = RetryPolicy(first_delay_ms=600_000, jitter=0)
     assert [policy.delay_ms(attempts, ERROR, Random(1)) for attempts in (1, 2)] == [600_000, 600_000]
     assert RetryPolicy(max_delay_ms=10, jitter=0).delay_ms(1, ERROR, Random(1)) == 10
+    assert RetryPolicy(first_delay_ms=600_000, max_delay_ms=60_000).max_delay_ms == 60_000
 
 
 def test_jitter_stays_within_its_share():
