@@ -62,6 +62,8 @@ class ProducerMetadata:
         self._refreshed_ms = 0
         self.last_error: OdradekError | None = None
         """Why the last look-up failed; None if it did not."""
+        self.may_create = False
+        """Whether the look-up in flight may create its topics. The periodic refresh must not undo a deletion."""
 
     @property
     def addresses(self) -> dict[int, str]:
@@ -110,14 +112,17 @@ class ProducerMetadata:
         """Return the topics to refresh now, if any, and note that their request is in flight."""
         if self._asked is not None or now_ms < self._not_before_ms:
             return ()
-        if self._topics and now_ms >= self._refreshed_ms + self._max_age_ms:
-            self._stale.update(dict.fromkeys(self._topics))
-        if not self._stale:
+        is_old = bool(self._topics) and now_ms >= self._refreshed_ms + self._max_age_ms
+        if not is_old and not self._stale:
             return ()
         if now_ms > self._not_before_ms + _FORGET_MS:
             self._fruitless = 0
-        self._asked = tuple(self._stale)
-        self._stale.clear()
+        self.may_create = not is_old
+        if is_old:
+            self._asked = tuple(self._topics)
+        else:
+            self._asked = tuple(self._stale)
+            self._stale.clear()
         return self._asked
 
     def next_deadline(self) -> int | None:
@@ -126,18 +131,16 @@ class ProducerMetadata:
             return None
         if self._stale:
             return self._not_before_ms
-        return self._refreshed_ms + self._max_age_ms if self._topics else None
+        return max(self._not_before_ms, self._refreshed_ms + self._max_age_ms) if self._topics else None
 
     def on_failed(self, now_ms: int, error: OdradekError) -> None:
         """Note that the Metadata request failed, and schedule its retry."""
         assert self._asked is not None, "nothing was asked"
         self.last_error = error
-        if not isinstance(
-            error, AccessDeniedError
-        ):  # or an idle producer would repeat a wrong password forever
-            self._stale.update(dict.fromkeys(self._asked))
-        else:
+        if isinstance(error, AccessDeniedError):  # an idle producer must not repeat a wrong password forever
             self._refreshed_ms = now_ms
+        elif self.may_create:  # a periodic refresh stays due by itself
+            self._stale.update(dict.fromkeys(self._asked))
         self._asked = None
         self._pause(now_ms)
 

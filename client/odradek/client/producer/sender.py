@@ -194,7 +194,7 @@ class Sender:
                 self._accumulator.on_moved([where])
 
     async def _look_up(self, topics: tuple[str, ...]) -> None:
-        request = pb.MetadataRequest(topics=topics, create_topics=True)
+        request = pb.MetadataRequest(topics=topics, create_topics=self._cluster.may_create)
         try:
             response = await self._connection.call(METADATA, request, timeout_ms=LOOK_UP_TIMEOUT_MS)
         except OdradekError as error:

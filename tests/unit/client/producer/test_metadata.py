@@ -1,5 +1,6 @@
 from random import Random
 
+from odradek.client.errors import OdradekError
 from odradek.client.producer.metadata import MAX_AGE_MS, ProducerMetadata
 from odradek.v1 import log_service_pb2 as pb
 
@@ -113,6 +114,23 @@ def test_a_look_up_of_one_topic_does_not_postpone_the_refresh_of_the_others():
     assert view.due(MAX_AGE_MS) == ("t",)
     view.on_metadata(answer({0: (1, 5), 1: (1, 0)}), MAX_AGE_MS)
     assert (view.partition_count("t"), view.next_deadline()) == (2, 2 * MAX_AGE_MS)
+
+
+def test_the_periodic_refresh_creates_no_topic_even_when_it_is_retried():
+    view = view_of(answer({0: (1, 5)}))
+    view.mark_stale("new")
+    assert (view.due(MAX_AGE_MS), view.may_create) == (("t",), False)
+    view.on_failed(MAX_AGE_MS, OdradekError("UNAVAILABLE", "down"))
+    assert (view.due(MAX_AGE_MS + 1_000), view.may_create) == (("t",), False)
+    view.on_metadata(unknown("t"), MAX_AGE_MS + 1_000)
+    assert (view.due(MAX_AGE_MS + 2_000), view.may_create) == (("new",), True)
+
+
+def test_a_failed_periodic_refresh_backs_off():
+    view = view_of(answer({0: (1, 5)}))
+    view.due(MAX_AGE_MS)
+    view.on_failed(MAX_AGE_MS, OdradekError("UNAVAILABLE", "down"))
+    assert MAX_AGE_MS < view.next_deadline() < MAX_AGE_MS + 1_000
 
 
 def test_records_without_a_key_go_where_somebody_leads():

@@ -10,15 +10,19 @@ import grpc
 import pytest
 from tests.unit.client.fake_node import FakeLog, FakeNode
 
+from odradek.client import Admin
 from odradek.client.errors import (
     ClosedError,
     DeliveryTimeoutError,
     RecordTooLargeError,
+    UnknownTopicError,
 )
+from odradek.client.producer.metadata import ProducerMetadata
 from odradek.client.producer.producer import Producer
 from odradek.client.records import RecordMetadata
 from odradek.proto.kafka.partitioner import partition_for
 from odradek.proto.kafka.record_batch import parse_header
+from odradek.testing import Broker
 from odradek.v1 import record_pb2
 
 
@@ -64,6 +68,22 @@ async def test_flush_waits_for_records_whose_topic_is_being_created():
         promise = await producer.send("t", b"v")
         await producer.flush()
         assert promise.done()
+
+
+async def test_only_a_send_creates_a_deleted_topic_again(monkeypatch):
+    # The age must stay above the longest backoff between two look-ups.
+    monkeypatch.setitem(ProducerMetadata.__init__.__kwdefaults__, "max_age_ms", 600)
+    async with (
+        Broker(grpc=True) as broker,
+        Producer(broker.grpc_servers) as producer,
+        Admin(broker.grpc_servers) as admin,
+    ):
+        await producer.publish("t", b"first")
+        await admin.delete_topic("t")
+        await asyncio.sleep(1)
+        with pytest.raises(UnknownTopicError):
+            await admin.get_topic("t")
+        assert (await producer.publish("t", b"second")).offset == 0
 
 
 # -- what breaks
