@@ -129,7 +129,7 @@ class RecordAccumulator:
 
         If the partitioner raises, the error propagates and nothing is added."""
         known = self._topics.get(topic)
-        if known is None:
+        if known is None or not known.partition_count:
             self._waiting.setdefault(topic, []).append(WaitingRecord(partition, entry, size, promise, now_ms))
             self._cluster.mark_stale(topic)
             return True
@@ -221,15 +221,17 @@ class RecordAccumulator:
         for topic, partition_count in known.items():
             if partition_count == 0:
                 continue
-            found = self._topics.get(topic)
-            if found is None:
-                self._topics[topic] = _TopicQueues(partition_count)
-                for waiting in self._waiting.pop(topic, ()):
-                    self._append_waiting(topic, waiting)
-            else:
-                found.partition_count = partition_count
-                self._fail_missing_partitions(found, now_ms)
+            found = self._topics.setdefault(topic, _TopicQueues(partition_count))
+            if found.partition_count != partition_count:
+                found.partition_count, found.sticky = partition_count, None
+            self._fail_missing_partitions(found, now_ms)
+            for waiting in self._waiting.pop(topic, ()):
+                self._append_waiting(topic, waiting)
         for topic, error in refused.items():
+            if isinstance(error, UnknownTopicError) and topic in self._topics:
+                # New records wait, because a deleted topic may return with fewer partitions. The queues keep their
+                # sequence numbers, because the response may come from a node with old metadata.
+                self._topics[topic].partition_count = 0
             waiting_here = self._waiting.get(topic)
             if not waiting_here:
                 continue

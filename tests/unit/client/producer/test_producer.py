@@ -78,12 +78,15 @@ async def test_only_a_send_creates_a_deleted_topic_again(monkeypatch):
         Producer(broker.grpc_servers) as producer,
         Admin(broker.grpc_servers) as admin,
     ):
+        await admin.create_topic("t", partition_count=20)
         await producer.publish("t", b"first")
         await admin.delete_topic("t")
         await asyncio.sleep(1)
         with pytest.raises(UnknownTopicError):
             await admin.get_topic("t")
-        assert (await producer.publish("t", b"second")).offset == 0
+        # The new topic has one partition, and the producer must not choose among the old twenty.
+        sent = [await producer.send("t", b"next", key) for key in (None, b"a", b"b")]
+        assert [(await one).offset for one in sent] == [0, 1, 2]
 
 
 # -- what breaks
