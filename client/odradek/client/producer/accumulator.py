@@ -237,6 +237,8 @@ class RecordAccumulator:
                 continue
             self._cluster.mark_stale(topic)
             if isinstance(error, UnknownTopicError):
+                if topic in self._topics:
+                    continue  # the records wait until their delivery timeout, like the topic's batches
                 # The topic may be in the middle of its creation.
                 late = now_ms - UNKNOWN_TOPIC_PATIENCE_MS
                 count = sum(1 for waiting in waiting_here if waiting.since_ms <= late)
@@ -299,10 +301,9 @@ class RecordAccumulator:
         """Whether all batches that existed when `flush` returned `mark` are acknowledged or have failed."""
         return not any(batch.id <= mark for queue in self._active for batch in queue.batches())
 
-    @property
-    def has_waiting(self) -> bool:
-        """Whether any record waits for the metadata of its topic."""
-        return bool(self._waiting)
+    def has_waiting(self, sent_by_ms: int) -> bool:
+        """Whether a record that was sent by this time still waits for the metadata of its topic."""
+        return any(waiting[0].since_ms <= sent_by_ms for waiting in self._waiting.values())
 
     def drain(self, now_ms: int) -> list[ProduceCall]:
         """Return the Produce calls to send now. The sender must report each batch's outcome and each call's end."""

@@ -465,15 +465,16 @@ class Producer(Generic[V, K]):
         if self._sender is None or self._is_closed:
             return
         check_loop(self._loop)
+        began_ms = monotonic_ns() // 1_000_000
         while True:
-            has_waiting = self._accumulator.has_waiting
+            has_waiting = self._accumulator.has_waiting(began_ms)
             mark = self._accumulator.flush()
             self._sender.wake()
             while not self._accumulator.is_flushed(mark):
                 await self._next_progress()
             if not has_waiting:
                 return
-            if self._accumulator.has_waiting:
+            if self._accumulator.has_waiting(began_ms):
                 await self._next_progress()
 
     async def close(self, *, timeout_ms: int | None = None) -> None:

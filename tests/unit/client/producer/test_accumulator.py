@@ -209,6 +209,18 @@ def test_a_topic_that_stays_unknown_does_not_exist():
     assert producing.core.freed_bytes == 10
 
 
+def test_records_for_a_deleted_topic_wait_for_its_new_partitions():
+    producing = Producing()
+    deleted = {"t": from_reason("UNKNOWN_TOPIC_OR_PARTITION")}
+    producing.core.on_topics({}, deleted, 0)
+    promise = producing.send(None, key=b"k")
+    assert producing.drain() == []
+    producing.core.on_topics({}, deleted, UNKNOWN_TOPIC_PATIENCE_MS)
+    assert not promise.done(), "only the delivery timeout ends the wait"
+    producing.core.on_topics({"t": 1}, {}, 0)
+    assert producing.one().queue.partition == 0
+
+
 def test_a_topic_that_is_not_allowed_fails_at_once():
     producing = Producing()
     promise = producing.send(topic="no good")

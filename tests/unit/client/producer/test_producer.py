@@ -70,6 +70,18 @@ async def test_flush_waits_for_records_whose_topic_is_being_created():
         assert promise.done()
 
 
+async def test_flush_does_not_wait_for_later_records_of_an_unknown_topic():
+    async with a_log() as (_, node), Producer(node.address, delivery_timeout_ms=200) as producer:
+        sent = [await producer.send("missing", b"v")]
+        flush = asyncio.create_task(producer.flush())
+        async with asyncio.timeout(10):
+            while not flush.done():
+                sent.append(await producer.send("missing", b"v"))
+                await asyncio.sleep(0.02)
+        assert sent[0].done()
+        await asyncio.gather(*sent, return_exceptions=True)
+
+
 async def test_only_a_send_creates_a_deleted_topic_again(monkeypatch):
     # The age must stay above the longest backoff between two look-ups.
     monkeypatch.setitem(ProducerMetadata.__init__.__kwdefaults__, "max_age_ms", 600)
