@@ -117,6 +117,7 @@ def many_tabs(run, new_profile):
     with run.row(f"Keep {TABS} tabs open, ten with live messages, for {WATCH_S} s"):
         for number in range(TABS):
             (address, text), tab = kinds[number // PROFILES], profiles[number % PROFILES].new_page()
+            tab.set_default_timeout(PATIENCE_S * 1000)  # the open tabs compete for the cores
             tab.goto(f"#/{address}")
             shows(tab, re.compile(text))
             if TOPIC in address:
