@@ -1,6 +1,6 @@
-"""The rules of the command and the console for settings that people type: units, as in `retention.ms=7d`, and warnings.
+"""The rules for settings that people type or write in a file: units, as in `retention.ms=7d`, and warnings.
 
-The cluster takes only plain numbers, as Kafka does, and the name of a setting tells their unit. A value that could mean
+The APIs take only plain numbers, as Kafka does, and the name of a setting tells their unit. A value that could mean
 two things is refused, because a retention that is shorter than intended deletes records."""
 
 from __future__ import annotations

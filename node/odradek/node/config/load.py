@@ -13,7 +13,9 @@ from typing import Final, NamedTuple
 
 from odradek.common import text_files
 from odradek.common.addresses import format_address
+from odradek.common.setting_rules import warning_of_unit, without_unit
 from odradek.node.config import jvm
+from odradek.node.config.default_amqp import default_amqp_settings
 from odradek.node.config.definitions import definition_of, is_password
 from odradek.node.config.environment import add_environment, add_jaas_file, refuse_bitnami_security
 from odradek.node.config.ignored import StartupNote, notes_on_ignored
@@ -23,15 +25,15 @@ from odradek.node.config.mistakes import super_user_warnings
 from odradek.node.config.node_config import NodeConfig
 from odradek.node.config.properties import is_damaged, read_properties
 from odradek.node.config.providers import PROVIDERS, REFERENCE, ProvidedSecret, fill_in
-from odradek.proto.kafka.config_types import OF_NAMES, ConfigError, split_list
+from odradek.proto.kafka.config_types import OF_NAMES, ConfigError, ConfigType, Secret, split_list
 
 _GRPC_SETTING: Final = "odradek.grpc.listener"
 GRPC_PORT: Final = 50051
 _HTTP_SETTING: Final = "odradek.http.listener"
 HTTP_PORT: Final = 9644
-AMQP_PORT: Final = 5672
 _PLACES: Final = ("--data", "--listen", "--grpc", "--processes")
 """The options that a node may have and still count as one without a configuration."""
+_NUMBERS: Final = (ConfigType.SHORT, ConfigType.INT, ConfigType.LONG)
 _DOTTED_NAME: Final = r"[\w-]+(\.[\w-]+)+|listeners"
 #: Invisible characters that get pasted along with a value. No setting has a use for them.
 _INVISIBLE: Final = "[\xad\u200b\u200e\u200f\u202a-\u202e\u2060\u2066-\u2069\ufeff]"
@@ -88,11 +90,11 @@ def load_config(
         given |= _of_option("--processes", "odradek.processes", processes, assigned)
         for name, one in given.items():
             _check_text(name, one)
+        notes += _convert_units(given)
         settings = {name: one.text for name, one in given.items()}
-        if file is None and all(one.source in _PLACES for one in given.values()):
-            settings |= _default_amqp_listener(NodeConfig(settings))
         if "process.roles" not in settings:
-            settings = _default_listeners(NodeConfig(settings)) | settings
+            has_settings = file is not None or any(one.source not in _PLACES for one in given.values())
+            settings = _default_listeners(NodeConfig(settings), has_settings=has_settings) | settings
         of_jvm = {name: one.text for name, one in properties.items()}
         config = NodeConfig(settings, jvm=of_jvm, alternative_passwords=alternative_passwords)
         if any(protocol.endswith("SSL") for protocol in _protocols_in_use(config)):
@@ -147,6 +149,24 @@ def _fill_in(given: dict[str, GivenSetting], environ: Mapping[str, str]) -> Iter
         has_placeholder = is_password(name) and re.search(r"\$\{[\w.-]+\}", settings[name])
         if has_placeholder or (re.search(REFERENCE, text) and not isinstance(text, ProvidedSecret)):
             warning = f"{name} is used as written: its ${{...}} names no provider of {PROVIDERS}"
+            yield StartupNote(True, with_locations(warning, given))
+
+
+def _convert_units(given: dict[str, GivenSetting]) -> Iterator[StartupNote]:
+    """Replaces values such as 7d by the numbers that their settings take, and warns of a unit that seems forgotten."""
+    for name, one in given.items():
+        known = definition_of(name)
+        if known is None or known.value.type not in _NUMBERS or hints(one.text):
+            continue
+        is_secret = isinstance(one.text, Secret)
+        try:
+            number = without_unit(name, one.text)
+        except ValueError as error:
+            if is_secret:
+                continue  # the setting's own check refuses the value without showing it
+            raise ConfigError(str(error)) from None
+        given[name] = one._replace(text=type(one.text)(number))
+        if not is_secret and (warning := warning_of_unit(name, one.text)):
             yield StartupNote(True, with_locations(warning, given))
 
 
@@ -225,12 +245,12 @@ def _listeners(listen: str, given: Mapping[str, GivenSetting]) -> str:
     return ",".join([f"{client}://{format_address(host, port)}", *kept])
 
 
-def _default_listeners(config: NodeConfig) -> dict[str, str]:
-    """Returns the settings of the gRPC and HTTP listeners that a standalone node has without asking for them.
+def _default_listeners(config: NodeConfig, *, has_settings: bool) -> dict[str, str]:
+    """Returns the settings of the gRPC, HTTP and AMQP listeners that a standalone node has without asking for them.
 
     They are not required: a default port may be in use, for example by a second node, and that must not stop the start.
     """
-    settings = {}
+    settings = default_amqp_settings(config, has_settings=has_settings)
     if not config.is_set(_GRPC_SETTING):
         settings[_GRPC_SETTING] = _default_grpc_address(config.client_listeners)
         settings["odradek.grpc.required"] = "false"
@@ -240,13 +260,6 @@ def _default_listeners(config: NodeConfig) -> dict[str, str]:
         # No earlier release had this listener for metrics, so it has the console in a cluster of any age.
         settings["odradek.http.api"] = config.http_api
     return settings
-
-
-def _default_amqp_listener(config: NodeConfig) -> dict[str, str]:
-    """Returns the settings of the AMQP listener that a node without any configuration has, for this machine only."""
-    is_usual = config.listeners[0].port not in (0, AMQP_PORT)
-    address = format_address("127.0.0.1", AMQP_PORT if is_usual else 0)
-    return {"odradek.amqp.listener": address, "odradek.amqp.required": "false"}
 
 
 def _default_http_address(config: NodeConfig) -> str:

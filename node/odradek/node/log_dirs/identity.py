@@ -7,9 +7,10 @@ partitions or a cluster id, but no metadata, would hide that data behind an empt
 other voters may have the metadata. Directories get the cluster id only when the metadata is on disk (`join_cluster`),
 so that the first start of a new node can be repeated after any crash.
 
-`meta.properties` has version 1 of Kafka's format: version, cluster.id, node.id, directory.id. A cluster id may be any
-text, as in Kafka; a node generates a UUID. A last comment line has the CRC of the others, because a flipped bit makes
-another valid id. A directory formatted by Kafka's own tool is refused, because Kafka's metadata log is not read here.
+`meta.properties` has version 1 of Kafka's format (version, cluster.id, node.id, directory.id), and the release of the
+node's first start. A cluster id may be any text, as in Kafka; a node generates a UUID. A last comment line has the CRC
+of the others, because a flipped bit makes another valid id. A directory formatted by Kafka's own tool is refused,
+because Kafka's metadata log is not read here.
 
 Source: Kafka's MetaProperties and StorageTool (KIP-858)."""
 
@@ -26,6 +27,8 @@ from collections.abc import Callable, Mapping, Sequence, Set
 from typing import Final, NamedTuple
 
 from odradek.common import text_files
+from odradek.common.version import VERSION
+from odradek.node.config.default_amqp import CREATED_BY
 from odradek.node.config.mistakes import check_new_directory
 from odradek.node.config.properties import format_properties, parse_properties
 from odradek.proto.kafka.config_types import ConfigError
@@ -78,6 +81,7 @@ class _Meta(NamedTuple):
     cluster_id: str
     node_id: str
     directory_id: str | None
+    created_by: str = ""
 
 
 class _Content(NamedTuple):
@@ -256,9 +260,11 @@ def identify(
         log.info("this is a new node: %s had no data", ", ".join(map(os.path.abspath, found)))
     elif holder not in (None, planned):
         log.info("the metadata stays in %s, where it was found; the settings name %s", holder, planned)
+    # A directory that is added later is as old as the node.
+    created_by = min((meta.created_by for meta in metas.values()), default=VERSION)
     ids: dict[str, bytes] = {}
     for directory in found:
-        meta = metas.get(directory) or _Meta("", str(node_id), None)
+        meta = metas.get(directory) or _Meta("", str(node_id), None, created_by)
         if meta.directory_id is None:
             meta = meta._replace(directory_id=format_uuid(new_uuid()))
             _initialise(disk, directory, meta)
@@ -432,7 +438,12 @@ def _parse_meta(directory: str, properties: Mapping[str, str]) -> _Meta:
             parse_uuid(directory_id)
         except ValueError:
             raise ConfigError(f"{where} has a directory.id that is not a UUID: {directory_id}") from None
-    return _Meta(properties.get("cluster.id", ""), properties["node.id"], directory_id or None)
+    return _Meta(
+        cluster_id=properties.get("cluster.id", ""),
+        node_id=properties["node.id"],
+        directory_id=directory_id or None,
+        created_by=properties.get(CREATED_BY, ""),
+    )
 
 
 def _check_together(found: Mapping[str, _Meta], node_id: int, cluster_id: str | None) -> None:
@@ -473,5 +484,7 @@ def _write(disk: Disk, directory: str, meta: _Meta) -> None:
         del properties["cluster.id"]
     if meta.directory_id is not None:
         properties["directory.id"] = meta.directory_id
+    if meta.created_by:
+        properties[CREATED_BY] = meta.created_by
     data = format_properties(properties).encode("ascii")
     replace_file(disk, f"{directory}/{META_PROPERTIES}", data + _CRC_LINE + _crc_of(data) + b"\n")

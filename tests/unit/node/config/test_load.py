@@ -226,12 +226,31 @@ def test_a_chosen_http_listener_replaces_the_default_and_is_required(text, addre
     assert (config.http_listener, config.http_required) == (address, True)
 
 
-def test_only_a_node_without_settings_opens_amqp_unasked(tmp_path):
-    alone = load_config(data="d", listen="0.0.0.0:9092").config
-    assert (alone.amqp_listener, alone.amqp_required) == (("127.0.0.1", 5672), False)
-    (empty := tmp_path / "server.properties").touch()
-    for given in {"file": str(empty)}, {"assignments": ["node.id=1"]}, {"environ": {"KAFKA_NODE_ID": "1"}}:
-        assert load_config(**given).config.amqp_listener is None
+def test_units_work_in_a_file_in_variables_and_in_options(tmp_path):
+    (file := tmp_path / "server.properties").write_text("log.retention.hours=7d\nbroker.rack=7d\n")
+    environ = {"KAFKA_LOG_RETENTION_BYTES": "10GiB"}
+    config = load_config(file=str(file), environ=environ, assignments=["log.roll.ms= 90min"]).config
+    names = "log.retention.hours", "log.retention.bytes", "log.roll.ms", "broker.rack"
+    assert [config.value(name) for name in names] == [168, 10 << 30, 5_400_000, "7d"]
+
+
+@pytest.mark.parametrize(
+    ("assignment", "words"),
+    [
+        ("log.retention.ms=6m", "ambiguous"),
+        ("log.retention.hours=90min", "only whole hours"),
+        ("log.retention.ms=1GiB", "is a time"),
+        ("num.partitions=3d", "whole number"),
+    ],
+)
+def test_a_wrong_unit_is_refused_with_its_place(assignment, words):
+    with pytest.raises(ConfigError, match=rf"{words}.*\(--set\)"):
+        load_config(assignments=[assignment])
+
+
+def test_a_unit_that_seems_forgotten_gets_a_warning():
+    (note,) = load_config(assignments=["log.retention.ms=7"]).notes
+    assert note.is_warning and "as in 7d" in note.text
 
 
 def test_grpc_is_spoken_beside_the_clients_unless_somebody_says_otherwise():

@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from odradek.common.version import VERSION
 from odradek.node.config.properties import format_properties, parse_properties
 from odradek.node.log_dirs.identity import (
     claim_directories,
@@ -73,6 +74,7 @@ def test_empty_directories_are_initialised_and_recognised_again():
     disk = _disk("a", "b")
     first = identify(disk, ["a", "b"], node_id=3, new_uuid=_uuids())
     assert _meta(disk, "a") == {
+        "odradek.created.by": VERSION,
         "version": "1",
         "node.id": "3",
         "directory.id": format_uuid((1).to_bytes(16, "big")),

@@ -165,9 +165,7 @@ async def _set(options: argparse.Namespace) -> int:
 
 
 async def _warn_of_unknown(admin: Admin, names: list[str]) -> None:
-    """Warn of names that are no broker settings. As in Kafka, the cluster stores them without an error."""
-    from difflib import get_close_matches
-
+    """Warn of names that are no broker settings. As in Kafka, the cluster stores them: a tool may read them."""
     from odradek.client.descriptions import ConfigResource
     from odradek.client.errors import OdradekError
 
@@ -175,18 +173,11 @@ async def _warn_of_unknown(admin: Admin, names: list[str]) -> None:
         node_id = (await admin.get_cluster()).answered_by
         # A node also lists the unknown names that it stores, as sensitive and without documentation.
         listed = admin.list_configs(ConfigResource.node(node_id))
-        known = {one.name: one async for one in listed if one.documentation or not one.sensitive}
+        known = {one.name async for one in listed if one.documentation or not one.sensitive}
         for name in names:
-            if name in known or _OF_LISTENER.sub("", name) in known:
-                continue
-            is_default = re.compile(rf"Default of the topic setting `?{re.escape(name)}`?\.(?!\w)").match
-            if defaults := [one.name for one in known.values() if is_default(one.documentation)]:
-                advice = f"a topic setting: set {defaults[0]} to change the default of all topics"
-            elif similar := get_close_matches(name, known, 1, 0.8):
-                advice = f"not a broker setting: did you mean {similar[0]}?"
-            else:
-                advice = f"not a broker setting (`odradek config list node:{node_id}` shows all)"
-            complain(f"warning: {name} has no effect here, because it is {advice}")
+            if name not in known and _OF_LISTENER.sub("", name) not in known:
+                advice = f"`odradek config list node:{node_id}` shows all"
+                complain(f"warning: {name} has no effect here, because it is not a broker setting ({advice})")
 
 
 async def _delete(options: argparse.Namespace) -> int:

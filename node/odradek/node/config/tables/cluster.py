@@ -59,7 +59,8 @@ ROWS = (
     Row("controller.socket.timeout.ms", "INT", "30000", "", NOT_IMPLEMENTED),
     Row("create.topic.policy.class.name", "CLASS", None, "", ONLY_DEFAULT),
     Row("default.replication.factor", "INT", "1", "", SUPPORTED,
-        doc="Number of replicas (copies) of each partition of a new topic, unless the client specifies a number."),
+        doc="Number of replicas (copies) of each partition of a new topic, unless the client specifies a number."
+        " If this is not set, a queue and its dead-letter topic get a replica on each host, up to three."),
     Row("delete.topic.enable", "BOOLEAN", "true", "", SUPPORTED,
         doc="Whether topics can be deleted."),
     Row("initial.broker.registration.timeout.ms", "INT", "60000", "", SUPPORTED,
@@ -91,8 +92,8 @@ ROWS = (
     Row("num.partitions", "INT", "1", ">=1", SUPPORTED,
         doc="Number of partitions of a new topic, unless the client specifies a number."),
     Row("odradek.amqp.listener", "STRING", "", "", SUPPORTED,
-        doc="Address for RabbitMQ clients (AMQP 0-9-1), as `host:port`. An empty value disables AMQP. A node started"
-        " without any settings listens on 127.0.0.1:5672."),
+        doc="Address for RabbitMQ clients (AMQP 0-9-1), as `host:port`. An empty value disables AMQP. A new node"
+        " without process.roles and without security listens on 127.0.0.1:5672."),
     Row("odradek.amqp.max.bindings", "INT", "100000", ">=0", SUPPORTED,
         doc="Maximum number of AMQP bindings in the cluster. At the limit, this node rejects new bindings."),
     Row("odradek.amqp.max.queues", "INT", "20000", ">=0", SUPPORTED,

@@ -115,15 +115,26 @@ def test_a_shorter_retention_gets_a_warning_only_at_a_terminal(odradek, monkeypa
     [
         ("cluster", "retention.ms", "set log.retention.ms "),
         ("node:1", "segment.ms", "set log.roll.ms "),
+        ("cluster", "odradek.queue.max.delay.ms", "set it on each topic"),
+        ("cluster", "consumer.session.timeout.ms", "set group.consumer.session.timeout.ms "),
+        ("cluster", "odradek.share.backoff.ms", "set it on each group"),
         ("cluster", "log.retension.ms", "did you mean log.retention.ms?"),
-        ("cluster", "zzz.ms", "config list node:1"),
+        ("cluster", "log.retention.hours", "set log.retention.ms"),
+        ("topic:orders", "log.retention.ms", "set retention.ms"),
     ],
 )
-def test_a_name_that_no_node_knows_gets_a_warning_each_time(odradek, resource, name, advice):
+def test_a_setting_in_the_wrong_place_is_refused_with_the_right_name(odradek, resource, name, advice):
+    before = odradek("config", "list", "cluster").out
+    done = odradek("config", "set", resource, f"{name}=30d", "message.max.bytes=2MiB")
+    assert done.code != exits.OK and advice in done.err and not done.out
+    assert odradek("config", "list", "cluster").out == before
+
+
+def test_a_name_that_may_be_a_tools_is_stored_with_a_warning_each_time(odradek):
     for _ in range(2):
-        done = odradek("config", "set", resource, f"{name}=1d")
-        assert done.code == exits.OK and f"{name} has no effect" in done.err and advice in done.err
-    odradek("config", "delete", resource, name)
+        done = odradek("config", "set", "cluster", "zzz.ms=1d")
+        assert done.code == exits.OK and "zzz.ms has no effect" in done.err
+    assert odradek("config", "delete", "cluster", "zzz.ms").code == exits.OK
 
 
 def test_a_setting_of_a_listener_gets_no_warning(odradek):

@@ -6,11 +6,12 @@ from collections import Counter
 from dataclasses import replace
 from typing import Final
 
-from odradek.common.slices import collect, run
+from odradek.common.slices import Steps, collect, run
 from odradek.node.api.grpc.arguments import non_empty, one_of, required
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, invalid, refused
+from odradek.node.config.misplaced import misplaced_on_broker, misplaced_on_topic
 from odradek.node.config.node_config import ConfigSource
 from odradek.node.controller.configs import ConfigOperation
 from odradek.node.metadata.image import ResourceType
@@ -78,6 +79,7 @@ async def update_configs(call: GrpcCall, request: pb.UpdateConfigsRequest) -> pb
     repeated = sorted(key for key, count in Counter(one.name for one in changes).items() if count > 1)
     if repeated:
         raise invalid(f"changes has {', '.join(repeated)} more than once")
+    await run(_refuse_misplaced(kind, request))
     asked = IncrementalAlterConfigsRequest(validate_only=request.validate_only)
     asked.resources = [asked.AlterConfigsResource(resource_type=kind, resource_name=name, configs=changes)]
     # Kafka changes the settings of a node only through that node. This API does it through any node.
@@ -90,6 +92,17 @@ async def update_configs(call: GrpcCall, request: pb.UpdateConfigsRequest) -> pb
         error = ErrorCode.INVALID_CONFIG
     check(error, result.error_message, name=request.resource.name)
     return pb.UpdateConfigsResponse()
+
+
+def _refuse_misplaced(kind: ResourceType, request: pb.UpdateConfigsRequest) -> Steps[None]:
+    """Raise StatusError for a setting of another kind of resource. One that is stored already can be deleted."""
+    misplaced = {ResourceType.BROKER: misplaced_on_broker, ResourceType.TOPIC: misplaced_on_topic}.get(kind)
+    if misplaced is None:
+        return
+    for change in request.changes:
+        if change.operation != pb.CONFIG_OPERATION_DELETE and (reason := misplaced(change.name)):
+            raise refused(ErrorCode.INVALID_CONFIG, reason, name=request.resource.name)
+        yield
 
 
 def _resource(call: GrpcCall, resource: pb.ConfigResource) -> tuple[ResourceType, str, int | None]:

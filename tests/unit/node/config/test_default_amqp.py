@@ -1,0 +1,68 @@
+"""Which nodes serve AMQP without asking for it."""
+
+import pytest
+from tests.unit.node.whole_node import started
+
+from odradek.node.config import load_config
+
+USUAL = ("127.0.0.1", 5672)
+UNRELATED = "log.retention.hours=24"
+EARLIER_META = "version=1\nnode.id=1\ndirectory.id=AAAAAAAAQACAAAAAAAAAAQ\n"
+
+
+def listener(data, *assignments, **given):
+    return load_config(data=str(data), assignments=assignments, **given).config.amqp_listener
+
+
+def test_a_new_node_has_it_on_loopback_wherever_its_settings_come_from(tmp_path):
+    (file := tmp_path / "server.properties").write_text(UNRELATED)
+    for given in {"file": str(file)}, {"environ": {"KAFKA_NODE_ID": "1"}}, {"listen": "0.0.0.0:9092"}:
+        assert listener(tmp_path / "data", **given) == USUAL
+    config = load_config(data=str(tmp_path / "data"), assignments=[UNRELATED]).config
+    assert (config.amqp_listener, config.amqp_required) == (USUAL, False)
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        ["odradek.amqp.listener="],
+        ["listeners=SASL_PLAINTEXT://127.0.0.1:9092"],
+        ["listeners=PLAINTEXT://127.0.0.1:9092,SSL://127.0.0.1:9093"],
+        ["listener.security.protocol.map=PLAINTEXT:PLAINTEXT,GRPC:SASL_PLAINTEXT"],
+        ["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"],
+        ["listeners=AMQP://127.0.0.1:9092", "listener.security.protocol.map=AMQP:PLAINTEXT"],
+        [
+            "process.roles=broker",
+            "node.id=1",
+            "controller.quorum.voters=2@127.0.0.1:9093",
+            "controller.listener.names=CONTROLLER",
+        ],
+    ],
+)
+def test_a_node_that_is_secured_or_of_a_cluster_or_declines_has_none(tmp_path, settings):
+    assert listener(tmp_path, *settings) is None
+
+
+def test_it_leaves_the_usual_port_to_another_listener_of_the_node(tmp_path):
+    assert listener(tmp_path, "odradek.http.listener=127.0.0.1:5672") == ("127.0.0.1", 0)
+
+
+async def test_a_new_node_keeps_it_after_a_restart(tmp_path):
+    for _ in range(2):
+        node = await started(tmp_path, UNRELATED)
+        address = node.amqp_address
+        await node.stop()
+        assert address.startswith("127.0.0.1:")
+
+
+async def test_earlier_data_has_it_only_without_settings_even_after_a_start_with_a_further_directory(
+    tmp_path,
+):
+    (old := tmp_path / "old").mkdir()
+    (old / "meta.properties").write_text(EARLIER_META)
+    node = await started(None, f"log.dirs={old},{tmp_path / 'added'}")
+    await node.stop()
+    assert node.amqp_address is None
+    assert listener(old, UNRELATED) is None
+    assert listener(tmp_path / "added", UNRELATED) is None
+    assert listener(old) == USUAL
