@@ -11,6 +11,7 @@ from odradek.node.api.grpc.methods import GrpcCall, Stream
 from odradek.node.api.grpc.records import consume_stream, record_pages
 from odradek.node.api.grpc.records.log_service import acks_of
 from odradek.node.api.grpc.refusal import StatusError, invalid, refused
+from odradek.node.gateway.admin.queue_names import warning_for_publisher
 from odradek.node.gateway.named_producers import NUMBER_MAX
 from odradek.node.gateway.publish import PublishCommand, PublishError
 from odradek.node.partition.replicas import ACKS_ALL
@@ -31,6 +32,8 @@ async def publish(call: GrpcCall, request: pb.PublishRequest | pb.PublishStreamR
     except PublishError as failure:
         raise refused(failure.error, failure.message, topic=request.topic) from None
     answer = pb.PublishResponse(partitions=partitions, offsets=offsets)
+    if offsets[0] == 0:  # only then, so that no steady publisher waits for the queue's coordinator
+        answer.warning = await warning_for_publisher(call, request.topic)
     if command.transaction is not None:
         await run(put_transaction(answer.transaction, command.transaction))
     return answer
@@ -40,6 +43,7 @@ async def publish_stream(call: GrpcCall, stream: Stream) -> pb.PublishStreamResp
     """Publish the requests of a stream one at a time, in order. Later ones wait in gRPC's transport."""
     first: pb.PublishStreamRequest | None = None
     done = 0
+    warning = ""
     ranges: dict[int, pb.PublishedRange] = {}
     try:
         while (request := await stream.read()) is not None:
@@ -65,6 +69,7 @@ async def publish_stream(call: GrpcCall, stream: Stream) -> pb.PublishStreamResp
             published = await publish(call, request)
             if published.HasField("transaction"):
                 first.transaction.CopyFrom(published.transaction)
+            warning = warning or published.warning
             done += len(published.offsets)
             await run(_extend(ranges, published))
             del request  # an idle stream holds no records
@@ -74,7 +79,9 @@ async def publish_stream(call: GrpcCall, stream: Stream) -> pb.PublishStreamResp
     if first is None:
         raise invalid("the stream ended before its first request")
     answer = pb.PublishStreamResponse(
-        record_count=done, transaction=first.transaction if first.HasField("transaction") else None
+        record_count=done,
+        warning=warning,
+        transaction=first.transaction if first.HasField("transaction") else None,
     )
 
     def add_ranges() -> Steps[None]:

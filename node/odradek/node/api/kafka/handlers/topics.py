@@ -19,6 +19,7 @@ from odradek.node.config.describe import ConfigEntry
 from odradek.node.controller import topics as rules
 from odradek.node.controller.operations import ControllerError
 from odradek.node.controller.topics import NewPartitions, NewTopic, TopicOutcome
+from odradek.node.gateway.admin.queue_names import log_if_mistaken
 from odradek.node.metadata.image import RESTORE_ID
 from odradek.node.metadata.topic_names import SCHEMAS_CONFIGS
 from odradek.node.node import Node
@@ -120,9 +121,18 @@ async def create_topics(
         topics, validate_only=request.validate_only, timeout_ms=request.timeout_ms
     )
     await slices.run(release(topics))
+    if not request.validate_only:
+        await slices.run(_log_queue_names(node, outcomes))
     response = await slices.run(_created(node, outcomes + reserved + mutations.refused, version))
     response.throttle_time_ms = mutations.throttle_ms
     return response
+
+
+def _log_queue_names(node: Node, outcomes: list[TopicOutcome]) -> Steps[None]:
+    for outcome in outcomes:
+        if outcome.name and not outcome.error:
+            log_if_mistaken(node.call_ports, outcome.name)
+        yield
 
 
 def _may_create_schemas(node: Node, context: RequestContext, topic: NewTopic) -> bool:
