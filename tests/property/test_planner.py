@@ -15,6 +15,7 @@ from odradek.client.cli.tasks.planner import (
     plan_rebalance,
     plan_replica_count,
 )
+from odradek.proto.schemas import SCHEMAS_TOPIC
 
 SEEDS = range(150)
 
@@ -184,6 +185,17 @@ def test_fewer_replicas_drop_the_dead_and_the_incomplete_first():
     brokers = [BrokerState(one, "", one, is_alive=one != 1) for one in (1, 2, 3, 4)]
     one = Placement("t", 0, (1, 4, 2, 3), (1, 2, 3), 100)
     assert plan_replica_count(brokers, [one], "t", 2) == {one: (2, 3)}
+
+
+def test_a_decommission_drops_only_those_replicas_of_the_schemas_that_have_no_host():
+    brokers = [BrokerState(one, "", one) for one in (1, 2, 3, 4)]
+    schemas = Placement(SCHEMAS_TOPIC, 0, (3, 2, 1), (3, 2, 1), 0)
+    for leaving, expected in ([3], {1, 2, 4}), ([3, 4], {1, 2}), ([2, 3, 4], {1}):
+        assert set(plan_decommission(brokers, [schemas], leaving)[schemas]) == expected
+    with pytest.raises(PlanningError):
+        plan_decommission(brokers, [schemas._replace(topic="orders")], [3, 4])
+    with pytest.raises(PlanningError):
+        plan_decommission([*brokers[:3], brokers[3]._replace(is_alive=False)], [schemas], [3])
 
 
 def test_a_rebalance_of_one_topic_spreads_that_topic():

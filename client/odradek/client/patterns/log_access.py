@@ -210,16 +210,26 @@ class Cluster:
         return Admin(self._servers, security=self._security)
 
     async def create_topic(
-        self, topic: str, *, partition_count: int | None = None, configs: Mapping[str, str] | None = None
+        self,
+        topic: str,
+        *,
+        partition_count: int | None = None,
+        configs: Mapping[str, str] | None = None,
+        as_safe_as: str = "",
     ) -> None:
-        """Create a topic if it is missing. An existing topic keeps its settings."""
+        """Create a topic if it is missing. An existing topic keeps its settings.
+
+        If the topic `as_safe_as` has several replicas, the new topic gets as many."""
         async with self.admin() as admin:
             # Look the topic up first: GetTopic is retried until a node answers, and CreateTopic is not.
             try:
                 await admin.get_topic(topic)
             except UnknownTopicError:
+                replicas = await _several_replicas(admin, as_safe_as) if as_safe_as else None
                 with suppress(TopicExistsError):
-                    await admin.create_topic(topic, partition_count=partition_count, configs=configs)
+                    await admin.create_topic(
+                        topic, partition_count=partition_count, replication_factor=replicas, configs=configs
+                    )
             else:
                 if configs == KEEP_ALL:
                     await _warn_of_retention(admin, topic)
@@ -232,6 +242,15 @@ class Cluster:
             starts = await admin.list_offsets(dict.fromkeys(partitions, Position.earliest()))
             ends = await admin.list_offsets(dict.fromkeys(partitions, Position.latest()))
         return {tp: Bounds(starts[tp], ends[tp]) for tp in partitions}
+
+
+async def _several_replicas(admin: Admin, topic: str) -> int | None:
+    """Return a topic's replication factor, or None if that is 1 or the topic is missing."""
+    try:
+        count = (await admin.get_topic(topic)).replication_factor
+    except UnknownTopicError:
+        return None
+    return count if count > 1 else None
 
 
 async def _warn_of_retention(admin: Admin, topic: str) -> None:

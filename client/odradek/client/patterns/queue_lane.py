@@ -28,6 +28,7 @@ from odradek.client.patterns.log_access import Cluster
 from odradek.client.patterns.retry_policy import RetryPolicy
 from odradek.client.patterns.service import first_of
 from odradek.client.queue_descriptions import skipped_text
+from odradek.client.queue_replicas import warning_of_one_replica
 from odradek.client.records import ConsumerRecord, QueueMessage, check_int
 
 if TYPE_CHECKING:
@@ -255,6 +256,8 @@ class QueueLane:
                     f"there is no queue {plan.queue}, and this user may not create it: {error.message}"
                 )
                 raise
+            if warning := await warning_of_one_replica(admin, topic):
+                log.warning("%s", warning)
         log.info("queue %s was created on topic %s", plan.queue, topic)
         if created.skipped and plan.old_group is None:
             log.warning("%s", skipped_text(plan.queue, created))

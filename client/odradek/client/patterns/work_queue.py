@@ -261,8 +261,11 @@ class WorkQueue:
             partition_count = len(await self._log.bounds(self._topic))
         except UnknownTopicError:
             partition_count = None
-        await self._log.create_topic(self.retry_topic, partition_count=partition_count)
-        await self._log.create_topic(self.dead_letter_topic)
+        create = self._log.create_topic
+        if isinstance(self._log, Cluster):  # another log has no replicas
+            create = partial(self._log.create_topic, as_safe_as=self._topic)
+        await create(self.retry_topic, partition_count=partition_count)
+        await create(self.dead_letter_topic)
 
     def _on_revoked(self, _: object) -> None:
         if not self._stopping.is_set():

@@ -35,4 +35,6 @@ def registration_request(
         coordinator_settings=list(broker.coordinator_settings),
         first_process_id=broker.first_process_id,
         has_http=broker.has_http,
+        default_replication_factor=broker.default_replication_factor,
+        sets_min_insync_replicas=broker.sets_min_insync_replicas,
     )

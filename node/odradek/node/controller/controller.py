@@ -28,6 +28,7 @@ from odradek.node.controller import (
     topics,
 )
 from odradek.node.controller.balance import balance_leaders, needs_balance
+from odradek.node.controller.default_replicas import do_schemas_lag, replicate_schemas, topic_defaults
 from odradek.node.controller.effective_configs import EffectiveConfigs
 from odradek.node.controller.elections import RulesOf, apply_rules, topics_with_new_rules
 from odradek.node.controller.membership import BrokerMembership
@@ -100,6 +101,7 @@ class Controller:
         self._balance_timer = new_timer(self._on_balance_due)
         self._balance_due_ms: int | None = None
         self._balancing: asyncio.Task[None] | None = None
+        self._schemas_task: asyncio.Task[None] | None = None
         self.reported_leader_id: int | None = None
         """The active controller as the voters last reported it, on a broker-only node."""
         self.on_leadership_change: Callable[[], None] = lambda: None
@@ -171,6 +173,7 @@ class Controller:
         if is_leader:
             self._membership.begin()
             self._watch_balance()
+            self._watch_schemas()
             return
         self._operations.fail_waiting()
         self._membership.end()
@@ -194,7 +197,7 @@ class Controller:
         return topics.create_topics(
             image,
             new,
-            self._policy.topic_defaults(image),
+            topic_defaults(image, self._policy.node(image)),
             lambda overrides: self._policy.check_topic_configs(overrides, image),
             self._random,
             self.ignores_case,
@@ -365,6 +368,25 @@ class Controller:
             asyncio.get_running_loop().call_soon(self._log.take_snapshot)
         if delta.changed_topics:
             self._watch_balance()
+        self._watch_schemas()
+
+    def _watch_schemas(self) -> None:
+        if self.is_active and self._schemas_task is None and do_schemas_lag(self.image):
+            self._schemas_task = asyncio.get_running_loop().create_task(self._replicate_schemas())
+
+    async def _replicate_schemas(self) -> None:
+        """Let the schema registry's topic follow the cluster's size. The next change of the metadata tries again."""
+        seen = None
+        try:
+            while seen is not self.image:
+                seen = self.image
+                await self.run(lambda image: replicate_schemas(image, self.rules_of(image)))
+        except ControllerError:
+            return
+        except Exception:  # no caller awaits this task
+            log.exception("the topic of the schema registry could not get more replicas")
+        finally:
+            self._schemas_task = None
 
     def _watch_balance(self) -> None:
         """Schedule a preferred leader election after the check interval, if any partition needs one."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Final
 
@@ -39,8 +39,10 @@ from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS, METADATA_LOG_N
 from odradek.proto.amqp.names import PREFIXES as AMQP_PREFIXES
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.schemas import SCHEMAS_TOPIC
+from odradek.storage.log_config import topic_definitions
 
 PARTITIONS_PER_REQUEST_MAX: Final = 10_000
+_QUEUE_SWITCHES: Final = ("odradek.queue.enable", "errors.deadletterqueue.group.enable")
 
 Assignments = Sequence[tuple[int, Sequence[int]]]
 """A manual replica assignment: (partition index, broker ids) pairs in the order of the request."""
@@ -72,10 +74,15 @@ class TopicOutcome:
 
 @dataclass(frozen=True, slots=True)
 class TopicDefaults:
-    """The broker's defaults for the number of partitions and the replication factor of a new topic."""
+    """The broker's defaults for the number of partitions and the replication factor of a new topic.
+
+    A queue's topic or dead-letter topic without a replication factor gets that for queues, and with it `queue_configs`.
+    """
 
     num_partitions: int
     replication_factor: int
+    queue_replication_factor: int = 1
+    queue_configs: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,6 +273,9 @@ def _create(
 ) -> Steps[tuple[list[Record], TopicOutcome]]:
     """Validate and place one topic, and add it to `load`, which includes the earlier topics of the request."""
     configs = _configs(topic, check_configs)
+    if topic.replication_factor == -1 and not topic.assignments and _is_for_queues(configs):
+        topic = replace(topic, replication_factor=defaults.queue_replication_factor)
+        configs = {**defaults.queue_configs, **configs}
     placements = yield from _placements(image, topic, defaults, random, load)
     for placement, count in Counter(placements).items():
         load.add(placement, count)
@@ -298,6 +308,10 @@ def _configs(topic: NewTopic, check_configs: CheckConfigs) -> dict[str, str]:
         if wrong is not None:
             raise ItemError(ErrorCode.INVALID_CONFIG, wrong)
     return configs
+
+
+def _is_for_queues(configs: Mapping[str, str]) -> bool:
+    return any(topic_definitions()[name].parse(configs[name]) for name in _QUEUE_SWITCHES if name in configs)
 
 
 def _placements(

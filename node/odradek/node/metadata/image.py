@@ -90,6 +90,9 @@ class BrokerImage:
     """For a further process of `--processes`, the node id of the first one on its host; otherwise -1."""
     has_http: bool = False
     """Whether it has an HTTP listener. False from a release before 0.3.0."""
+    default_replication_factor: int = 0
+    """That of its settings, or 0 if they name none (`controller/default_replicas`)."""
+    sets_min_insync_replicas: bool = False
 
     @property
     def host_id(self) -> int:

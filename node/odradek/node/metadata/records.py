@@ -96,6 +96,8 @@ class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
     coordinator_settings: list[str] = array(string, "0+", tag=2)
     first_process_id: int = int32("0+", default=-1, tag=3)
     has_http: bool = boolean("0+", tag=4)
+    default_replication_factor: int = int32("0+", tag=5)
+    sets_min_insync_replicas: bool = boolean("0+", tag=6)
 
     @classmethod
     def of(cls, broker: BrokerImage) -> Self:
@@ -121,6 +123,8 @@ class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
             coordinator_settings=list(broker.coordinator_settings),
             first_process_id=broker.first_process_id,
             has_http=broker.has_http,
+            default_replication_factor=broker.default_replication_factor,
+            sets_min_insync_replicas=broker.sets_min_insync_replicas,
         )
 
     def image(self, index: int) -> BrokerImage:
@@ -142,6 +146,8 @@ class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
             coordinator_settings=tuple(self.coordinator_settings),
             first_process_id=self.first_process_id,
             has_http=self.has_http,
+            default_replication_factor=self.default_replication_factor,
+            sets_min_insync_replicas=self.sets_min_insync_replicas,
         )
 
 

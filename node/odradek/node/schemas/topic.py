@@ -15,6 +15,7 @@ from typing import Any, Final, TypeVar
 
 from odradek.common.slices import Steps, run
 from odradek.node.cluster.data_format import DataFormatUpgrade
+from odradek.node.controller.default_replicas import safe_replica_count
 from odradek.node.controller.features import SCHEMAS_LEVEL
 from odradek.node.controller.operations import ControllerError
 from odradek.node.gateway.call import CallError, CallPorts, check
@@ -38,7 +39,6 @@ TIMEOUT_S: Final = 20.0
 _ATTEMPT_MS: Final = 5_000
 _PAUSE_S: Final = 0.05
 _FETCH_BYTES: Final = 1024 * 1024
-_REPLICAS: Final = 3
 
 T = TypeVar("T")
 Decide = Callable[[RegistryState], Awaitable[tuple[Change, T]]]
@@ -151,9 +151,7 @@ class SchemaTopic:
         except ControllerError as failure:
             raise CallError(failure.error, str(failure)) from None
         image, asked = self._ports.image(), CreateTopicsRequest(timeout_ms=_ATTEMPT_MS)
-        # Brokers that are down count too, and get their replica when they return.
-        hosts = {one.host_id for one in image.brokers.values() if not image.is_cordoned(one.broker_id)}
-        replicas = max(min(_REPLICAS, len(hosts)), self._ports.config().default_replication_factor)
+        replicas = max(safe_replica_count(image), self._ports.config().default_replication_factor)
         topic = asked.CreatableTopic(name=SCHEMAS_TOPIC, num_partitions=1, replication_factor=replicas)
         topic.configs = [asked.CreatableTopicConfig(name=k, value=v) for k, v in SCHEMAS_CONFIGS.items()]
         asked.topics = [topic]

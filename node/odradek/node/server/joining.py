@@ -106,6 +106,10 @@ async def register_broker(
         coordinator_settings=settings_to_register(config),
         first_process_id=-1 if config.host_id == node.node_id else config.host_id,
         has_http=config.http_listener is not None,
+        default_replication_factor=(
+            config.default_replication_factor if config.is_set("default.replication.factor") else 0
+        ),
+        sets_min_insync_replicas=config.is_set("min.insync.replicas"),
     )
     shortened = logs_that_may_lack_records(node.log_dirs, topics.values(), node.node_id, node.log_config)
 

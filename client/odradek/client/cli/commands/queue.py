@@ -191,7 +191,8 @@ def _fill_create(verbs: Verbs) -> None:
         "--replicas",
         type=count,
         metavar="N",
-        help="replicas per partition of new topics; default: default.replication.factor",
+        help="replicas per partition of new topics; default: default.replication.factor if it is set,"
+        " else one on each host, up to 3",
     )
     for flags, owner in (
         (("-c", "--config"), "the queue, not of its topic"),
@@ -304,6 +305,7 @@ def _duration_ms(text: str) -> int:
 
 async def _create(options: argparse.Namespace) -> int:
     from odradek.client.queue_descriptions import skipped_text
+    from odradek.client.queue_replicas import warning_of_one_replica
 
     # An empty name is usually an unset shell variable, and the API gives it a meaning.
     if "" in (options.topic, options.dead_letter_topic):
@@ -348,6 +350,8 @@ async def _create(options: argparse.Namespace) -> int:
                 complain(printable(f"{name} exists, so {unused} change neither it nor its topic"))
             elif queue.topic in old_topics:
                 complain(f"topic {queue.topic} exists, so -p, -r and --topic-config do not change it")
+            if not options.replicas and (warning := await warning_of_one_replica(admin, queue.topic)):
+                complain(printable(f"warning: {warning}"))
             letters = f"in {queue.dead_letter_topic}" if queue.dead_letter_topic else "are dropped"
             done = "created" if queue.created and not existed else "updated"
             topic = "added topic" if queue.created and existed else "topic"

@@ -17,6 +17,7 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Final, NamedTuple
 
 from odradek.client.cli.tasks.balancer import Choice, Location, balance
+from odradek.proto.schemas import SCHEMAS_TOPIC
 
 _BYTE: Final = 1 << 32
 """The cost of copying a byte. It outweighs all the small costs that prefer what exists."""
@@ -67,14 +68,21 @@ class _Wish(NamedTuple):
 def plan_decommission(
     brokers: Sequence[BrokerState], partitions: Sequence[Placement], leaving: Collection[int]
 ) -> Plan:
-    """Replace the replicas on the brokers `leaving`, and move no others. Raises PlanningError."""
+    """Replace the replicas on the brokers `leaving`, and move no others. Raises PlanningError.
+
+    The schema registry's topic loses the replicas for which no host is left, as the cluster has added them itself."""
     planner = _Planner([one._replace(is_cordoned=True) if one.node_id in leaving else one for one in brokers])
 
     def wish(one: Placement) -> _Wish | None:
         if {*one.replicas, *one.holders}.isdisjoint(leaving):
             return None
         stalled, staying = planner.stalled(one), set(one.replicas).difference(leaving)
-        return _Wish(len(one.replicas), [staying - stalled, planner.usable - staying, staying & stalled])
+        count = len(one.replicas)
+        if one.topic == SCHEMAS_TOPIC:
+            # A broker that is down counts: the topic must not lose a replica for which there is a host.
+            remaining = {broker.node_id for broker in brokers if not broker.is_cordoned}.difference(leaving)
+            count = max(1, min(count, planner.hosts(remaining | staying)))
+        return _Wish(count, [staying - stalled, planner.usable - staying, staying & stalled])
 
     return planner.plan(partitions, partitions, wish)
 

@@ -92,6 +92,8 @@ class BrokerRegistrationRequest(Message, key=62, versions="0-4", flexible="0+"):
     first_process_id: int = int32("0+", default=-1, tag=10002)
     shortened_partitions: list[int] = array(int32, "0+", tag=10003)
     has_http: bool = boolean("0+", tag=10004)
+    default_replication_factor: int = int32("0+", tag=10005)
+    sets_min_insync_replicas: bool = boolean("0+", tag=10006)
 
     class Listener(Struct):
         name: str = string("0+")

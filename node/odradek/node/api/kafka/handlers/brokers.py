@@ -152,6 +152,8 @@ def _registration(request: BrokerRegistrationRequest) -> Registration:
         coordinator_settings=tuple(request.coordinator_settings),
         first_process_id=request.first_process_id,
         has_http=request.has_http,
+        default_replication_factor=request.default_replication_factor,
+        sets_min_insync_replicas=request.sets_min_insync_replicas,
     )
     features = {
         feature.name: (feature.min_supported_version, feature.max_supported_version)
