@@ -24,6 +24,8 @@ def compiler() -> list[str]:
 
 def missing_tool() -> str | None:
     """Say what this machine lacks to compile the library, if anything."""
+    if sys.platform == "win32":
+        return "the compiled core is not built on Windows"
     if sys.implementation.name != "cpython" or sysconfig.get_config_var("Py_GIL_DISABLED"):
         return "this Python lacks the stable ABI of CPython"
     path = shutil.which(compiler()[0])

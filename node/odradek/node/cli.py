@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from odradek.client.cli.main import CommandParser, mount
 from odradek.common.addresses import format_address, is_wildcard, split_address
 from odradek.common.version import VERSION
+from odradek.common.windows import IS_WINDOWS
 
 if TYPE_CHECKING:
     from odradek.node.config import LoadedConfig, NodeConfig
@@ -172,6 +173,12 @@ def _fill_migrate(parser: CommandParser) -> None:
 
 
 def _start(options: argparse.Namespace) -> int:
+    if IS_WINDOWS:
+        sys.stderr.write(
+            "odradek: a node does not run on Windows: start it in WSL or Docker (docs/start/install.md)."
+            " All other commands work here\n"
+        )
+        return EXIT_USAGE
     from odradek.node.config import ConfigError, load_config
     from odradek.node.config.load import intended_log_format
     from odradek.node.runtime.output import open_missing_streams

@@ -18,9 +18,7 @@ from odradek.raft.ports import Address, Batch
 from odradek.raft.transport.connection import Connection
 from odradek.raft.transport.handshake import History
 from odradek.storage.disk.flusher import FlusherFactory
-from odradek.storage.disk.os_disk import OsDisk
 from odradek.storage.disk.port import Disk
-from odradek.storage.disk.ring_flusher import ring_or_thread
 from odradek.storage.limits import DEFAULT_LIMITS, StorageLimits
 
 OnAsk = Callable[[bytes], Awaitable[bytes]]
@@ -95,6 +93,10 @@ class NodePorts:
 
 def system_ports(loop: asyncio.AbstractEventLoop) -> NodePorts:
     """Returns the dependencies of a production node: the real disk and clock, and Raft over TCP."""
+    # Imported here, because the test broker in memory also runs on Windows, which lacks what these need.
+    from odradek.storage.disk.os_disk import OsDisk
+    from odradek.storage.disk.ring_flusher import ring_or_thread
+
     return NodePorts(
         OsDisk, ring_or_thread(loop), wall_ms, Random(os.urandom(16)), _tcp_transport, terminate=_terminate
     )

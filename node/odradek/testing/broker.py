@@ -18,6 +18,7 @@ from odradek.client.errors import from_reason
 from odradek.client.queue_options import duration_ms
 from odradek.client.records import ConsumerRecord, K, V
 from odradek.common.addresses import split_address
+from odradek.common.windows import IS_WINDOWS
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.ignored import note_on_unknown
 from odradek.node.config.listeners import AMQP_LISTENER, HTTP_LISTENER
@@ -73,6 +74,7 @@ class Broker:
 
     * `settings`: broker settings, such as `{"num.partitions": 3}`. An unknown or invalid setting raises ValueError.
     * `data`: a directory for the data. By default the data is in memory, where it also survives `restart`.
+      On Windows, `data` raises ValueError.
     * `grpc`: whether to open the gRPC listener, which `odradek.client` needs.
     * `port`, `grpc_port`, `amqp_port`: the ports for Kafka, gRPC and AMQP clients. 0 picks a free port.
 
@@ -90,6 +92,10 @@ class Broker:
         grpc_port: int = 0,
         amqp_port: int = 0,
     ) -> None:
+        if data is not None and IS_WINDOWS:
+            raise ValueError(
+                "on Windows the test broker keeps its data only in memory: leave out `data`, or use WSL or Docker"
+            )
         self._given = settings_as_text(settings)
         self._data = None if data is None else os.path.abspath(os.fspath(data))
         self._disk = VolatileDisk()

@@ -14,6 +14,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, TypeVar, Unpack
 
 from odradek.client.records import ConsumerRecord, K, V
+from odradek.common.windows import IS_WINDOWS
 from odradek.testing.broker import _NO_SETTINGS, Broker, Setting, Settings
 from odradek.testing.faults import Faults
 
@@ -72,7 +73,8 @@ class BrokerThread:
         """Start the broker, and wait until clients can connect. Raises ValueError if a port or `data` is in use."""
         if self._thread is not None:
             raise RuntimeError("the broker is already running")
-        loop = asyncio.new_event_loop()
+        # Windows' default loop closes a listener for good if a client resets its connection before it is accepted.
+        loop = asyncio.SelectorEventLoop() if IS_WINDOWS else asyncio.new_event_loop()
         thread = threading.Thread(target=_run, args=(loop,), name="odradek broker", daemon=True)
         thread.start()
         self._loop, self._thread = loop, thread

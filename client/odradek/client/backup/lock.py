@@ -18,6 +18,7 @@ import random
 import re
 import secrets
 import socket
+import sys
 import threading
 import time
 from collections.abc import AsyncIterator, Callable
@@ -171,6 +172,8 @@ def _remove(store: BackupStore, name: str) -> None:
 
 def _system() -> str:
     """Return a name that is equal where process ids mean the same. The host's name is not: containers can share it."""
+    if sys.platform != "linux":  # and so `_has_ended` is never asked on Windows, where signal 0 is Ctrl-C
+        return secrets.token_hex(8)
     try:
         system = Path("/proc/sys/kernel/random/boot_id").read_text() + os.readlink("/proc/self/ns/pid")
     except OSError:

@@ -1,6 +1,7 @@
 """The places that hold the files of backups: a folder, or an S3 bucket. Every failure is an OSError.
 
-A file is written whole or not at all, and is durable when `write` returns. Calls block, in any thread.
+A file is written whole or not at all, and is durable when `write` returns. On Windows its new name may take a moment
+longer. Calls block, in any thread.
 """
 
 from __future__ import annotations
@@ -9,12 +10,19 @@ import errno
 import os
 import re
 import tempfile
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Protocol
+from typing import Final, Protocol, TypeVar
 
 from odradek.common.fsync import sync_descriptor
+from odradek.common.windows import IS_WINDOWS
+
+T = TypeVar("T")
+
+_BUSY_ATTEMPTS: Final = 20
+_BUSY_PAUSE_S: Final = 0.1
 
 
 class BackupStore(Protocol):
@@ -61,7 +69,7 @@ class Folder:
         return Folder(self._path, check)
 
     def read(self, name: str) -> bytes:
-        return (self._path / name).read_bytes()
+        return _when_free(lambda: (self._path / name).read_bytes())
 
     def write(self, name: str, data: bytes) -> None:
         self._check()
@@ -75,7 +83,7 @@ class Folder:
                 file.write(data)
                 file.flush()
                 sync_descriptor(descriptor, data_only=False)
-            os.replace(temporary, path)
+            _when_free(lambda: os.replace(temporary, path))
         except OSError as error:
             with suppress(OSError):
                 os.unlink(temporary)
@@ -84,7 +92,7 @@ class Folder:
 
     def _share_lock(self, descriptor: int) -> None:
         """Let the owner of the backups read and remove a lock file, or one `sudo` would end all later backups."""
-        if os.name == "posix":
+        if not IS_WINDOWS:
             with suppress(OSError):  # only root may, and not on every file system
                 os.fchmod(descriptor, 0o644)
                 backups = (self._path / "backups").stat()
@@ -93,7 +101,7 @@ class Folder:
     def delete(self, name: str) -> None:
         self._check()
         path = self._path / name
-        path.unlink(missing_ok=True)
+        _when_free(lambda: path.unlink(missing_ok=True))
         _sync(path.parent)
 
     def sizes(self, folder: str) -> dict[str, int]:
@@ -109,14 +117,28 @@ class Folder:
         pass
 
 
+def _when_free(use: Callable[[], T]) -> T:
+    """Use a file. Windows denies that while another command or a virus scanner has it open, so try again there."""
+    for _ in range(_BUSY_ATTEMPTS if IS_WINDOWS else 0):
+        with suppress(PermissionError):
+            return use()
+        time.sleep(_BUSY_PAUSE_S)
+    return use()
+
+
 def _make_folder(path: Path) -> None:
     if not path.is_dir():
-        _make_folder(path.parent)
+        if (
+            path.parent != path
+        ):  # on Windows even the root may be missing, as with a drive that is not connected
+            _make_folder(path.parent)
         path.mkdir(exist_ok=True)
         _sync(path.parent)
 
 
 def _sync(folder: Path) -> None:
+    if IS_WINDOWS:  # Python cannot open a folder there
+        return
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         sync_descriptor(descriptor, data_only=False)

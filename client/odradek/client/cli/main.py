@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 from odradek.client.cli import exits
 from odradek.client.cli.connecting import credentials
+from odradek.client.cli.output import stdout
 from odradek.common.addresses import split_address
 
 if TYPE_CHECKING:
@@ -291,8 +292,7 @@ def guarded(run: Run, options: argparse.Namespace) -> int:
         complain("standard output is closed: redirect it, for example with >/dev/null")
         return exits.FAILED
     if isinstance(sys.stdout, TextIOWrapper):
-        # JSON and YAML are UTF-8 in every locale.
-        sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace")
+        sys.stdout = stdout.prepared(sys.stdout)
     _prefix_warnings()
     try:
         result = run(options)

@@ -6,16 +6,20 @@ import inspect
 import io
 import logging
 import os
+import signal
 import sys
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from importlib import import_module
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.connecting.worker_defaults import WorkerDefaults
 from odradek.client.patterns.handlers import result_of
 from odradek.client.patterns.service import Service
+
+STOP_SIGNALS: Final = [one for one in signal.Signals if one.name in ("SIGTERM", "SIGINT", "SIGBREAK")]
+"""The signals that stop a worker. The last is Windows' Ctrl-Break, which one program can send to another."""
 
 
 def load_target(target: str, defaults: WorkerDefaults, log_level: str) -> Any:
@@ -31,7 +35,7 @@ def load_target(target: str, defaults: WorkerDefaults, log_level: str) -> Any:
 
 def _find(target: str) -> Any:
     module, _, name = target.partition(":")
-    if not name.isidentifier() or not all(module.split(".")) or "/" in module:
+    if not name.isidentifier() or not all(module.split(".")) or "/" in module or "\\" in module:
         raise exits.usage(
             f"{target!r} is not MODULE:NAME: for `worker` in shop/mails.py, write shop.mails:worker"
         )

@@ -15,11 +15,12 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import partial, wraps
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 from typing import Any, Concatenate, Final, Generic, ParamSpec, Protocol, Self, TypeVar, overload
 
 from odradek.client.errors import ClosedError
 from odradek.client.event_loop import check_process
+from odradek.common.windows import LONGEST_WAIT_S
 
 EXIT_TIMEOUT_S: Final = 10.0
 """How long the exit of the process waits for clients that were not closed."""
@@ -85,7 +86,12 @@ class BackgroundLoop:
         reply: Reply = SimpleQueue()
         try:
             self.loop.call_soon_threadsafe(self._begin, function, reply)
-            result, error = reply.get()
+            while True:
+                try:
+                    result, error = reply.get(timeout=LONGEST_WAIT_S)
+                    break
+                except Empty:
+                    continue
         except BaseException:
             # After Ctrl-C, this cancellation reaches the loop before the caller's next call.
             self.loop.call_soon_threadsafe(self._cancel, reply)

@@ -25,6 +25,7 @@ from odradek.client.record_checks import Checked, CheckedList
 from odradek.client.records import Headers, K, RecordMetadata, V
 from odradek.client.sync.background import BackgroundLoop, BlockingClient
 from odradek.client.sync.consumer import Consumer
+from odradek.common.windows import LONGEST_WAIT_S
 
 QUEUE_BYTES: Final = 128 * 1024
 """After so many bytes, `send` waits until the queue has moved into the buffer of the producer."""
@@ -56,7 +57,10 @@ class _Delivery(Future[T]):
     def _wait(self, timeout: float | None) -> None:
         if not self.done():
             check_not_inherited()
-            if not self._pending.acquire(timeout=-1 if timeout is None else max(0, timeout)):
+            if timeout is None:
+                while not self._pending.acquire(timeout=LONGEST_WAIT_S or -1):
+                    pass
+            elif not self._pending.acquire(timeout=max(0, timeout)):
                 raise TimeoutError(
                     f"the record was not acknowledged within {timeout} s, and is still being sent"
                 )

@@ -61,7 +61,10 @@ def cannot_listen(address: str, setting: str, error: OSError) -> ConfigError:
     """Builds the error for a listener whose address is taken, or does not belong to this machine."""
     code = error.errno or 0  # negative if the host name does not resolve
     reason = os.strerror(code) if code > 0 else error.strerror or error
-    advice = "Stop the process that uses it, or choose" if code == errno.EADDRINUSE else "Choose"
+    advice = "Choose"
+    if code == errno.EADDRINUSE:
+        reason = "Address already in use"  # Windows' `strerror` knows no errors of sockets
+        advice = "Stop the process that uses it, or choose"
     return ConfigError(f"cannot listen on {address}: {reason}. {advice} another address with {setting}")
 
 

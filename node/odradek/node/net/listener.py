@@ -89,11 +89,11 @@ class SocketListener(ConnectionOwner):
         where: dict[str, Any] = (
             {"sock": self.inherited} if self.inherited else {"host": host or None, "port": port}
         )
+        # The loop sets SO_REUSEADDR except on Windows, where it would let two listeners share a port.
         self._server = await loop.create_server(
             lambda: self.wrap(self.new_connection()),
             **where,
             backlog=backlog,
-            reuse_address=True,
             start_serving=False,
         )
         self.host = host

@@ -9,8 +9,8 @@ from __future__ import annotations
 import time
 from typing import Final
 
-ELAPSED: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-"""The clock that counts a suspend, unlike `time.monotonic`: CLOCK_BOOTTIME, or on macOS CLOCK_MONOTONIC."""
+ELAPSED: Final[int | None] = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
+"""The clock that counts a suspend: CLOCK_BOOTTIME, or on macOS CLOCK_MONOTONIC. On Windows `time.monotonic` does."""
 
 
 def wall_ms() -> int:
@@ -19,4 +19,6 @@ def wall_ms() -> int:
 
 def elapsed_ms() -> int:
     """Monotonic milliseconds that, unlike `time.monotonic`, include the time in which the machine was suspended."""
+    if ELAPSED is None:
+        return time.monotonic_ns() // 1_000_000
     return time.clock_gettime_ns(ELAPSED) // 1_000_000

@@ -11,10 +11,16 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from odradek.common.windows import IS_WINDOWS
+
 _LIMIT_FILES = ("memory.max", "memory.high", "memory.limit_in_bytes")  # the last one is of cgroup v1
+_WINDOWS_BYTES = 4 << 30
+"""The memory that the test broker assumes on Windows, where Python cannot tell."""
 
 
 def allowed_bytes(process: Path = Path("/proc/self")) -> int:
+    if IS_WINDOWS:
+        return _WINDOWS_BYTES
     limits = [_text(group / name).strip() for group in _cgroups(process, "memory") for name in _LIMIT_FILES]
     physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     return min([physical, *(int(limit) for limit in limits if limit.isdecimal())])

@@ -41,7 +41,7 @@ def allocate(size: int) -> memoryview:
     """Return a writable buffer. A large one is mapped lazily, because zeroing it would block the event loop."""
     if size < _MAPPED_FROM:
         return memoryview(bytearray(size))
-    mapped = mmap.mmap(-1, size, mmap.MAP_PRIVATE)
+    mapped = mmap.mmap(-1, size, access=mmap.ACCESS_COPY)
     with suppress(AttributeError, OSError):  # only Linux has huge pages, which save most page faults
         mapped.madvise(mmap.MADV_HUGEPAGE)
     return memoryview(mapped)

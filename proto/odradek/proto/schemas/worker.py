@@ -1,18 +1,17 @@
 """Child processes for work on schemas, which may take long, use much memory or crash in a library."""
 
 import asyncio
+import faulthandler
 import os
 import pickle
-import resource
-import signal
-import socket
 import subprocess
 import sys
-import threading
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import Any, TypeVar, cast
+from typing import IO, Any, TypeVar, cast
 
+from odradek.common.windows import DETACHED
 from odradek.proto.schemas import formats
 from odradek.proto.schemas.schema import FORMATS, SchemaError
 
@@ -24,6 +23,7 @@ MAX_CHILDREN = 2  # of each pool
 QUICK_BYTES = 128 << 10
 MAX_MEMORY_BYTES = 512 << 20
 MAX_ERROR_LENGTH = 2000
+_SIZE_BYTES = 4
 
 
 class SchemaWorker:
@@ -78,7 +78,7 @@ class _ProcessPool:
         while self._idle:
             child, timer = self._idle.popitem()
             timer.cancel()
-            if child.process.returncode is None:
+            if child.process.poll() is None:
                 return child
             child.end()
         return _SchemaProcess()
@@ -89,39 +89,54 @@ class _ProcessPool:
 
 
 class _SchemaProcess:
-    """One child. uvloop would start it by a fork, which stalls a large node; `subprocess` uses vfork."""
+    """One child. uvloop would start it by a fork, which stalls a large node; `subprocess` uses vfork.
+
+    A thread talks to it, because on Windows no event loop can wait for its pipes."""
 
     def __init__(self) -> None:
-        self._socket, theirs = socket.socketpair()
-        self._socket.setblocking(False)
-        with theirs:
-            self.process = subprocess.Popen(
-                [sys.executable, "-P", "-m", __name__],
-                stdin=theirs.fileno(),
-                stdout=subprocess.DEVNULL,
-                env=os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, sys.path))},
-                start_new_session=True,  # Ctrl-C is for the parent.
-            )
-        threading.Thread(target=self.process.wait, name="schema-process", daemon=True).start()
+        self.process = subprocess.Popen(
+            [sys.executable, "-P", "-m", __name__],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            env=os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, sys.path))},
+            **DETACHED,
+        )
+        self._requests = cast(IO[bytes], self.process.stdin)
+        self._answers = cast(IO[bytes], self.process.stdout)
+        self._thread = ThreadPoolExecutor(1, "schema-process")
 
     async def call(self, request: bytes) -> Any:
-        loop, answer = asyncio.get_running_loop(), bytearray()
         try:
             async with asyncio.timeout(TIME_LIMIT_S):
-                await loop.sock_sendall(self._socket, request)
-                while len(answer) < 4 + int.from_bytes(answer[:4]):
-                    if not (part := await loop.sock_recv(self._socket, 1 << 18)):
-                        raise ConnectionResetError
-                    answer += part
+                answer = await asyncio.wrap_future(self._thread.submit(self._exchange, request))
         except TimeoutError:
             raise SchemaError(f"The schema is too complex: it took more than {TIME_LIMIT_S:g} s") from None
-        except ConnectionError:
+        except (OSError, EOFError):
             raise SchemaError("The process that worked on the schema ended without an answer") from None
-        return pickle.loads(answer[4:])
+        return pickle.loads(answer)
 
     def end(self) -> None:
         self.process.kill()
-        self._socket.close()
+        with suppress(RuntimeError):  # Python is exiting
+            self._thread.submit(self._close)
+        self._thread.shutdown(wait=False)
+
+    def _exchange(self, request: bytes) -> bytes:
+        self._requests.write(request)
+        self._requests.flush()
+        return self._read(int.from_bytes(self._read(_SIZE_BYTES)))
+
+    def _read(self, size: int) -> bytes:
+        data = self._answers.read(size)
+        if len(data) < size:
+            raise EOFError
+        return data
+
+    def _close(self) -> None:
+        with suppress(OSError):  # a part of a request is unwritten
+            self._requests.close()
+        self._answers.close()
+        self.process.wait()
 
 
 def _outcome(function: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
@@ -137,17 +152,28 @@ def _outcome(function: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
         return SchemaError(f"{type(error).__name__}: {error}"[:MAX_ERROR_LENGTH])
 
 
+def _limit_memory() -> None:
+    with suppress(ImportError, ValueError, OSError):  # The system has no such limit, or it is lower already.
+        import resource
+
+        resource.setrlimit(resource.RLIMIT_DATA, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
+
+
 def _serve() -> None:
     sys.setrecursionlimit(5000)
-    with suppress(ValueError, OSError):  # The limit is lower already, or the system has none.
-        resource.setrlimit(resource.RLIMIT_DATA, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
-    with socket.socket(fileno=0) as parent, suppress(EOFError, ConnectionError, pickle.UnpicklingError):
+    _limit_memory()
+    parent = os.dup(1)
+    nowhere = os.open(os.devnull, os.O_WRONLY)
+    os.dup2(nowhere, 1)  # What a library prints is no answer.
+    with suppress(EOFError, OSError, pickle.UnpicklingError), open(parent, "wb") as answers:
         while True:
             limit_s, function, arguments = pickle.load(sys.stdin.buffer)
-            signal.alarm(int(limit_s) + 2)  # The parent may be killed meanwhile.
+            # The parent may be killed meanwhile. This watchdog needs neither the GIL nor a signal.
+            faulthandler.dump_traceback_later(limit_s + 2, file=nowhere, exit=True)
             answer = pickle.dumps(_outcome(function, arguments))
-            signal.alarm(0)
-            parent.sendall(len(answer).to_bytes(4) + answer)
+            faulthandler.cancel_dump_traceback_later()
+            answers.write(len(answer).to_bytes(_SIZE_BYTES) + answer)
+            answers.flush()
 
 
 if __name__ == "__main__":

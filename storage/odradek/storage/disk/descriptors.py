@@ -11,10 +11,14 @@ from __future__ import annotations
 
 import errno
 import os
-import resource
 import threading
 import time
 from typing import Final
+
+from odradek.common.windows import IS_WINDOWS
+
+if not IS_WINDOWS:  # the test broker there calls only `refusal`
+    import resource
 
 RESERVED: Final = 64
 _UNLIMITED: Final = 10_240
@@ -44,6 +48,8 @@ def limit() -> int:
 
 def refusal(newest: int) -> str | None:
     """Return an error text if a connection just accepted as descriptor `newest` is too near the limit, else None."""
+    if IS_WINDOWS:  # its sockets are no descriptors, and have no such limit
+        return None
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if newest < soft - _SCARCE:
         return None

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
@@ -12,6 +11,7 @@ from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.client.errors import OdradekError
 from odradek.client.quantities import format_duration_ms
 from odradek.common.setting_rules import may_delete, warning_of_no_effect
+from odradek.common.windows import is_terminal
 
 
 async def warn_of_ignored(admin: Admin, resource: ConfigResource, settings: Mapping[str, str]) -> None:
@@ -32,7 +32,7 @@ async def update_and_warn(
 ) -> None:
     """Change settings. At a terminal, warn of those that may delete records."""
     new = {one.name: str(one.value) if one.operation == "set" else None for one in changes}
-    risky = [name for name in new if may_delete(name, None, new[name]) and os.isatty(0)]
+    risky = [name for name in new if may_delete(name, None, new[name]) and is_terminal(0)]
     old: dict[str, str | None] = {}
     if risky:
         with suppress(OdradekError):

@@ -33,6 +33,7 @@ from odradek.client.cli.records.input_format import (
 )
 from odradek.client.cli.records.record_format import unescape
 from odradek.client.quantities import parse_duration_with_unit_ms
+from odradek.common.windows import IS_WINDOWS, is_terminal
 
 if TYPE_CHECKING:
     from odradek.client.cli.records.input_reader import Splitter
@@ -364,9 +365,10 @@ async def _produce(options: argparse.Namespace) -> int:
         await _check_csv(options)
     from odradek.client.producer import Producer
 
-    is_typed = not options.tombstone and not options.files and os.isatty(0)
+    is_typed = not options.tombstone and not options.files and is_terminal(0)
     if is_typed:
-        sys.stderr.write("Reading records from the terminal: Ctrl-D ends the input.\n")
+        key = "Ctrl-Z, then Enter," if IS_WINDOWS else "Ctrl-D"
+        sys.stderr.write(f"Reading records from the terminal: {key} ends the input.\n")
     done_bytes, checker = 0, PartitionChecker(options)
     with ProgressBar("writing", _size_of(options.files), hidden=is_typed) as progress:
 

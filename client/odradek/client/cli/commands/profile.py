@@ -33,6 +33,7 @@ from odradek.client.cli.main import (
 )
 from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
 from odradek.common import text_files
+from odradek.common.windows import IS_WINDOWS
 
 _COLUMNS = ("name", "in_use", "servers", "client_id")
 
@@ -151,20 +152,18 @@ def _delete(options: argparse.Namespace) -> int:
 
 def _edit(options: argparse.Namespace) -> int:
     """Edit a copy; the file is replaced only by one that can be read."""
-    import shlex
-    import subprocess
     import tempfile
 
-    editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or "vi"
+    editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or ("notepad" if IS_WINDOWS else "vi")
     try:
         before = format_profiles(read_profiles(os.environ))
     except ProfileError:  # so that the fault can be mended
         before = text_files.read(profiles_path(os.environ)).encode(errors="replace").decode()
-    with tempfile.NamedTemporaryFile("w", suffix=".toml", delete=False, encoding="utf-8") as copy:
+    with tempfile.NamedTemporaryFile("w", suffix=".toml", delete=False, encoding="utf-8", newline="") as copy:
         copy.write(before)
     try:
         try:
-            code = subprocess.call([*shlex.split(editor), copy.name])
+            code = _call_editor(editor, copy.name)
         except OSError as error:
             raise exits.CommandError(f"cannot start the editor {editor!r}: {error.strerror}") from None
         if code:
@@ -177,3 +176,13 @@ def _edit(options: argparse.Namespace) -> int:
     write_profiles(os.environ, parse_profiles(text))
     say("unchanged" if text == before else f"{profiles_path(os.environ)}: written")
     return exits.OK
+
+
+def _call_editor(editor: str, path: str) -> int:
+    """Run an editor's command line on a file, and return its exit code. Raises OSError."""
+    import shlex
+    import subprocess
+
+    if IS_WINDOWS:  # backslashes are no escapes there, and only the shell finds a script such as code.cmd
+        return subprocess.call(f'{editor} "{path}"', shell=True)
+    return subprocess.call([*shlex.split(editor), path])

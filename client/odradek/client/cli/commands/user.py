@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import os
 import sys
 from typing import TYPE_CHECKING, Final
 
@@ -22,6 +21,7 @@ from odradek.client.cli.main import (
 )
 from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
 from odradek.common import text_files
+from odradek.common.windows import is_terminal
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -72,7 +72,7 @@ async def _set(options: argparse.Namespace) -> int:
 
 
 def _new_password(name: str) -> str:
-    if os.isatty(0):
+    if is_terminal(0):
         password = ask_password(f"New password of {name}: ")
         if password != ask_password("The same again: "):
             raise exits.CommandError("the passwords differ: nothing was changed")

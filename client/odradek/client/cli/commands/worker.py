@@ -38,7 +38,7 @@ credentials, because the command's options do not apply to it.
 The first SIGTERM or Ctrl-C lets the running handlers finish. A second signal exits immediately, and
 unfinished messages are redelivered. A worker that reaches no node within 30 seconds of starting
 exits with an error. Once a worker has joined its queue, it keeps reconnecting however long the
-cluster is down.
+cluster is down. Windows has no SIGTERM: there, Ctrl-Break acts like Ctrl-C.
 
 With --processes, a handler that crashes or exceeds the WorkQueue's time limit (attempt_timeout_ms)
 fails only its own message. The worker then replaces that handler's process. Each process imports
@@ -116,8 +116,6 @@ def _load_and_serve(options: argparse.Namespace) -> None:
     load = partial(load_target, options.target, WorkerDefaults(options), options.log_level)
     place: Callable[[list[Service]], list[Service]] = list
     if options.processes:
-        if os.name != "posix":
-            raise exits.usage("--processes needs Linux or macOS: start several workers instead")
         from odradek.client.cli.processes.pool import in_processes
         from odradek.client.cli.processes.process import ProcessLauncher
 
@@ -143,7 +141,7 @@ async def _serve(target: str, found: Any, place: Callable[[list[Service]], list[
     import asyncio
     import logging
 
-    from odradek.client.cli.worker_target import services_of
+    from odradek.client.cli.worker_target import STOP_SIGNALS, services_of
     from odradek.client.patterns.service import first_of
 
     log, loop = logging.getLogger(__name__), asyncio.get_running_loop()
@@ -162,9 +160,10 @@ async def _serve(target: str, found: Any, place: Callable[[list[Service]], list[
             if exit_code or all(task.done() for task in tasks):
                 os._exit(128 + number)
             _exit_within(_GOODBYE_S, exit_code := 128 + number)
-            # A regular expression keeps the GIL from the timer's thread, but lets signal handlers run.
-            signal.signal(signal.SIGALRM, lambda *_: os._exit(exit_code))
-            signal.setitimer(signal.ITIMER_REAL, _GOODBYE_S)
+            if hasattr(signal, "SIGALRM"):
+                # A regular expression keeps the GIL from the timer's thread, but lets signal handlers run.
+                signal.signal(signal.SIGALRM, lambda *_: os._exit(exit_code))
+                signal.setitimer(signal.ITIMER_REAL, _GOODBYE_S)
             for task in tasks:
                 loop.call_soon_threadsafe(task.cancel)
         elif not loop.is_closed():
@@ -179,9 +178,11 @@ async def _serve(target: str, found: Any, place: Callable[[list[Service]], list[
 
     async with AsyncExitStack() as stack:
         services = place(await services_of(target, found, stack))
-        for number in (signal.SIGTERM, signal.SIGINT):
-            # The loop's own registration wakes it, whichever thread the kernel gives the signal to.
-            loop.add_signal_handler(number, lambda: None)
+        for number in STOP_SIGNALS:
+            # The loop's own registration wakes it, whichever thread the kernel gives the signal to. Windows' default
+            # loop takes no registrations, and wakes at every signal.
+            with suppress(NotImplementedError):
+                loop.add_signal_handler(number, lambda: None)
             signal.signal(number, on_signal)
         stack.callback(asyncio.create_task(tell_ready()).cancel)
         try:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from odradek.client.cli import exits
 from odradek.common import text_files
+from odradek.common.windows import is_terminal
 
 if TYPE_CHECKING:
     from odradek.client.security import Security
@@ -118,7 +119,7 @@ def with_password(settings: Settings, *, may_ask: bool = True) -> Settings:
     """Ask for the user's password if the settings have none. Raises CommandError."""
     if not (user := settings.get("username")) or "password" in settings or settings.get("password_file"):
         return settings
-    if not (may_ask and (os.isatty(0) or sys.stderr.isatty())):
+    if not (may_ask and (is_terminal(0) or (sys.stderr.isatty() and is_terminal(2)))):
         raise exits.usage(f"{user} needs a password: set ODRADEK_PASSWORD or --password-file")
     return {**settings, "password": ask_password(f"Password of {user}: ")}
 

@@ -24,6 +24,7 @@ from typing import Any, Final, NamedTuple
 from odradek.client.cli.connecting.credentials import SECRETS, SETTINGS, Settings, masked
 from odradek.client.cli.exits import NOT_FOUND, USAGE, CommandError
 from odradek.common import text_files
+from odradek.common.windows import IS_WINDOWS
 
 DEFAULT_SERVER: Final = "localhost:50051"
 DEFAULT_CLIENT_ID: Final = "odradek-cli"
@@ -192,7 +193,7 @@ def read_profiles(environ: Mapping[str, str]) -> Profiles:
     path = profiles_path(environ)
     try:
         profiles = parse_profiles(text_files.read(path))
-        is_shared = os.name == "posix" and os.stat(path).st_mode & 0o044
+        is_shared = not IS_WINDOWS and os.stat(path).st_mode & 0o044
     except FileNotFoundError:
         return Profiles()
     except ProfileError as error:

@@ -7,13 +7,13 @@ error (`reassignments`)."""
 from __future__ import annotations
 
 import argparse
-import os
 import signal
 import sys
 from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, TextIO
 
 from odradek.client.cli.exits import CommandError
+from odradek.common.windows import IS_WINDOWS, is_terminal
 
 if TYPE_CHECKING:
     from contextlib import AbstractContextManager
@@ -27,7 +27,7 @@ def add_yes(parser: argparse.ArgumentParser) -> None:
 
 def is_shown(options: argparse.Namespace) -> bool:
     """Return whether the command previews what it deletes, which it does with --yes or when stdin is a terminal."""
-    return options.yes or os.isatty(0)
+    return options.yes or is_terminal(0)
 
 
 def confirm(options: argparse.Namespace, lost: Table, question: str) -> None:
@@ -46,7 +46,7 @@ def confirm(options: argparse.Namespace, lost: Table, question: str) -> None:
 
 def offer(options: argparse.Namespace, question: str) -> bool:
     """Ask whether to do more than the command says. The answer is no with --yes, or unless a person sees the output."""
-    return not options.yes and os.isatty(0) and os.isatty(2) and _agrees(f"{question} [y/N] ")
+    return not options.yes and is_terminal(0) and is_terminal(2) and _agrees(f"{question} [y/N] ")
 
 
 def _agrees(question: str) -> bool:
@@ -66,8 +66,8 @@ def _agrees(question: str) -> bool:
 
 
 def _terminal() -> AbstractContextManager[TextIO]:
-    """Open the stream for the prompt: standard error, or /dev/tty if that is redirected and would hide the prompt."""
+    """Open the stream for the prompt: standard error, or the terminal if that is redirected and would hide it."""
     if not sys.stderr.isatty():
         with suppress(OSError):
-            return open("/dev/tty", "w", errors="backslashreplace")
+            return open("CONOUT$" if IS_WINDOWS else "/dev/tty", "w", errors="backslashreplace")
     return nullcontext(sys.stderr)

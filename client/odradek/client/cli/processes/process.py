@@ -1,7 +1,7 @@
 """One handler process, as its parent sees it.
 
-It is a new interpreter, because gRPC does not survive a fork. It has a session of its own, so that Ctrl-C does not
-reach what its handlers have started, and all of that can be killed with it.
+It is a new interpreter, because gRPC does not survive a fork. It has a process group of its own, so that Ctrl-C does
+not reach what its handlers have started, and all of that can be killed with it.
 """
 
 from __future__ import annotations
@@ -9,15 +9,16 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-import socket
 import subprocess
 import sys
 from collections.abc import AsyncIterator
-from contextlib import ExitStack, asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager
+from functools import partial
 from typing import Final
 
 from odradek.client.cli.processes import child
 from odradek.client.cli.processes.channel import ChildSetup, HandlerJob, HandlerReport, framed, receive
+from odradek.client.cli.processes.launching import ChildProcess
 
 _EXIT_S: Final = 15.0
 """How long a process may take to close what the program has opened."""
@@ -31,7 +32,7 @@ class HandlerProcess:
     """Gives jobs to a child process. `ended` says how it has ended."""
 
     def __init__(
-        self, process: asyncio.subprocess.Process, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+        self, process: ChildProcess, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         self._process = process
         self._reader = reader
@@ -78,20 +79,16 @@ class HandlerProcess:
     async def _end(self, patience_s: float) -> str:
         await asyncio.wait([self.ended], timeout=patience_s)
         if not self.ended.done():
-            self._kill_group()
+            self._process.kill()
         return await asyncio.shield(self.ended)
 
     async def _watch(self) -> str:
         code = await self._process.wait()
-        self._kill_group()
+        self._process.kill()
         if code >= 0:
             return f"exit code {code} of handler process {self._process.pid}"
         names = {one.value: f" ({one.name})" for one in signal.Signals}
         return f"signal {-code}{names.get(-code, '')} killed handler process {self._process.pid}"
-
-    def _kill_group(self) -> None:
-        with suppress(ProcessLookupError, PermissionError):  # macOS raises the latter for zombies
-            os.killpg(self._process.pid, signal.SIGKILL)
 
 
 class ProcessLauncher:
@@ -103,26 +100,19 @@ class ProcessLauncher:
     @asynccontextmanager
     async def launched(self, number: int) -> AsyncIterator[HandlerProcess]:
         """Run a process for the duration of a block. Raises OSError."""
-        with ExitStack() as kept, ExitStack() as passed:
-            ours, theirs = socket.socketpair()
-            passed.enter_context(theirs)
-            reader, writer = await asyncio.open_connection(sock=ours)
-            kept.callback(writer.transport.abort)
-            lifeline, held = os.pipe()
-            passed.callback(os.close, lifeline)
-            kept.callback(os.close, held)
-            fds = theirs.fileno(), lifeline
-            code = f"import sys; sys.path[:] = sys.argv[1:]; from {child.__name__} import main; main{fds}"
-            flags = subprocess._args_from_interpreter_flags()  # type: ignore[attr-defined]
-            started = await asyncio.create_subprocess_exec(
-                *(sys.executable, *flags, "-c", code, *self._path),
-                stdin=subprocess.DEVNULL,
-                pass_fds=fds,
-                cwd=self._directory,
-                env={**self._environment, "ODRADEK_WORKER_PROCESS": str(number)},
-                start_new_session=True,
-            )
-            passed.close()
+        code = f"import sys; sys.path[:] = sys.argv[1:]; from {child.__name__} import main; main()"
+        flags = subprocess._args_from_interpreter_flags()  # type: ignore[attr-defined]
+        popen = partial(
+            subprocess.Popen,
+            [sys.executable, *flags, "-c", code, *self._path],
+            cwd=self._directory,
+            env={**self._environment, "ODRADEK_WORKER_PROCESS": str(number)},
+        )
+        with ExitStack() as held:
+            started = ChildProcess(popen, held)
+            channel = await started.start()
+            reader, writer = await asyncio.open_connection(sock=channel)
+            held.callback(writer.transport.abort)
             process = HandlerProcess(started, reader, writer)
             try:
                 yield process

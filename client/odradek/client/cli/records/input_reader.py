@@ -7,13 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import io
 import os
 import sys
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from concurrent.futures import CancelledError
 from threading import Thread
+from typing import Any
 
 from odradek.client.cli.records.input_format import InputRecord, Read, reason
+from odradek.common.windows import O_BINARY
 
 #: Splits an input into records.
 Splitter = Callable[[Read], Iterator[InputRecord]]
@@ -83,14 +86,15 @@ def _read_one(
             hand_over(batch)
             batch = []
         try:
-            chunk = os.read(descriptor, count)
+            chunk = os.read(descriptor, count) if console is None else console.read(count)
         except OSError as error:  # such as a directory; the error lacks the file name
             where = "standard input" if name == "-" else name
             raise OSError(error.errno, error.strerror, where) from None
         on_read(len(chunk))
         return chunk
 
-    descriptor = 0 if name == "-" else os.open(name, os.O_RDONLY)
+    descriptor = 0 if name == "-" else os.open(name, os.O_RDONLY | O_BINARY)
+    console = _windows_console() if name == "-" else None
     try:
         try:
             for record in cut(read):
@@ -107,6 +111,12 @@ def _read_one(
     finally:
         if descriptor:
             os.close(descriptor)
+
+
+def _windows_console() -> Any:
+    """Return stdin's raw stream if it is Windows' console. It gives UTF-8, where `os.read` gives a code page."""
+    raw = getattr(getattr(sys.stdin, "buffer", None), "raw", None)
+    return raw if isinstance(raw, getattr(io, "_WindowsConsoleIO", ())) else None
 
 
 def whole(read: Read) -> Iterator[InputRecord]:

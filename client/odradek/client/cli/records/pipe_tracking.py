@@ -6,15 +6,14 @@ that is written to a file or a terminal counts as consumed at once."""
 
 from __future__ import annotations
 
-import array
 import asyncio
-import os
-import select
-import stat
 import time
 from collections import deque
 from collections.abc import AsyncIterator
 from typing import BinaryIO, Final, Generic, TypeVar
+
+from odradek.client.cli.output.stdout import pipe_of
+from odradek.client.cli.records.pipe_gauges import ATOMIC_BYTES, gauge_of
 
 Record = TypeVar("Record")
 
@@ -24,6 +23,8 @@ SETTLE_S: Final = 0.3
 _BEGIN_S: Final = 2.0
 #: After the last write: a reader that stalls midway for this long is treated as if it had closed the pipe.
 _STALL_S: Final = 60.0
+#: After the last write, where reads cannot be seen: a reader that keeps the pipe open this long is assumed to read all.
+_UNSEEN_S: Final = 10.0
 _PAUSE_S: Final = 0.02
 
 
@@ -33,7 +34,8 @@ class TrackedOutput(Generic[Record]):
 
     def __init__(self, out: BinaryIO) -> None:
         self._out = out
-        self._pipe = _pipe_of(out)
+        descriptor = pipe_of(out)
+        self._pipe = None if descriptor is None else gauge_of(descriptor)
         #: The records that are not consumed yet, each with the byte position in the output at which it ends.
         self._open: deque[tuple[int, Record]] = deque()
         self._end = 0
@@ -46,8 +48,8 @@ class TrackedOutput(Generic[Record]):
             self._end += len(text)
             self._open.append((self._end, record))
         data = b"".join(printed)
-        # Pipe writes of up to PIPE_BUF bytes are atomic, so the byte count stays exact if the reader closes the pipe.
-        size = select.PIPE_BUF if self._pipe is not None else max(1, len(data))
+        # Small writes to a pipe are atomic, so the byte count stays exact if the reader closes the pipe.
+        size = ATOMIC_BYTES if self._pipe is not None else max(1, len(data))
         for start in range(0, len(data), size):
             piece = data[start : start + size]
             self._out.write(piece)
@@ -59,16 +61,18 @@ class TrackedOutput(Generic[Record]):
         if self._pipe is None:
             return self._until(self._written)
         self._check_reader()
-        now = time.monotonic()
-        if now - self._looked_at < SETTLE_S:
+        if time.monotonic() - self._looked_at < SETTLE_S:
             return []
-        settled, self._read, self._looked_at = self._read, self._written - self._unread(), now
+        settled = self._read
+        self._read = self._written - self._unread()
+        self._looked_at = time.monotonic()  # after the count, which on Windows waits for the reader
         return self._until(settled)
 
     def read(self) -> list[Record]:
         """Return the records that have left the pipe, without waiting to see whether the reader keeps it open."""
+        unread = self._unread()
         self._check_reader()
-        return self._until(self._written - self._unread())
+        return self._until(self._written - unread)
 
     def begun(self) -> list[Record]:
         """After the reader closed the pipe, return the oldest unreported record if it was read, as a list of 0 or 1."""
@@ -82,10 +86,17 @@ class TrackedOutput(Generic[Record]):
             before, unread, now = unread, self._unread(), time.monotonic()
             if unread != before:
                 moved_at = now
-            has_begun = unread < self._written
-            if now - moved_at >= (SETTLE_S if not unread else _STALL_S if has_begun else _BEGIN_S):
-                if unread and has_begun:
+            is_midway = self._pipe.is_exact and 0 < unread < self._written
+            if is_midway:
+                patience_s = _STALL_S
+            elif unread:
+                patience_s = _BEGIN_S if self._pipe.is_exact else _UNSEEN_S
+            else:
+                patience_s = SETTLE_S
+            if now - moved_at >= patience_s:
+                if is_midway:
                     raise BrokenPipeError
+                self._check_reader()
                 break
             await asyncio.sleep(_PAUSE_S)
         yield self._until(self._written)
@@ -97,28 +108,9 @@ class TrackedOutput(Generic[Record]):
         return records
 
     def _unread(self) -> int:
-        """How many bytes wait in the pipe."""
-        if self._pipe is None:
-            return 0
-        import fcntl
-        import termios
-
-        count = array.array("i", [0])
-        fcntl.ioctl(self._pipe, termios.FIONREAD, count)
-        return count[0]
+        """How many bytes may wait in the pipe."""
+        return 0 if self._pipe is None else self._written - self._pipe.read_bytes(self._written)
 
     def _check_reader(self) -> None:
-        if self._pipe is not None:
-            poll = select.poll()
-            poll.register(self._pipe, 0)
-            if poll.poll(0):
-                raise BrokenPipeError
-
-
-def _pipe_of(out: BinaryIO) -> int | None:
-    """Return the file descriptor of `out` if it is a pipe, else None."""
-    try:
-        descriptor = out.fileno()
-    except OSError:  # a buffer in memory
-        return None
-    return descriptor if stat.S_ISFIFO(os.fstat(descriptor).st_mode) else None
+        if self._pipe is not None and self._pipe.is_closed():
+            raise BrokenPipeError

@@ -52,8 +52,12 @@ class HttpServer:
             for bound in server.sockets:
                 watched = watching.enter_context(bound.dup())  # the loop's own sockets cannot be watched
                 watched.listen(BACKLOG)
-                loop.add_reader(watched, has_client.set)
-                watching.callback(loop.remove_reader, watched)
+                try:
+                    loop.add_reader(watched, has_client.set)
+                except NotImplementedError:  # Windows' event loop cannot watch a socket, so serve at once
+                    has_client.set()
+                else:
+                    watching.callback(loop.remove_reader, watched)
         except OSError as error:
             self.stop()
             if port and not node.config.http_required:

@@ -48,7 +48,8 @@ def parse(schema: Schema) -> tuple[FileDescriptorProto, ...]:
     """The descriptors of the schema's imports, and last its own. They must not be changed."""
     texts, compiled, built_in = {}, {}, built_in_files()
     for name, text in (dict(schema.references) | {_ROOT: schema.text}).items():
-        if {"", ".", ".."} & {*name.split("/")} or "\\" in name or not name.isprintable():
+        has_drive = bool(Path(name).drive)  # only on Windows
+        if {"", ".", ".."} & {*name.split("/")} or "\\" in name or has_drive or not name.isprintable():
             raise SchemaError(f"The name {name!r} of a reference must be a relative path without '.' or '..'")
         if name.startswith("google/protobuf/") and name in built_in:
             continue
@@ -160,7 +161,7 @@ def built_in_files() -> dict[str, FileDescriptorProto]:
     texts = {f"confluent/{name}.proto": f'syntax = "proto3"; {text}' for name, text in _CONFLUENT.items()}
     for folder in standard, *map(Path, import_module("google.type").__path__):
         for path in folder.rglob("*.proto"):
-            texts[str(path.relative_to(folder.parents[1]))] = path.read_text("utf-8")
+            texts[path.relative_to(folder.parents[1]).as_posix()] = path.read_text("utf-8")
     return {file.name: file for file in _compile(texts, texts, ())}
 
 
@@ -183,12 +184,12 @@ def _compile(
         for name, files in sets.items():
             Path(name).write_bytes(files.SerializeToString())
         options = [
-            f"-I{sources}",
-            f"--descriptor_set_in={':'.join(sets)}",
+            f"-I{sources.as_posix()}",
+            f"--descriptor_set_in={os.pathsep.join(sets)}",
             f"-o{result}",
             "--include_imports",
         ]
-        inputs = [str(sources / name) if name in texts else name for name in names]
+        inputs = [(sources / name).as_posix() if name in texts else name for name in names]
         stderr = os.dup(2)
         try:
             os.dup2(log.fileno(), 2)  # protoc has no other way to report errors.
@@ -199,7 +200,7 @@ def _compile(
         if not failed:
             return tuple(FileDescriptorSet.FromString(result.read_bytes()).file)
         log.seek(0)
-        report = log.read(1 << 16).decode(errors="replace").replace(f"{sources}/", "")
+        report = log.read(1 << 16).decode(errors="replace").replace(f"{sources.as_posix()}/", "")
     report = re.sub(rf"(?m)^{_ROOT}:(\d+):(\d+)", r"Line \1, column \2", report)
     report = report.replace("File not found.", "No reference has this name.")
     errors = [line for line in report.splitlines() if not re.search(r"^W\d{4} |^WARNING|: warning: ", line)]
