@@ -521,7 +521,7 @@ class Admin:
     # -- the cluster
 
     async def get_cluster(self, address: str | None = None) -> Cluster:
-        """Return a summary of the cluster. Pass `address` (host:port) to choose which node to ask."""
+        """Return a summary of the cluster. Pass `address` (host:port) to choose which of its nodes to ask."""
         request = cluster_pb.GetClusterRequest()
         return cluster_of(await (self._call(request) if address is None else self._call_at(address, request)))
 
@@ -639,7 +639,9 @@ class Admin:
         found: dict[TopicPartition, int] = {}
         attempt = 0
         while left:
-            error = await ask_leaders(self._call, self._call_at, left, found, isolation_of(isolation_level))
+            error = await ask_leaders(
+                self._call, self._call_leader, left, found, isolation_of(isolation_level)
+            )
             left = {tp: place for tp, place in left.items() if tp not in found}
             pause = self._connection.backoff_ms(attempt) / 1000
             if error is not None and (not error.is_retriable or loop.time() + pause >= deadline):
@@ -742,6 +744,12 @@ class Admin:
     async def _call_at(self, address: str, request: Any) -> Any:
         method = rpc_of(type(request))
         return await self._connection.call_at(address, method, request, timeout_ms=self._timeout_ms)
+
+    async def _call_leader(self, node_id: int, address: str, request: Any) -> Any:
+        method = rpc_of(type(request))
+        return await self._connection.call_leader(
+            node_id, address, method, request, timeout_ms=self._timeout_ms
+        )
 
     async def _call_once(self, request: Any) -> Any:
         """Make a call that is not idempotent, such as CreateTopic, without a retry after a broken connection. If there

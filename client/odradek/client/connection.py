@@ -1,102 +1,51 @@
-"""The client's gRPC connections to the nodes of a cluster, with failover from one address to the next.
+"""The client's gRPC connections to the nodes of one cluster, with failover from one address to the next.
 
-A channel is opened at the first call to its address, and stays open. All calls carry the metadata `client-id`, and the
-login. Every failure is raised as an `OdradekError`. An address that cannot be reached gets one warning, until it
-answers again.
+The first node that answers at a bootstrap address decides the cluster. Each new connection is checked against that
+cluster id, and each call carries it, so that a node of another cluster refuses the call. Every failure is raised as an
+`OdradekError`.
 """
 
 from __future__ import annotations
 
 import asyncio
+import copy
 import logging
-import re
+from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass
 from random import Random
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
-import grpc
 import grpc.aio
-from google.protobuf.message_factory import GetMessageClass
 
-from odradek.client import forking, wrong_port
-from odradek.client.errors import (
-    AuthenticationError,
-    ClosedError,
-    NodeUnavailableError,
-    OdradekError,
-    from_rpc,
-)
+from odradek.client import forking
+from odradek.client.errors import CallTimeoutError, ClosedError, OdradekError, unavailable
 from odradek.client.event_loop import check_loop
+from odradek.client.node_link import Caller, CallMetadata, NodeLink, other_cluster
+from odradek.client.rpc import RequestT, ResponseT, Rpc, rpc_of
 from odradek.client.security import Security
 from odradek.common.addresses import split_address
+from odradek.proto.call_metadata import LEADER_ID_KEY
 
 if TYPE_CHECKING:
-    from google.protobuf.message import Message
+    from odradek.client.node_link import Stream
 
-    Stream = grpc.aio.StreamStreamCall[Any, Any]
+__all__ = ["ClusterConnection", "Rpc", "parse_addresses", "rpc_of", "unavailable"]
 
 DEFAULT_CLIENT_ID: Final = "odradek-python"
 DEFAULT_TIMEOUT_MS: Final = 30_000
 CONNECT_TIMEOUT_MS: Final = 5_000
 """The timeout of one attempt of a call that any node can answer, if there is another node to try."""
-
-SILENCE_S: Final = 3.0
-"""A new channel that has neither connected nor failed after this time is logged. A DNS lookup can take much longer."""
-
-_CLOSED_AT_ONCE: Final = re.compile(
-    "failed to connect.*(closed|reset|broken pipe|handshake|verification|peer name|unwrap)", re.IGNORECASE
-)
-_NOT_VERIFIED: Final = re.compile("failed to connect.*certificate", re.IGNORECASE)
-_OTHER_PROTOCOL: Final = re.compile(
-    "failed to connect.*(closed|reset|broken pipe|HTTP/2|http1|ALPN|handshake)|Method not found",
-    re.IGNORECASE,
-)
+REPEAT_WARNING_S: Final = 30.0
+"""While no node answers, each cause is logged again after this time."""
+_CAUSES_MAX: Final = 4
+"""The most warnings about one address within that time."""
+_LAST_CHANCE_S: Final = 1.0
+"""How long the nodes of a cluster have to answer before the client follows its bootstrap address to another."""
+_BROKEN: Final = ("UNAVAILABLE", "DEADLINE_EXCEEDED")
 _RETRY_BACKOFF_MS: Final = 50
 _RETRY_BACKOFF_MAX_MS: Final = 1_000
 
-CHANNEL_OPTIONS: Final = (
-    ("grpc.max_receive_message_length", -1),
-    ("grpc.max_send_message_length", -1),
-    # A node that comes back is found soon; gRPC's own default waits up to two minutes.
-    ("grpc.initial_reconnect_backoff_ms", 50),
-    ("grpc.min_reconnect_backoff_ms", 1_000),
-    ("grpc.max_reconnect_backoff_ms", 1_000),
-    # Only pings reveal a node whose machine is gone, or whose process is stopped. With these four options a stream to
-    # it ends after 12 s; without the last two it had not ended after a minute.
-    ("grpc.keepalive_time_ms", 8_000),
-    ("grpc.keepalive_timeout_ms", forking.KEEPALIVE_TIMEOUT_MS),
-    ("grpc.http2.ping_timeout_ms", 4_000),
-    ("grpc.http2.max_pings_without_data", 0),
-    ("grpc.enable_retries", 0),
-    # Clients of one process do not share connections: large answers of one would hold up those of another.
-    ("grpc.use_local_subchannel_pool", 1),
-)
-
 log = logging.getLogger(__name__)
-
-RequestT = TypeVar("RequestT", bound="Message")
-ResponseT = TypeVar("ResponseT", bound="Message")
-
-
-@dataclass(frozen=True, slots=True)
-class Rpc(Generic[RequestT, ResponseT]):
-    """Describes a method of the gRPC API: `Rpc("LogService/Metadata", MetadataRequest, MetadataResponse)`."""
-
-    name: str
-    request: type[RequestT]
-    response: type[ResponseT]
-
-    @property
-    def path(self) -> str:
-        return f"/odradek.v1.{self.name}"
-
-
-def rpc_of(request: type[RequestT]) -> Rpc[RequestT, Any]:
-    """Find the method that takes this request. Each .proto file has one service, and `X` takes `XRequest`."""
-    (service,) = request.DESCRIPTOR.file.services_by_name.values()
-    method: Any = service.methods_by_name[request.DESCRIPTOR.name.removesuffix("Request")]
-    return Rpc(f"{service.name}/{method.name}", request, GetMessageClass(method.output_type))
 
 
 def parse_addresses(bootstrap: str) -> tuple[str, ...]:
@@ -119,10 +68,13 @@ def parse_addresses(bootstrap: str) -> tuple[str, ...]:
 
 
 class ClusterConnection:
-    """Holds one gRPC channel for each node, and chooses the node for a call. Only one event loop may use it.
+    """Holds one link for each address, and chooses the node for a call. Only one event loop may use it.
 
     It starts with the `bootstrap` addresses (`host:port[,host:port...]`), and callers add those from metadata. It is an
-    async context manager, and closing it ends all calls in progress."""
+    async context manager, and closing it ends all calls in progress.
+
+    `cluster_id` changes if the cluster at the bootstrap addresses is replaced. A caller whose request depends on
+    earlier answers passes the id under which it got them, and then the request never reaches the new cluster."""
 
     def __init__(
         self,
@@ -134,22 +86,16 @@ class ClusterConnection:
     ) -> None:
         if not isinstance(security, Security | None):
             raise TypeError(f"security must be a Security, not {type(security).__name__}")
-        self._security = security or Security(tls=False)
+        self._caller = Caller(client_id, security or Security(tls=False))
         self._bootstrap = parse_addresses(bootstrap)
         self._learnt: tuple[str, ...] = ()
-        self._metadata = (("client-id", client_id),)
         self._random = random or Random()
-        self._channels: dict[str, grpc.aio.Channel] = {}
-        self._callables: dict[tuple[str, str], Any] = {}
+        self._links: dict[str, NodeLink] = {}
         self._preferred = self._random.choice(self._bootstrap)
         self._closed = False
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._timers: list[asyncio.TimerHandle] = []
-        self._unreachable: dict[str, str] = {}
-        self._answered: set[str] = set()
-        self._wrong_ports: dict[str, str | None] = {}
-        self._authorities: dict[str, str | None] = {}
-        self._replaced: set[grpc.aio.Channel] = set()
+        self._warned_s: dict[str, dict[str, float]] = {}
+        """When each recent cause was logged, by address."""
 
     async def __aenter__(self) -> ClusterConnection:
         return self
@@ -162,13 +108,13 @@ class ClusterConnection:
         self._closed = True
         if forking.is_grpc_inherited:  # the channels are those of the parent
             return
-        channels, self._channels, self._replaced = [*self._channels.values(), *self._replaced], {}, set()
-        self._callables.clear()
-        for timer in self._timers:
-            timer.cancel()
-        for channel in channels:
-            await channel.close()
-            forking.on_channel_closed(channel)
+        for link in self._links.values():
+            await link.close()
+
+    @property
+    def cluster_id(self) -> str:
+        """The id of the cluster that serves the calls; empty until a node has answered."""
+        return self._caller.cluster_id
 
     @property
     def addresses(self) -> tuple[str, ...]:
@@ -194,75 +140,10 @@ class ClusterConnection:
 
     def explain(self) -> str:
         """Return a suffix for timeout messages that lists the unreachable addresses with the reasons; "" if none."""
-        return "".join(f"; no answer from {address}: {why}" for address, why in self._unreachable.items())
+        links = self._links.values()
+        return "".join(f"; no answer from {link.address}: {link.fault}" for link in links if link.fault)
 
-    def on_answer(self, address: str) -> None:
-        self._answered.add(address)
-        self._unreachable.pop(address, None)
-        self._wrong_ports.pop(address, None)
-
-    async def on_failure(self, address: str, failed: grpc.aio.AioRpcError) -> OdradekError:
-        """Convert the status of a failed call or stream to an error. Diagnoses TLS, and logs unreachable nodes."""
-        error = from_rpc(failed)
-        is_suspect = error.reason == "UNAVAILABLE" and _CLOSED_AT_ONCE.match(failed.details() or "")
-        authority = None
-        if is_suspect and _NOT_VERIFIED.match(failed.details() or ""):
-            self._trust(address, authority := await self._security.authority_of(address))
-        if is_suspect and (why := await self._security.why_refused(address, self._authorities.get(address))):
-            error.message = f"{address}: {why}"
-            # If TLS has worked with this address before, the failure may be transient (a proxy, a renewal).
-            if address not in self._answered:
-                self.avoid(address)
-                return AuthenticationError("TLS_FAILED", error.message, status="UNAUTHENTICATED")
-        elif authority:
-            return error  # the channel now trusts the right CA, so the next call will succeed
-        elif why := await self._why_wrong_port(address, failed):
-            if address not in self._unreachable:
-                wrong_port.log.warning("%s", why)
-            self._unreachable[address] = why
-            return unavailable(why)
-        # These two reasons come from gRPC itself; a node that answers gives one of Kafka's error names.
-        if error.reason in ("UNAVAILABLE", "DEADLINE_EXCEEDED"):
-            # A missed deadline is not logged: it would hide an earlier cause, and the attempt may have had only 1 ms.
-            if error.reason == "UNAVAILABLE":
-                self._report(address, error.message)
-            if address not in error.message:
-                error.message = f"{address}: {error.message}"
-        return error
-
-    async def _why_wrong_port(self, address: str, failed: grpc.aio.AioRpcError) -> str | None:
-        """Explain the failure if another listener than that of gRPC is at the address. Each address is asked once."""
-        if address in self._answered or not _OTHER_PROTOCOL.match(failed.details() or ""):
-            self._wrong_ports.pop(address, None)
-            return None
-        if address not in self._wrong_ports:
-            self._wrong_ports[address] = await self._security.why_not_grpc(address)
-        return self._wrong_ports[address]
-
-    def _trust(self, address: str, authority: str | None) -> None:
-        """Replace the channel to `address` with one that trusts only `authority`. The old one closes later."""
-        if authority not in (None, self._authorities.get(address)) and address in self._channels:
-            self._authorities[address] = authority
-            self._replaced.add(old := self._channels.pop(address))
-            self._timers.append(asyncio.get_running_loop().call_later(SILENCE_S, self._retire, old))
-            self._callables = {key: one for key, one in self._callables.items() if key[0] != address}
-            self._channel(address)
-
-    def _retire(self, channel: grpc.aio.Channel) -> None:
-        """Close a replaced channel, which would otherwise keep reconnecting."""
-        forking.on_channel_closed(channel)
-        closing = asyncio.get_running_loop().create_task(channel.close())
-        closing.add_done_callback(lambda _: self._replaced.discard(channel))
-
-    def _report(self, address: str, why: str) -> None:
-        if address not in self._unreachable and not self._closed:
-            log.warning("no answer from %s: %s", address, why)
-        self._unreachable[address] = why
-
-    def _on_silence(self, address: str) -> None:
-        is_connecting = self._channels[address].get_state() is grpc.ChannelConnectivity.CONNECTING
-        if is_connecting and address not in self._unreachable:
-            self._report(address, f"no connection after {SILENCE_S:g} s. Is the host name right?")
+    # -- calls
 
     async def call(
         self,
@@ -271,6 +152,7 @@ class ClusterConnection:
         *,
         timeout_ms: int = DEFAULT_TIMEOUT_MS,
         is_repeatable: bool = True,
+        cluster_id: str = "",
     ) -> ResponseT:
         """Send a request to any node, and try other nodes after UNAVAILABLE until `timeout_ms` has passed.
 
@@ -278,39 +160,36 @@ class ClusterConnection:
         broken connection the request may have been carried out. Raises the last OdradekError, or an earlier one if the
         deadline cut off the last attempt of a repeatable call.
         """
-        loop = asyncio.get_running_loop()
-        deadline = loop.time() + timeout_ms / 1000
+        deadline_s = _after(timeout_ms)
         attempt = 0
         met: OdradekError | None = None
         while True:
-            address = self._preferred
-            left_ms = max(1, round((deadline - loop.time()) * 1000))
-            has_others = len(self.addresses) > 1 and is_repeatable
             try:
-                return await self.call_at(
-                    address,
-                    method,
-                    request,
-                    timeout_ms=min(left_ms, CONNECT_TIMEOUT_MS) if has_others else left_ms,
-                )
+                link = await self._any_link(deadline_s)
+                has_others = len(self.addresses) > 1 and is_repeatable
+                until_s = min(deadline_s, _after(CONNECT_TIMEOUT_MS)) if has_others else deadline_s
+                try:
+                    return await self._send(link, method, request, until_s, cluster_id)
+                except OdradekError as error:
+                    if error.status in _BROKEN:
+                        self.avoid(link.address)
+                    raise
             except OdradekError as error:
                 is_refused = error.status == "UNAVAILABLE" and error.reason != "UNAVAILABLE"
-                is_broken = error.status in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
-                if not (is_refused or (is_broken and is_repeatable)):
+                if not (is_refused or (error.status in _BROKEN and is_repeatable)):
                     raise
-                if all(wrong := [self._wrong_ports.get(one) or "" for one in self.addresses]):
-                    raise unavailable("; ".join(wrong)) from None
+                if self.is_replaced(cluster_id) or self._has_only_wrong_ports():
+                    raise
                 if error.status != "DEADLINE_EXCEEDED":
                     met = error
-                self.avoid(address)
                 attempt += 1
                 # Try each node once without a pause; back off only in later rounds.
-                pause = 0.0
+                pause_ms = 0.0
                 if attempt >= len(self.addresses):
-                    pause = self.backoff_ms(attempt - len(self.addresses), error.retry_after_ms) / 1000
-                if loop.time() + pause >= deadline:
+                    pause_ms = self.backoff_ms(attempt - len(self.addresses), error.retry_after_ms)
+                if _after(pause_ms) >= deadline_s:
                     raise (met or error) from None
-            await asyncio.sleep(pause)
+            await asyncio.sleep(pause_ms / 1000)
 
     def backoff_ms(self, attempt: int, asked_for_ms: int | None = None) -> float:
         """Return the backoff after attempt 0, 1, 2, ...: it doubles from 50 ms to 1 s, less a jitter of up to half."""
@@ -319,6 +198,10 @@ class ClusterConnection:
             wait = max(wait, min(asked_for_ms, _RETRY_BACKOFF_MAX_MS))
         return float(wait * (0.5 + self._random.random() / 2))
 
+    async def choose(self, timeout_ms: float = DEFAULT_TIMEOUT_MS) -> str:
+        """Return the address of a connected node. Raises OdradekError if one attempt at each address has failed."""
+        return (await self._any_link(_after(timeout_ms))).address
+
     async def call_at(
         self,
         address: str,
@@ -326,71 +209,243 @@ class ClusterConnection:
         request: RequestT,
         *,
         timeout_ms: float = DEFAULT_TIMEOUT_MS,
+        cluster_id: str = "",
     ) -> ResponseT:
         """Send a request to the node at `address`, without retries. Raises OdradekError."""
-        check_loop(self._loop)
-        metadata = self._metadata + self._security.metadata()
-        key = (address, method.name)
-        callable_ = self._callables.get(key)
-        if callable_ is None:
-            callable_ = self._channel(address).unary_unary(
-                method.path,
-                request_serializer=method.request.SerializeToString,
-                response_deserializer=method.response.FromString,
-            )
-            self._callables[key] = callable_
+        deadline_s = _after(timeout_ms)
+        link = self._link(address)
+        if not (self.cluster_id or link.is_given):
+            await self._any_link(deadline_s)  # only a bootstrap address may decide the cluster
         try:
-            response: ResponseT = await callable_(request, timeout=timeout_ms / 1000, metadata=metadata)
+            await self._connect(link, deadline_s)
+        except OdradekError:
+            if not (link.is_given and link.other_cluster_id):
+                raise
+            await self._any_link(deadline_s)  # it follows a cluster that was replaced
+            await self._connect(link, deadline_s)
+        return await self._send(link, method, request, deadline_s, cluster_id)
+
+    async def call_leader(
+        self,
+        node_id: int,
+        address: str,
+        method: Rpc[RequestT, ResponseT],
+        request: RequestT,
+        *,
+        timeout_ms: float = DEFAULT_TIMEOUT_MS,
+        cluster_id: str = "",
+    ) -> ResponseT:
+        """Send a request to the leader of its partitions, without retries. Raises OdradekError.
+
+        If the leader is not to be found at its advertised `address`, another node forwards the request."""
+        deadline_s = _after(timeout_ms)
+        link = await self._link_to_leader(node_id, address, deadline_s)
+        return await self._send(
+            link, method, request, deadline_s, cluster_id, ((LEADER_ID_KEY, str(node_id)),)
+        )
+
+    def open_stream(self, address: str, method: Rpc[Any, Any]) -> Stream:
+        """Open a bidirectional stream to the node that `choose` has just returned.
+
+        Raises OdradekError. The stream itself raises `AioRpcError`, which `on_failure` converts."""
+        return self._link(address).open_stream(method, self._caller.metadata(self.cluster_id))
+
+    def on_failure(self, address: str, failed: grpc.aio.AioRpcError) -> OdradekError:
+        return self._links[address].on_failure(failed)
+
+    def is_replaced(self, cluster_id: str) -> bool:
+        """Whether the cluster with this id, if it is one, has been replaced by another."""
+        return cluster_id not in ("", self._caller.cluster_id)
+
+    async def _send(
+        self,
+        link: NodeLink,
+        method: Rpc[RequestT, ResponseT],
+        request: RequestT,
+        deadline_s: float,
+        cluster_id: str,
+        more: CallMetadata = (),
+    ) -> ResponseT:
+        if self.is_replaced(cluster_id):
+            raise other_cluster(f"cluster {cluster_id} was replaced by cluster {self.cluster_id}")
+        metadata = self._caller.metadata(self.cluster_id) + more
+        try:
+            response: ResponseT = await link.call(
+                method, request, metadata, max(0.001, deadline_s - _after(0))
+            )
         except grpc.aio.AioRpcError as failed:
-            error = await self.on_failure(address, failed)
-            if _NOT_VERIFIED.match(failed.details() or "") and self._callables.get(key) is not callable_:
-                return await self.call_at(address, method, request, timeout_ms=timeout_ms)  # it was not sent
+            error = link.on_failure(failed)
         except grpc.aio.UsageError as failed:
-            raise self._closed_error() from failed
+            raise _closed_error() from failed
         except asyncio.CancelledError:
             # A channel that closes cancels its calls, which is not this task being cancelled.
             if self._closed and not _is_cancelling():
-                raise self._closed_error() from None
+                raise _closed_error() from None
             raise
         else:
-            self.on_answer(address)
             return response
-        del callable_  # an error that the program keeps must not keep the channel, and with it gRPC, alive
-        raise error
+        raise error  # outside the handler: gRPC's exception would keep the channel alive
 
-    def open_stream(self, address: str, method: Rpc[Any, Any]) -> Stream:
-        """Open a bidirectional stream to a node. Raises OdradekError; the stream itself raises `AioRpcError`."""
-        metadata = self._metadata + self._security.metadata()
-        stream = self._channel(address).stream_stream(
-            method.path,
-            request_serializer=method.request.SerializeToString,
-            response_deserializer=method.response.FromString,
-        )
-        call: Stream = stream(metadata=metadata)
-        return call
+    # -- finding a node
 
-    def _channel(self, address: str) -> grpc.aio.Channel:
+    def _link(self, address: str) -> NodeLink:
+        check_loop(self._loop)
         if self._closed:
-            raise self._closed_error()
-        channel = self._channels.get(address)
-        if channel is None:
-            forking.before_channel()
-            channel = self._security.open_channel(address, CHANNEL_OPTIONS, self._authorities.get(address))
-            forking.on_channel_opened(channel)
-            self._channels[address] = channel
+            raise _closed_error()
+        link = self._links.get(address)
+        if link is None:
             self._loop = asyncio.get_running_loop()
-            self._timers.append(self._loop.call_later(SILENCE_S, self._on_silence, address))
-        return channel
+            link = NodeLink(address, self._caller, self._on_fault, is_given=address in self._bootstrap)
+            self._links[address] = link
+        return link
 
-    def _closed_error(self) -> OdradekError:
-        return ClosedError("the client is closed")
+    async def _link_to_leader(self, node_id: int, address: str, deadline_s: float) -> NodeLink:
+        direct = self._link(address)
+        for link in (direct, *self._links.values()):
+            if link.node.answered_by == node_id and link.is_ready:
+                return link
+        if await direct.is_ready_soon() and direct.node.answered_by == node_id:
+            return direct
+        other = await self._any_link(deadline_s)
+        if other.node.forwards_to_leaders or other.node.answered_by == node_id:
+            return other
+        await self._connect(direct, deadline_s)
+        return direct
+
+    async def _connect(self, link: NodeLink, deadline_s: float) -> None:
+        if not link.is_ready:
+            await self._wait({link.connect()}, deadline_s)
+        if not link.is_ready:
+            raise self._why_none_is_ready([link])
+
+    async def _any_link(self, deadline_s: float) -> NodeLink:
+        """Return a connected link, and prefer it from now on. An address that is slow to connect holds up no other."""
+        preferred = self._link(self._preferred)
+        if preferred.is_ready:
+            return preferred
+        addresses = self.addresses
+        at = addresses.index(self._preferred) if self._preferred in addresses else 0
+        links = [self._link(address) for address in addresses[at:] + addresses[:at]]
+        found = await self._first_ready(links, deadline_s)
+        if found is None and (successor := self._successor()) and _after(0) < deadline_s:
+            self._follow(successor)
+            links = [self._link(address) for address in self._bootstrap]
+            found = await self._first_ready(links, deadline_s)
+        if found is None:
+            raise self._why_none_is_ready(links)
+        self._preferred = found.address
+        return found
+
+    async def _first_ready(self, links: list[NodeLink], deadline_s: float) -> NodeLink | None:
+        """Give each link a head start over the next, and then wait until one is ready or all have failed."""
+        attempts: set[asyncio.Task[None]] = set()
+        for link in links:
+            earlier_error = link.error
+            if len(links) > 1 and await link.is_ready_soon():
+                return link
+            self._check_open()
+            if link.error is earlier_error and not link.is_ready:
+                attempts.add(link.connect())
+            elif not self.cluster_id and _is_refusal(link.error):
+                return None  # the other nodes would count a wrong password too
+        while attempts and _after(0) < deadline_s and not _ready_one(links):
+            if self._successor():
+                deadline_s = min(deadline_s, _after(_LAST_CHANCE_S * 1000))
+            attempts = await self._wait(attempts, deadline_s)
+        return _ready_one(links)
+
+    async def _wait(self, attempts: set[asyncio.Task[None]], deadline_s: float) -> set[asyncio.Task[None]]:
+        """Wait until one of the attempts has ended, and return the others."""
+        timeout_s = max(0, deadline_s - _after(0))
+        ended, others = await asyncio.wait(attempts, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+        self._check_open()
+        for attempt in ended:
+            attempt.result()  # raises what is no failure to connect, such as a bug
+        return others
+
+    def _check_open(self) -> None:
+        if self._closed:
+            raise _closed_error()
+
+    def _successor(self) -> str:
+        """Return the id of another cluster that has taken at least half of the working bootstrap addresses, or ""."""
+        given = [link for link in self._links.values() if link.is_given]
+        working = sum(link.has_answered or bool(link.other_cluster_id) for link in given)
+        counts = Counter(link.other_cluster_id for link in given if link.other_cluster_id)
+        return next((found for found, count in counts.most_common(1) if 2 * count >= working), "")
+
+    def _follow(self, cluster_id: str) -> None:
+        log.warning(
+            "cluster %s does not answer, and %s now leads to cluster %s: continuing with that one",
+            self.cluster_id,
+            ",".join(self._bootstrap),
+            cluster_id,
+        )
+        self._caller.cluster_id = cluster_id
+        self._learnt = ()
+        for link in self._links.values():
+            link.disconnect()
+            link.other_cluster_id = ""
+            link.fault = ""
+
+    # -- failures
+
+    def _why_none_is_ready(self, links: list[NodeLink]) -> OdradekError:
+        """Return the most telling error of links that were tried."""
+        if self._has_only_wrong_ports():
+            return unavailable("; ".join(self._links[address].fault for address in self.addresses))
+        # An advertised address that has never answered may lead anywhere, so its refusal must not end the client.
+        known = [link for link in links if link.is_given or link.has_answered] or links
+        errors = [link.error for link in known if link.error is not None]
+        if self.cluster_id and len(links) > 1:  # TLS has worked with another node, which may come back
+            errors = [unavailable(one.message) if one.reason == "TLS_FAILED" else one for one in errors]
+        if errors:
+            chosen = min(errors, key=lambda error: error.status in _BROKEN)
+            own = copy.copy(chosen)  # several calls share an attempt, and each may change its error
+            own.__cause__ = chosen.__cause__
+            return own
+        text = f"{', '.join(link.address for link in links)}: no connection in time"
+        return CallTimeoutError("DEADLINE_EXCEEDED", text, is_retriable=True, status="DEADLINE_EXCEEDED")
+
+    def _has_only_wrong_ports(self) -> bool:
+        return all(one in self._links and self._links[one].is_wrong_port for one in self.addresses)
+
+    def _on_fault(self, link: NodeLink, why: str) -> None:
+        """Log why an address does not answer: once if another node can stand in, and otherwise again and again."""
+        is_first = not link.fault
+        link.fault = why
+        is_served = any(one.node.forwards_to_leaders and one.is_ready for one in self._links.values())
+        if self._closed or (is_served and not is_first):
+            return
+        if is_served and not (link.is_given or link.has_answered):  # usual behind a forwarded port
+            log.info("the advertised address %s cannot be used: %s", link.address, why)
+            return
+        now_s = _after(0)
+        warned_s = self._warned_s.get(link.address, {})
+        recent = {cause: at_s for cause, at_s in warned_s.items() if now_s < at_s + REPEAT_WARNING_S}
+        if why not in recent and len(recent) < _CAUSES_MAX:
+            self._warned_s[link.address] = recent | {why: now_s}
+            log.warning("no answer from %s: %s", link.address, why)
+
+
+def _ready_one(links: Iterable[NodeLink]) -> NodeLink | None:
+    return next((link for link in links if link.is_ready), None)
+
+
+def _is_refusal(error: OdradekError | None) -> bool:
+    """Whether a node has answered, and has refused the client."""
+    return error is not None and error.status not in _BROKEN and error.reason != "TLS_FAILED"
+
+
+def _after(ms: float) -> float:
+    """Return the event loop's time in seconds, `ms` from now."""
+    return asyncio.get_running_loop().time() + ms / 1000
+
+
+def _closed_error() -> OdradekError:
+    return ClosedError("the client is closed")
 
 
 def _is_cancelling() -> bool:
     task = asyncio.current_task()
     return task is not None and task.cancelling() > 0
-
-
-def unavailable(message: str) -> NodeUnavailableError:
-    """Build the retriable error for a request that could not be sent to any node."""
-    return NodeUnavailableError("UNAVAILABLE", message, is_retriable=True, status="UNAVAILABLE")

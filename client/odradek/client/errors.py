@@ -282,6 +282,11 @@ def from_reason(
     return _BY_REASON.get(reason, OdradekError)(reason, message, code, is_retriable)
 
 
+def unavailable(message: str, reason: str = "UNAVAILABLE") -> NodeUnavailableError:
+    """Build the retriable error for a request that could not be sent to any node."""
+    return NodeUnavailableError(reason, message, code_of(reason), is_retriable=True, status="UNAVAILABLE")
+
+
 def from_proto(error: Error) -> OdradekError:
     """Convert the `Error` of one item in a response, such as a partition, to an exception."""
     return from_reason(error.reason, error.message, error.code, error.retriable)

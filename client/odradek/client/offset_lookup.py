@@ -15,7 +15,7 @@ from odradek.v1 import record_pb2
 
 async def ask_leaders(
     call: Callable[[Any], Awaitable[Any]],
-    call_at: Callable[[str, Any], Awaitable[Any]],
+    call_leader: Callable[[int, str, Any], Awaitable[Any]],
     positions: Mapping[TopicPartition, Position],
     found: dict[TopicPartition, int],
     isolation: record_pb2.IsolationLevel,
@@ -25,25 +25,24 @@ async def ask_leaders(
     metadata = await call(log_pb.MetadataRequest(topics=topics))
     addresses = {node.node_id: format_address(node.host, node.port) for node in metadata.nodes}
     leaders = {
-        TopicPartition(topic.name, one.partition): addresses.get(one.leader_id)
+        TopicPartition(topic.name, one.partition): one.leader_id
         for topic in metadata.topics
         for one in topic.partitions
     }
-    asked: dict[str, list[TopicPartition]] = defaultdict(list)
+    asked: dict[int, list[TopicPartition]] = defaultdict(list)
     error: OdradekError | None = None
     for tp in positions:
         if tp not in leaders:
             raise from_reason(
                 "UNKNOWN_TOPIC_OR_PARTITION", f"topic {tp.topic!r} has no partition {tp.partition}"
             )
-        address = leaders[tp]
-        if address is None:
+        if leaders[tp] not in addresses:
             error = from_reason(
                 "LEADER_NOT_AVAILABLE", f"partition {tp.partition} of {tp.topic!r} has no leader"
             )
         else:
-            asked[address].append(tp)
-    for address, partitions in asked.items():
+            asked[leaders[tp]].append(tp)
+    for leader, partitions in asked.items():
         request = log_pb.ListOffsetsRequest(
             partitions=[
                 log_pb.ListOffsetsPartition(
@@ -54,7 +53,7 @@ async def ask_leaders(
             isolation_level=isolation,
         )
         try:
-            answer = await call_at(address, request)
+            answer = await call_leader(leader, addresses[leader], request)
         except OdradekError as failed:
             error = failed
             continue

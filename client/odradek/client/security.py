@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import re
 import ssl
@@ -11,7 +12,7 @@ from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from odradek.client.errors import AuthenticationError
 from odradek.client.wrong_port import other_listener
@@ -30,6 +31,27 @@ _WEAK: Final = {
 }
 _TOKEN: Final = re.compile(r"[!-~]+")
 
+log = logging.getLogger(__name__)
+
+
+class _Pems(NamedTuple):
+    """The contents of the TLS files."""
+
+    trusted: bytes | None
+    key: bytes | None
+    chain: bytes | None
+
+
+@dataclass(slots=True, repr=False)
+class _TlsFiles:
+    """The last valid contents of the TLS files. `plain_key` is for gRPC, which cannot decrypt a key."""
+
+    pems: _Pems
+    plain_key: bytes | None
+    context: ssl.SSLContext
+    complaint: str = ""
+    """What was last logged about newer contents."""
+
 
 @dataclass(frozen=True, kw_only=True)
 class Security:
@@ -45,7 +67,9 @@ class Security:
     * `token`: an OAuth token, or a function that returns one. The client calls the function on the event loop before
       each request, so the function should cache the token.
 
-    The constructor reads the files once. It raises ValueError for invalid settings, and OSError for an unreadable file.
+    The constructor raises ValueError for invalid settings, and OSError for an unreadable file. A client reads the files
+    again for each new connection, so it uses renewed ones without a restart. While they are missing or do not fit
+    together, it logs a warning and keeps what it read before.
     """
 
     tls: bool = True
@@ -72,7 +96,7 @@ class Security:
         if isinstance(self.token, str):
             _bearer(self.token)
         if self.tls:
-            _ = self._context, self._pems
+            _ = self._loaded
 
     def metadata(self) -> tuple[tuple[str, str], ...]:
         """Return the gRPC metadata that authenticates one call. Raises AuthenticationError."""
@@ -100,8 +124,10 @@ class Security:
         if address.startswith("["):  # gRPC compares the host with those of the certificate as text
             host, port = split_address(address)
             address = format_address(canonical_host(host), port)
-        trusted, key, chain = self._pems
-        credentials = grpc.ssl_channel_credentials(authority.encode() if authority else trusted, key, chain)
+        self._reload()
+        files = self._loaded
+        trusted = authority.encode() if authority else files.pems.trusted
+        credentials = grpc.ssl_channel_credentials(trusted, files.plain_key, files.pems.chain)
         return grpc.aio.secure_channel(address, credentials, options=options)
 
     def http_context(self) -> ssl.SSLContext:
@@ -116,7 +142,7 @@ class Security:
         If several CAs share a subject name, gRPC and Python try only the first, unless the node's certificate has an
         authority key identifier. So this method tries a separate handshake with each CA.
         """
-        trusted = _CERTIFICATE.findall((self._pems[0] or b"").decode()) if self.tls_ca else []
+        trusted = _CERTIFICATE.findall((self._loaded.pems.trusted or b"").decode()) if self.tls_ca else []
         with suppress(OSError, ValueError):
             async with asyncio.timeout(PROBE_TIMEOUT_S):
                 for one in reversed(trusted) if len(trusted) > 1 else ():
@@ -132,7 +158,7 @@ class Security:
         gRPC reports most of these faults as a closed socket, like a node that has stopped. So this makes a handshake
         of its own, and sends nothing else.
         """
-        context = self._context if self.tls else _new_context(verifies=False)
+        context = self._loaded.context if self.tls else _new_context(verifies=False)
         try:
             async with asyncio.timeout(PROBE_TIMEOUT_S):
                 reader, writer = await self._open(
@@ -161,7 +187,7 @@ class Security:
         with suppress(TimeoutError):
             async with asyncio.timeout(PROBE_TIMEOUT_S):
                 # A node may have TLS for gRPC, and none on its other listeners.
-                for context in (self._context, None) if self.tls else (None,):
+                for context in (self._loaded.context, None) if self.tls else (None,):
                     if why := await other_listener(address, partial(self._open, address, context)):
                         return why
         return None
@@ -179,9 +205,28 @@ class Security:
         return "the node requires a client certificate (see tls_cert)"
 
     @cached_property
-    def _context(self) -> ssl.SSLContext:
-        """Build an SSL context to validate the TLS files early. gRPC would accept bad ones, and fail to connect."""
-        return self._trusting(None)
+    def _loaded(self) -> _TlsFiles:
+        return self._load()
+
+    def _load(self) -> _TlsFiles:
+        """Read and validate the TLS files: gRPC would accept bad ones, and fail to connect."""
+        pems = self._read_pems()
+        context = self._trusting(None)
+        if self._read_pems() != pems:
+            raise ValueError("the TLS files have changed while they were read")
+        return _TlsFiles(pems, self._decrypted(pems.key), context)
+
+    def _reload(self) -> None:
+        """Load the files if they have changed and are valid."""
+        files = self._loaded
+        try:
+            if self._read_pems() != files.pems:
+                self.__dict__["_loaded"] = self._load()
+            files.complaint = ""
+        except (OSError, ValueError) as error:
+            if str(error) != files.complaint:
+                log.warning("the TLS files cannot be used, so their earlier contents stay in use: %s", error)
+            files.complaint = str(error)
 
     def _trusting(self, authority: str | None) -> ssl.SSLContext:
         context = _new_context(verifies=True)
@@ -210,20 +255,20 @@ class Security:
                 ) from None
         return context
 
-    @cached_property
-    def _pems(self) -> tuple[bytes | None, bytes | None, bytes | None]:
-        """Read the trusted CAs, the decrypted private key and the certificate chain as PEM, for gRPC."""
+    def _read_pems(self) -> _Pems:
         authorities = self.tls_ca or ssl.get_default_verify_paths().cafile
         trusted = _read_pem(authorities) if authorities else None
         if not self.tls_cert:
-            return trusted, None, None
-        key = _read_pem(self.tls_key or self.tls_cert)
-        if b"ENCRYPTED" in key:  # gRPC cannot decrypt a key
-            from cryptography.hazmat.primitives import serialization as pem
+            return _Pems(trusted, None, None)
+        return _Pems(trusted, _read_pem(self.tls_key or self.tls_cert), _read_pem(self.tls_cert))
 
-            opened = pem.load_pem_private_key(key, (self.tls_key_password or "").encode())
-            key = opened.private_bytes(pem.Encoding.PEM, pem.PrivateFormat.PKCS8, pem.NoEncryption())
-        return trusted, key, _read_pem(self.tls_cert)
+    def _decrypted(self, key: bytes | None) -> bytes | None:
+        if key is None or b"ENCRYPTED" not in key:
+            return key
+        from cryptography.hazmat.primitives import serialization as pem
+
+        opened = pem.load_pem_private_key(key, (self.tls_key_password or "").encode())
+        return opened.private_bytes(pem.Encoding.PEM, pem.PrivateFormat.PKCS8, pem.NoEncryption())
 
 
 def _bearer(token: str) -> str:

@@ -19,11 +19,13 @@ ELECTION_TYPE_PREFERRED: ElectionType
 ELECTION_TYPE_UNCLEAN: ElectionType
 
 class GetClusterRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("identity_only",)
+    IDENTITY_ONLY_FIELD_NUMBER: _ClassVar[int]
+    identity_only: bool
+    def __init__(self, identity_only: _Optional[bool] = ...) -> None: ...
 
 class GetClusterResponse(_message.Message):
-    __slots__ = ("cluster_id", "controller_id", "nodes", "topic_count", "partition_count", "leaderless_partition_count", "under_replicated_partition_count", "under_min_in_sync_partition_count", "answered_by", "version", "time_ms", "http_port", "http_tls")
+    __slots__ = ("cluster_id", "controller_id", "nodes", "topic_count", "partition_count", "leaderless_partition_count", "under_replicated_partition_count", "under_min_in_sync_partition_count", "answered_by", "version", "time_ms", "http_port", "http_tls", "forwards_to_leaders")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     CONTROLLER_ID_FIELD_NUMBER: _ClassVar[int]
     NODES_FIELD_NUMBER: _ClassVar[int]
@@ -37,6 +39,7 @@ class GetClusterResponse(_message.Message):
     TIME_MS_FIELD_NUMBER: _ClassVar[int]
     HTTP_PORT_FIELD_NUMBER: _ClassVar[int]
     HTTP_TLS_FIELD_NUMBER: _ClassVar[int]
+    FORWARDS_TO_LEADERS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     controller_id: int
     nodes: _containers.RepeatedCompositeFieldContainer[ClusterNode]
@@ -50,7 +53,8 @@ class GetClusterResponse(_message.Message):
     time_ms: int
     http_port: int
     http_tls: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., controller_id: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[ClusterNode, _Mapping]]] = ..., topic_count: _Optional[int] = ..., partition_count: _Optional[int] = ..., leaderless_partition_count: _Optional[int] = ..., under_replicated_partition_count: _Optional[int] = ..., under_min_in_sync_partition_count: _Optional[int] = ..., answered_by: _Optional[int] = ..., version: _Optional[str] = ..., time_ms: _Optional[int] = ..., http_port: _Optional[int] = ..., http_tls: _Optional[bool] = ...) -> None: ...
+    forwards_to_leaders: bool
+    def __init__(self, cluster_id: _Optional[str] = ..., controller_id: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[ClusterNode, _Mapping]]] = ..., topic_count: _Optional[int] = ..., partition_count: _Optional[int] = ..., leaderless_partition_count: _Optional[int] = ..., under_replicated_partition_count: _Optional[int] = ..., under_min_in_sync_partition_count: _Optional[int] = ..., answered_by: _Optional[int] = ..., version: _Optional[str] = ..., time_ms: _Optional[int] = ..., http_port: _Optional[int] = ..., http_tls: _Optional[bool] = ..., forwards_to_leaders: _Optional[bool] = ...) -> None: ...
 
 class ClusterNode(_message.Message):
     __slots__ = ("node_id", "alive", "rack", "listeners", "leader_count", "replica_count", "same_host_ids")

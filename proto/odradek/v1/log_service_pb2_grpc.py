@@ -18,6 +18,12 @@ class LogServiceStub:
 
     Send reads and writes to each partition's leader, which you can look up with the Metadata call. Other nodes return
     the error NOT_LEADER_OR_FOLLOWER, and name the leader if they know it.
+
+    If you cannot reach a leader, call another node with the leader's id in the metadata `odradek-leader-id`. That node
+    forwards Produce, Fetch and ListOffsets, and BackupService's RestoreRecords. All partitions of such a call must have
+    the same leader. GetCluster tells whether a node can forward. Because an advertised address may lead to another
+    cluster, also send the cluster's id in the metadata `odradek-cluster-id`: a node of another cluster then refuses the
+    call with UNAVAILABLE (INCONSISTENT_CLUSTER_ID).
     """
 
     def __init__(self, channel):
@@ -64,6 +70,12 @@ class LogServiceServicer:
 
     Send reads and writes to each partition's leader, which you can look up with the Metadata call. Other nodes return
     the error NOT_LEADER_OR_FOLLOWER, and name the leader if they know it.
+
+    If you cannot reach a leader, call another node with the leader's id in the metadata `odradek-leader-id`. That node
+    forwards Produce, Fetch and ListOffsets, and BackupService's RestoreRecords. All partitions of such a call must have
+    the same leader. GetCluster tells whether a node can forward. Because an advertised address may lead to another
+    cluster, also send the cluster's id in the metadata `odradek-cluster-id`: a node of another cluster then refuses the
+    call with UNAVAILABLE (INCONSISTENT_CLUSTER_ID).
     """
 
     def Produce(self, request, context):
@@ -161,6 +173,12 @@ class LogService:
 
     Send reads and writes to each partition's leader, which you can look up with the Metadata call. Other nodes return
     the error NOT_LEADER_OR_FOLLOWER, and name the leader if they know it.
+
+    If you cannot reach a leader, call another node with the leader's id in the metadata `odradek-leader-id`. That node
+    forwards Produce, Fetch and ListOffsets, and BackupService's RestoreRecords. All partitions of such a call must have
+    the same leader. GetCluster tells whether a node can forward. Because an advertised address may lead to another
+    cluster, also send the cluster's id in the metadata `odradek-cluster-id`: a node of another cluster then refuses the
+    call with UNAVAILABLE (INCONSISTENT_CLUSTER_ID).
     """
 
     @staticmethod

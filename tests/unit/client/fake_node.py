@@ -15,10 +15,12 @@ from tests.support.processes.servers import quiet_ports
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import Record, iter_records, parse_header
+from odradek.v1 import cluster_service_pb2 as cluster_pb
 from odradek.v1 import log_service_pb2 as pb
 from odradek.v1 import record_service_pb2 as record_pb
 
 _REQUESTS = {
+    "ClusterService/GetCluster": cluster_pb.GetClusterRequest,
     "LogService/Produce": pb.ProduceRequest,
     "LogService/Metadata": pb.MetadataRequest,
     "LogService/InitProducerId": pb.InitProducerIdRequest,
@@ -30,8 +32,10 @@ class FakeNode:
     """`unary` by method name ("LogService/Metadata"): coroutine functions of request and context. `stream`: what
     RecordService/Consume does with its context. An async context manager; `stop` and `start` keep the port."""
 
-    def __init__(self):
-        self.unary = {}
+    def __init__(self, cluster_id="fake"):
+        self.cluster_id = cluster_id
+        self.node_id = 0
+        self.unary = {"ClusterService/GetCluster": self._identify}
         self.stream = None
         self.client_ids = []
         self.port = 0
@@ -40,6 +44,10 @@ class FakeNode:
     @property
     def address(self):
         return f"127.0.0.1:{self.port}"
+
+    async def _identify(self, request, context):
+        """Answer as release 0.4.0, which neither checks a call's cluster id nor forwards to leaders."""
+        return cluster_pb.GetClusterResponse(cluster_id=self.cluster_id, answered_by=self.node_id)
 
     async def __aenter__(self):
         await self.start()
@@ -136,6 +144,7 @@ class FakeLog:
     def serve(self, node_id, node):
         """Answer for this node."""
         self.nodes[node_id] = node
+        node.node_id = node_id
 
         async def produce(request, context):
             self.requests.append(request)

@@ -176,7 +176,7 @@ def test_avoiding_goes_round():
 
 
 async def test_a_connection_that_neither_opens_nor_fails_is_reported(monkeypatch, caplog):
-    monkeypatch.setattr("odradek.client.connection.SILENCE_S", 0.2)
+    monkeypatch.setattr("odradek.client.node_link.SILENCE_S", 0.2)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         address = f"127.0.0.1:{silent.getsockname()[1]}"
         async with ClusterConnection(address) as connection:

@@ -9,6 +9,7 @@ from typing import Any, Final, TypeVar
 
 from odradek.client.connection import ClusterConnection, rpc_of
 from odradek.client.errors import OdradekError, from_proto, from_reason
+from odradek.client.node_link import OTHER_CLUSTER
 from odradek.common.addresses import format_address
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import log_service_pb2 as log_pb
@@ -34,7 +35,10 @@ class Calls:
         self._on_waiting = on_waiting
         self._told: set[str] = set()
         self._connection = connection
-        self._leaders: dict[str, list[str | None]] = {}
+        self._cluster_id = ""
+        """The cluster of the first call. Work that has begun there must not continue in its replacement."""
+        self._leaders: dict[str, list[int]] = {}
+        self._addresses: dict[int, str] = {}
         self.snapshot_s = 0.0
         """When the last snapshot was asked for, by the clock of the event loop."""
 
@@ -59,9 +63,16 @@ class Calls:
 
     async def send(self, request: Any) -> Any:
         async def attempt() -> Any:
-            address = self._connection.preferred
+            address = await self._connection.choose(_ATTEMPT_MS)
+            self._cluster_id = self._cluster_id or self._connection.cluster_id
             try:
-                return await self._call_at(address, request)
+                return await self._connection.call_at(
+                    address,
+                    rpc_of(type(request)),
+                    request,
+                    timeout_ms=_ATTEMPT_MS,
+                    cluster_id=self._cluster_id,
+                )
             except OdradekError as error:
                 if is_transient(error):
                     self._connection.avoid(address)
@@ -80,7 +91,7 @@ class Calls:
 
         async def attempt() -> Any:
             try:
-                response = await self._call_at(await self._leader(topic, index), request)
+                response = await self._call_leader(topic, index, request)
                 if isinstance(response, log_pb.FetchResponse) and response.partitions[0].HasField("error"):
                     raise from_proto(response.partitions[0].error)
                 return response
@@ -98,25 +109,25 @@ class Calls:
         if not (unknown := [one for one in topics if one not in self._leaders]):
             return []
         metadata = await self.send(log_pb.MetadataRequest(topics=unknown))
-        nodes = {one.node_id: format_address(one.host, one.port) for one in metadata.nodes}
-        self._connection.learn(nodes.values())
+        self._addresses = {one.node_id: format_address(one.host, one.port) for one in metadata.nodes}
+        self._connection.learn(self._addresses.values())
         for found in metadata.topics:
             if not found.HasField("error"):
-                self._leaders[found.name] = [nodes.get(one.leader_id) for one in found.partitions]
+                self._leaders[found.name] = [one.leader_id for one in found.partitions]
         return [from_proto(one.error) for one in metadata.topics if one.HasField("error")]
 
-    async def _leader(self, topic: str, index: int) -> str:
+    async def _call_leader(self, topic: str, index: int, request: Any) -> Any:
         if errors := await self.learn_leaders([topic]):
             raise errors[0]
         leaders = self._leaders[topic]
         if index >= len(leaders):
             raise from_reason("UNKNOWN_TOPIC_OR_PARTITION", "the partition does not exist")
-        if (address := leaders[index]) is None:
+        if (address := self._addresses.get(leaders[index])) is None:
             raise from_reason("LEADER_NOT_AVAILABLE", "it has no leader with a gRPC listener")
-        return address
-
-    async def _call_at(self, address: str, request: Any) -> Any:
-        return await self._connection.call_at(address, rpc_of(type(request)), request, timeout_ms=_ATTEMPT_MS)
+        method = rpc_of(type(request))
+        return await self._connection.call_leader(
+            leaders[index], address, method, request, timeout_ms=_ATTEMPT_MS, cluster_id=self._cluster_id
+        )
 
     async def _repeat(self, attempt: Callable[[], Awaitable[T]]) -> T:
         now_s = asyncio.get_running_loop().time
@@ -125,6 +136,9 @@ class Calls:
             try:
                 return await attempt()
             except OdradekError as error:
+                if self._connection.is_replaced(self._cluster_id):
+                    text = f"cluster {self._cluster_id} was replaced by cluster {self._connection.cluster_id}"
+                    raise from_reason(OTHER_CLUSTER, f"{text}: run the command again") from None
                 if not is_transient(error) or now_s() > began_s + PATIENCE_S:
                     raise
                 if now_s() > began_s + _LAG_S and error.reason not in self._told:

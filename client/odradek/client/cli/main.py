@@ -440,10 +440,14 @@ def _why_closed(server: str) -> str:
     """Return why a server accepts no TCP connection; empty if it accepts one."""
     import socket
 
+    from odradek.client.proxies import may_use_proxy, proxy_advice
+
+    if may_use_proxy(server):
+        return ""  # only the proxy can tell
     try:
         socket.create_connection(split_address(server), CONNECT_TIMEOUT_S).close()
     except (OSError, UnicodeError) as error:
-        return str(getattr(error, "strerror", None) or error)
+        return str(getattr(error, "strerror", None) or error) + proxy_advice(server)
     return ""
 
 

@@ -199,6 +199,11 @@ class QueueConsumer(Generic[V, K]):
         if self._stream is not None:
             self._stream.wake()
 
+    @property
+    def _is_cluster_new(self) -> bool:
+        """Whether the cluster was replaced, and the consumer has not joined its queue in the new one."""
+        return self._state.is_cluster_new
+
     def _set_credit(self, credit: int) -> None:
         """Change the credit, for a worker whose handler processes come and go."""
         self._state.set_credit(credit)

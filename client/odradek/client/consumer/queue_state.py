@@ -72,6 +72,7 @@ class QueueConsumerState:
         self.is_stopped = False
         self.joined: pb.Joined | None = None
         """What the current stream has last said of the queue."""
+        self.is_cluster_new = False
         self._sent_credit = 0
         self._confirmed_credit = 0
         self._worker_key = secrets.token_bytes(16)
@@ -186,6 +187,7 @@ class QueueConsumerState:
             if self.joined is None:
                 self._lose(list(response.resumed.lost_ids if response.HasField("resumed") else self._locks))
             self.joined = response.joined
+            self.is_cluster_new = False
         for settled in response.settled:
             if settled.outcome != pb.OUTCOME_RENEW:  # a lost lock shows again when the message is settled
                 cause = from_proto(settled.error) if settled.HasField("error") else None
@@ -208,6 +210,11 @@ class QueueConsumerState:
         self.joined = None
         self._lose([number for number, lock in self._locks.items() if not lock.receipt])
         return False
+
+    def on_cluster_replaced(self) -> None:
+        """Give up all messages: the new cluster has other messages at their offsets."""
+        self._lose(list(self._locks))
+        self.is_cluster_new = True
 
     def _lose(self, numbers: list[int]) -> None:
         """Give up these messages between two streams, and queue the settlements that the next one does not repeat."""

@@ -25,7 +25,7 @@ from odradek.v1 import log_service_pb2 as log_pb
 from odradek.v1 import record_service_pb2 as pb
 
 if TYPE_CHECKING:
-    from odradek.client.connection import Stream
+    from odradek.client.node_link import Stream
 
 CONSUME: Final = Rpc("RecordService/Consume", pb.ConsumeRequest, pb.ConsumeResponse)
 METADATA: Final = Rpc("LogService/Metadata", log_pb.MetadataRequest, log_pb.MetadataResponse)
@@ -66,6 +66,9 @@ class ReconnectingStream(ABC):
         self._on_change = on_change
         self._awake = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
+        self._address = connection.preferred
+        """The address of the current stream, or of the last."""
+        self._cluster_id = ""
         self._is_closing = False
         self._was_answered = False
         self._is_answered = False
@@ -113,8 +116,8 @@ class ReconnectingStream(ABC):
     async def _run(self) -> None:
         try:
             while not self._is_closing:
-                address = self._connection.preferred
-                error = await self._serve(address)
+                error = await self._serve()
+                address = self._address
                 is_settled = self._state.on_disconnected(error)
                 self._on_change()
                 if self._is_closing:
@@ -156,19 +159,23 @@ class ReconnectingStream(ABC):
             return not self._was_answered or self._failures > 0
         return error.status not in _FEW_TIMES or self._failures >= RETRIES_MAX
 
-    async def _serve(self, address: str) -> OdradekError:
+    async def _serve(self) -> OdradekError:
         """Run one stream from its first request to its end, and return the error that ended it."""
         try:
+            address = self._address = await self._connection.choose()
             stream = self._connection.open_stream(address, self._method)
         except OdradekError as error:
             return error
+        if self._connection.is_replaced(self._cluster_id):
+            self._failures = 0
+            self._state.on_cluster_replaced()
+        self._cluster_id = self._connection.cluster_id
         writer: asyncio.Task[None] | None = None
         try:
             await stream.write(self._state.first_request())
             while isinstance(response := await stream.read(), self._method.response):
                 if writer is None:
                     writer = asyncio.get_running_loop().create_task(self._write(stream))
-                    self._connection.on_answer(address)
                     self._on_answered(address, response)
                 self._state.on_response(response)
                 self.wake()
@@ -177,12 +184,12 @@ class ReconnectingStream(ABC):
         except grpc.aio.AioRpcError as failed:
             if failed.details() == _WRITE_FAILED:
                 return unavailable("the stream ended during a write")
-            return await self._connection.on_failure(address, failed)
+            return self._connection.on_failure(address, failed)
         except (asyncio.InvalidStateError, grpc.aio.UsageError):
             # gRPC raises these for a stream that failed before anything could be written to it.
             trailing, details = await stream.trailing_metadata(), await stream.details()
             ended = grpc.aio.AioRpcError(await stream.code(), grpc.aio.Metadata(), trailing, details, None)
-            return await self._connection.on_failure(address, ended)
+            return self._connection.on_failure(address, ended)
         finally:
             self._is_answered = False
             if writer is not None:

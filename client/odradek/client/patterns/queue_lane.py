@@ -82,6 +82,7 @@ class QueueLane:
         self._plan = plan
         self._attempt = attempt
         self._counts = counts
+        self._credit = plan.concurrency
         if cluster.addresses is not None:
             self._consumer = self._new_consumer()  # raises for wrong settings
         self._retry = RetryPolicy()
@@ -94,17 +95,19 @@ class QueueLane:
         return self._new_consumer()  # raises for a cluster without addresses
 
     async def run(self) -> None:
-        try:
-            await self._consume()
-        except UnknownGroupError:
-            if (
-                self._ready.is_set() and not self._stopping.is_set()
-            ):  # it was deleted: do not repeat the whole topic
-                raise
+        has_created = False
+        while True:
+            try:
+                return await self._consume()
+            except UnknownGroupError:
+                has_existed = has_created or (self._ready.is_set() and not self._stopping.is_set())
+                if has_existed and not self._consumer._is_cluster_new:
+                    raise  # it was deleted: do not repeat the whole topic
             # Not before: a user who may only read can work on a queue that exists.
-            if await self._create():
-                self._consumer = self._new_consumer()
-                await self._consume()
+            has_created = await self._create()
+            if not has_created:
+                return None
+            self._consumer = self._new_consumer()
 
     async def ready(self) -> None:
         await self._ready.wait()
@@ -115,10 +118,12 @@ class QueueLane:
         self._consumer.stop()
 
     def set_credit(self, credit: int) -> None:
+        self._credit = credit
         self._consumer._set_credit(credit)
 
     def _new_consumer(self) -> QueueConsumer:
         consumer = self._cluster.queue_consumer(self._plan.queue, self._plan.concurrency, _RENEW_MS)
+        consumer._set_credit(self._credit)
         consumer._pipeline(_PENDING_ACCEPTS_MAX, _ACCEPT_LINGER_MS)
         return consumer
 

@@ -278,6 +278,16 @@ class RecordAccumulator:
         self._identity = identity
         self.wants_identity = False
 
+    def on_cluster_replaced(self, cluster_id: str) -> None:
+        """Send the pending records with a producer id of the new cluster, or fail those of a transaction."""
+        for known in self._topics.values():
+            known.partition_count = 0
+            for queue in known.queues.values():
+                queue.is_of_old_cluster = True
+        self._identity = None
+        text = f"the cluster of the transaction was replaced by cluster {cluster_id}"
+        self.note_failure(TransactionAbortedError("INCONSISTENT_CLUSTER_ID", text, is_retriable=True))
+
     def begin_transaction(self, identity: BatchIdentity) -> None:
         """Restart all partitions at sequence 0 with the transaction's identity. No record may be pending."""
         assert not self._active and not self._waiting
@@ -319,6 +329,8 @@ class RecordAccumulator:
             leader = self._cluster.leader_of(queue.topic, queue.partition)
             if leader is None or self._calls.get(leader, 0) >= MAX_CALLS_PER_NODE:
                 continue
+            if queue.is_of_old_cluster:
+                queue.leave_old_cluster()
             if not self._has_identity(queue):
                 continue
             if not queue.closed:

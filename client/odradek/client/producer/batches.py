@@ -97,6 +97,7 @@ class PartitionQueue:
         "closed",
         "identity",
         "in_flight",
+        "is_of_old_cluster",
         "next_sequence",
         "open",
         "partition",
@@ -113,6 +114,8 @@ class PartitionQueue:
         self.retry_at_ms = 0
         self.identity: BatchIdentity | None = None
         self.next_sequence = 0
+        self.is_of_old_cluster = False
+        """The producer id is that of a cluster which was replaced. The new one may give it to another producer."""
 
     @property
     def is_empty(self) -> bool:
@@ -182,6 +185,14 @@ class PartitionQueue:
         batch.base_sequence = NO_SEQUENCE
         batch.identity = ANONYMOUS
         batch.encoded = None
+
+    def leave_old_cluster(self) -> None:
+        """Drop the producer id, and the numbers of the batch that waits for a retry. No batch may be in flight."""
+        assert self.in_flight is None, f"{self.topic}-{self.partition} has a batch under way"
+        if self.closed:
+            self.forget_numbers(self.closed[0])
+        self.identity = None
+        self.is_of_old_cluster = False
 
     def split(self, batch: ProducerBatch) -> None:
         """Replace the oldest batch, which was certainly not written, by its two halves."""

@@ -97,6 +97,9 @@ class ProducerMetadata:
         """Request a refresh of a topic whose metadata is wrong or missing."""
         self._stale[topic] = None
 
+    def forget_topics(self) -> None:
+        self._topics.clear()
+
     def on_hint(self, topic: str, partition: int, leader_id: int, leader_epoch: int) -> bool:
         """Apply the leader hint of a Produce error, if its epoch is newer and its address known. Returns True then."""
         known = self._topics.get(topic)

@@ -404,7 +404,9 @@ class Producer(Generic[V, K]):
             )
         self._is_in_transaction = True
         try:
-            self._accumulator.begin_transaction(await self._transactions.begin())
+            identity = await self._transactions.begin()
+            self._sender.notice_replacement()  # now, or it would fail the new transaction
+            self._accumulator.begin_transaction(identity)
         except BaseException:
             self._leave(consumer, is_committed=False)
             raise

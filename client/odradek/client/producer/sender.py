@@ -63,6 +63,8 @@ class Sender:
         self._loop = asyncio.get_running_loop()
         self._tasks: set[asyncio.Task[None]] = set()
         self._timer: asyncio.TimerHandle | None = None
+        self._cluster_id = ""
+        """The cluster that has given the producer id and the metadata."""
         self._is_scheduled = False
         self._is_identifying = False
         self._is_closed = False
@@ -98,8 +100,9 @@ class Sender:
         now_ms = steady_ms()
         freed = self._accumulator.freed_bytes
         self._accumulator.unreachable = self._connection.explain()
+        self.notice_replacement()
         for call in self._accumulator.drain(now_ms):
-            self._spawn(self._produce(call))
+            self._spawn(self._produce(call, self._cluster.address_of(call.node_id), self._cluster_id))
         topics = self._cluster.due(now_ms)
         if topics:
             self._spawn(self._look_up(topics))
@@ -109,6 +112,13 @@ class Sender:
         self._set_timer(now_ms)
         if self._accumulator.freed_bytes != freed:
             self._on_progress()
+
+    def notice_replacement(self) -> None:
+        """Forget what the cluster has said, if another one has replaced it."""
+        if self._connection.is_replaced(self._cluster_id):
+            self._cluster.forget_topics()
+            self._accumulator.on_cluster_replaced(self._connection.cluster_id)
+        self._cluster_id = self._connection.cluster_id
 
     def _set_timer(self, now_ms: int) -> None:
         if self._timer is not None:
@@ -142,7 +152,7 @@ class Sender:
         self._loop.call_exception_handler({"message": "the producer failed", "exception": error})
         self._on_progress()
 
-    async def _produce(self, call: ProduceCall) -> None:
+    async def _produce(self, call: ProduceCall, address: str, cluster_id: str) -> None:
         batches = call.batches
         outcomes: list[OdradekError | pb.ProducedPartition]
         try:
@@ -154,11 +164,13 @@ class Sender:
                     record_batch=await self._encode(batch),
                     needs_queue=self._queues is not None and self._queues.is_needed_by(batch),
                 )
-            response = await self._connection.call_at(
-                self._cluster.address_of(call.node_id),
+            response = await self._connection.call_leader(
+                call.node_id,
+                address,
                 PRODUCE,
                 request,
                 timeout_ms=min(REQUEST_TIMEOUT_MS, call.timeout_ms),
+                cluster_id=cluster_id,
             )
             outcomes = list(response.partitions)
             if len(outcomes) != len(batches):
@@ -208,6 +220,7 @@ class Sender:
             self._cluster.on_failed(steady_ms(), error)
             return
         now_ms = steady_ms()
+        self.notice_replacement()
         update = self._cluster.on_metadata(response, now_ms)
         self._connection.learn(self._cluster.addresses.values())
         self._accumulator.on_topics(update.known, update.refused, now_ms)
@@ -223,6 +236,7 @@ class Sender:
                     answer = await self._connection.call(
                         INIT_PRODUCER_ID, pb.InitProducerIdRequest(), timeout_ms=LOOK_UP_TIMEOUT_MS
                     )
+                    self.notice_replacement()
                     self._accumulator.on_identity(BatchIdentity(answer.producer_id, answer.producer_epoch))
                 except AccessDeniedError as error:
                     self._accumulator.on_denied(error)

@@ -23,6 +23,7 @@ from odradek.client.errors import (
     UnknownTopicError,
 )
 from odradek.client.event_loop import steady_ms
+from odradek.client.node_link import OTHER_CLUSTER
 from odradek.v1 import record_pb2
 from odradek.v1 import transaction_service_pb2 as pb
 
@@ -50,6 +51,8 @@ class ProducerTransactions:
         self._init = pb.InitTransactionsRequest(transactional_id=transactional_id, timeout_ms=timeout_ms)
         self._patience_ms = patience_ms
         self._current: record_pb2.Transaction | None = None
+        self._cluster_id = ""
+        """The cluster that has given the producer id."""
         self._owes_abort = False
         self.fatal: OdradekError | None = None
         """Why the producer cannot be used any more."""
@@ -68,10 +71,10 @@ class ProducerTransactions:
             (failure,) = await asyncio.shield(self._starting)
             if failure is not None:
                 raise failure
-        if self._current is None:
-            await self._take_id()
         if self._owes_abort:
             await self._abort(self._patience_ms)
+        if self._current is None or self._connection.is_replaced(self._cluster_id):
+            await self._take_id()
         assert self._current is not None
         return BatchIdentity(self._current.producer_id, self._current.producer_epoch, is_transactional=True)
 
@@ -79,6 +82,7 @@ class ProducerTransactions:
         self._current = (
             await self._connection.call(INIT, self._init, timeout_ms=self._patience_ms)
         ).transaction
+        self._cluster_id = self._connection.cluster_id
 
     async def send_offsets(self, claim: OffsetClaim) -> None:
         request = pb.SendOffsetsRequest(
@@ -89,7 +93,9 @@ class ProducerTransactions:
         )
         for (topic, partition), offset in claim.offsets.items():
             request.offsets.add(topic=topic, partition=partition, offset=offset)
-        await self._connection.call(SEND_OFFSETS, request, timeout_ms=self._patience_ms)
+        await self._connection.call(
+            SEND_OFFSETS, request, timeout_ms=self._patience_ms, cluster_id=self._cluster_id
+        )
 
     async def commit(self) -> None:
         """Commit the transaction. If this raises and the producer is still usable, it was certainly not committed."""
@@ -100,19 +106,26 @@ class ProducerTransactions:
         advice = "a new producer with this transactional_id goes on when the outcome is decided"
         unknown = CommitUnknownError("COMMIT_UNKNOWN", f"the transaction may be committed, or not: {advice}")
         self.fatal, attempt = unknown, 0  # stays set if the commit is cancelled
+        may_have_arrived = False
         while True:
-            address = self._connection.preferred
             timeout_ms = max(1, min(CONNECT_TIMEOUT_MS, deadline_ms - steady_ms()))
+            address = None
             try:
-                answer = await self._connection.call_at(address, COMMIT, request, timeout_ms=timeout_ms)
+                address = await self._connection.choose(timeout_ms)
+                answer = await self._connection.call_at(
+                    address, COMMIT, request, timeout_ms=timeout_ms, cluster_id=self._cluster_id
+                )
             except OdradekError as error:
-                is_refused = isinstance(error, FencedError | AccessDeniedError)
-                if error.reason == "INVALID_TXN_STATE" or (is_refused and not attempt):
+                is_replaced = error.reason == OTHER_CLUSTER and self._connection.is_replaced(self._cluster_id)
+                is_refused = is_replaced or isinstance(error, FencedError | AccessDeniedError)
+                if error.reason == "INVALID_TXN_STATE" or (is_refused and not may_have_arrived):
                     self.fatal = None
                     raise
                 if is_refused or error.status in ("", "ABORTED") or steady_ms() >= deadline_ms:
                     raise unknown from error
-                self._connection.avoid(address)
+                if address is not None:
+                    may_have_arrived = True
+                    self._connection.avoid(address)
                 await asyncio.sleep(self._connection.backoff_ms(attempt) / 1000)
                 attempt += 1
             else:
@@ -129,10 +142,16 @@ class ProducerTransactions:
     async def _abort(self, timeout_ms: int) -> None:
         request = pb.AbortTransactionRequest(transaction=self._current)
         try:
-            self._current = (await self._connection.call(ABORT, request, timeout_ms=timeout_ms)).transaction
+            answer = await self._connection.call(
+                ABORT, request, timeout_ms=timeout_ms, cluster_id=self._cluster_id
+            )
+            self._current = answer.transaction
         except FencedError as error:
             self.fatal = error
             raise
+        except OdradekError:
+            if not self._connection.is_replaced(self._cluster_id):
+                raise
         self._owes_abort = False
 
     def explain(self, cause: BaseException) -> BaseException:

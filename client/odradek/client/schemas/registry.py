@@ -9,6 +9,7 @@ import json
 import ssl
 from base64 import b64encode
 from contextlib import suppress
+from http import HTTPStatus
 from typing import Any, Final, Self
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 
@@ -17,6 +18,7 @@ import h11
 from odradek.client.errors import AccessDeniedError, AuthenticationError, NodeUnavailableError, OdradekError
 from odradek.client.security import Security
 from odradek.client.wording import printable
+from odradek.proto.call_metadata import CLUSTER_ID_KEY
 
 _CONNECT_TIMEOUT_S: Final = 5
 _SILENCE_S: Final = 30
@@ -35,7 +37,8 @@ def path_of(*parts: object) -> str:
 class RegistryClient:
     """The connections to one registry, for `async with`. `url` may list several of its addresses, with commas.
 
-    The login is the first of: `user:password@` in the URL, `user_info`, `token`, and that of `security`."""
+    The login is the first of: `user:password@` in the URL, `user_info`, `token`, and that of `security`.
+    With `cluster_id`, a node of another cluster refuses each request."""
 
     def __init__(
         self,
@@ -45,7 +48,9 @@ class RegistryClient:
         token: str = "",
         tls: ssl.SSLContext | None = None,
         security: Security | None = None,
+        cluster_id: str = "",
     ) -> None:
+        self._cluster_id = cluster_id
         self._urls = [_parsed(one.strip()) for one in url.strip(", ").split(",")]
         self._user_info, self._bearer = user_info, Security(tls=False, token=token or None)
         self._security = security or Security(tls=False)
@@ -104,6 +109,7 @@ class RegistryClient:
         headers = [("host", url.netloc.rpartition("@")[2]), ("accept", _JSON), *self._login(url)]
         headers += [("confluent-accept-unknown-properties", "true")]  # or the answers lack GUIDs
         headers += [("content-type", _JSON), ("content-length", str(len(data)))] if data else []
+        headers += [(CLUSTER_ID_KEY, self._cluster_id)] if self._cluster_id else []
         request = h11.Request(method=method, target=url.path + path, headers=headers)
         reader, writer, http = link = self._idle[url].pop() if self._idle[url] else await self._connect(url)
         status, answer = 0, bytearray()
@@ -159,7 +165,7 @@ class RegistryClient:
             raise AccessDeniedError(
                 "UNAUTHENTICATED" if status == 401 else "PERMISSION_DENIED", printable(why), code
             )
-        if _is_passing(status):
+        if _is_passing(status) or status == HTTPStatus.MISDIRECTED_REQUEST:
             raise NodeUnavailableError("REGISTRY_UNAVAILABLE", printable(why), code)
         raise OdradekError("NOT_FOUND" if status == 404 else f"error {code}", printable(why), code)
 

@@ -20,7 +20,8 @@ import grpc
 import pika
 from pika.adapters.utils.connection_workflow import AMQPConnectorException
 
-from odradek.client.connection import CHANNEL_OPTIONS, Rpc
+from odradek.client.channel_options import options_for
+from odradek.client.connection import Rpc
 from odradek.jepsen import logins, payload
 from odradek.jepsen.checkers.access import DENIED, ENDED, REFUSED, SERVED
 from odradek.jepsen.db.odradek import AMQP_LISTENER, CONTROLLER, GRPC, HTTP
@@ -109,7 +110,8 @@ class Attempts:
             request = request_of("", NamedRequest(0, [Sent(0, f"{self._topic}/0", record)]))
         with open(self._ca, "rb") as ca:
             trusted = grpc.ssl_channel_credentials(ca.read())
-        with grpc.secure_channel("{}:{}".format(*self._address), trusted, CHANNEL_OPTIONS) as channel:
+        address = "{}:{}".format(*self._address)
+        with grpc.secure_channel(address, trusted, options_for(address)) as channel:
             call: Any = channel.unary_unary((_GET_TOPIC if record is None else PUBLISH).path)
             try:
                 call(request.SerializeToString(), _ANSWER_S, login.of_grpc(self._ca).metadata())

@@ -270,3 +270,16 @@ class KafkaSource:
         versions = self._versions[address] = {one.api_key: one.max_version for one in served.api_keys}
         if versions.get(ApiKey.LIST_GROUPS, 0) < 4:  # the first with the states of groups
             raise CommandError(f"{format_address(*address)} is no broker of Kafka 2.8 or later")
+        if self.cluster_id:
+            await self._check_cluster(connection, address)
+
+    async def _check_cluster(self, connection: PeerConnection, address: Address) -> None:
+        """Refuse a broker of another cluster, to which an advertised address may lead behind a forwarded port."""
+        version = min(_VERSIONS[ApiKey.METADATA], self._versions[address][ApiKey.METADATA])
+        request = MetadataRequest(topics=[], allow_auto_topic_creation=False)
+        found: Any = await connection.request(request, version, _REQUEST_MS, _CLIENT_ID)
+        if (found.cluster_id or "unknown") != self.cluster_id:
+            raise TryAgainError(
+                f"the broker at {format_address(*address)} belongs to cluster {found.cluster_id}, and the source is"
+                f" cluster {self.cluster_id}: see the source's advertised.listeners"
+            )

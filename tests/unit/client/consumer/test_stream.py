@@ -147,8 +147,12 @@ async def test_streams_that_end_just_before_a_write_are_retried_without_a_limit(
     monkeypatch.setattr(consumer_stream, "CONSUME", late)
     server = grpc.server(ThreadPoolExecutor(1))
     methods = {"Consume": grpc.stream_stream_rpc_method_handler(stopping)}
+    identifying = {"GetCluster": grpc.unary_unary_rpc_method_handler(lambda *_: b"")}
     server.add_generic_rpc_handlers(
-        [grpc.method_handlers_generic_handler("odradek.v1.RecordService", methods)]
+        [
+            grpc.method_handlers_generic_handler("odradek.v1.RecordService", methods),
+            grpc.method_handlers_generic_handler("odradek.v1.ClusterService", identifying),
+        ]
     )
     node = SimpleNamespace(address=f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}")
     server.start()

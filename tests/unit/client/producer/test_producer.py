@@ -415,6 +415,7 @@ async def test_a_wrong_address_is_in_the_log_and_in_the_error(wrong, caplog):
     async with a_log() as (log, node):
         async with FakeNode() as gone:
             log.nodes[1] = gone
+        node.node_id = 2
         async with Producer(
             (gone if wrong == "given" else node).address, delivery_timeout_ms=1000
         ) as producer:

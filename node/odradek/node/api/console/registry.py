@@ -22,16 +22,20 @@ from odradek.node.node import Node
 from odradek.node.requests.api import Operation
 from odradek.node.schemas.errors import RegistryCode as Code
 from odradek.node.schemas.errors import RegistryError
+from odradek.proto.call_metadata import CLUSTER_ID_KEY
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.schemas.schema import MAX_SIZE, SchemaError
 
 _MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
+_MISDIRECTED: Final = HTTPStatus.MISDIRECTED_REQUEST * 100 + 1
 _BODY_BYTES_MAX: Final = 4 * MAX_SIZE
 _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 
 async def serve(node: Node, logins: HttpLogins, request: Request, until_sent: ExitStack) -> Response:
     """Answer a request for one of the registry's paths. Raises StatusError and ClientDisconnect."""
+    if request.headers.get(CLUSTER_ID_KEY, node.image.cluster_id) != node.image.cluster_id:
+        return _error(request, _MISDIRECTED, "This node belongs to another cluster")
     transfer = GrpcCall(node, await logins.admit(request, node.registry_access))
     until_sent.callback(transfer.claim.release)
     try:

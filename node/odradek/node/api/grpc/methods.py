@@ -36,11 +36,13 @@ class GrpcCall(ClientCall):
     it. `request_bytes` is the size of the current request.
     `is_forwarded`: the caller is a node of an earlier release, which forwards gRPC calls during a rolling upgrade.
     `is_internal`: the call came to `odradek.grpc.internal.listener`.
+    `is_for_other_leader`: the client cannot reach the leader of the call's partitions, and asks this node to forward.
     A method that streams records sets `on_throttle` to learn when its client exceeds a quota, and when that ends.
     """
 
     __slots__ = (
         "claim",
+        "is_for_other_leader",
         "is_forwarded",
         "is_internal",
         "is_login_over",
@@ -57,6 +59,7 @@ class GrpcCall(ClientCall):
         *,
         is_forwarded: bool = False,
         is_internal: bool = False,
+        is_for_other_leader: bool = False,
     ) -> None:
         super().__init__(node.call_ports, context, deadline_s)
         self.node = node
@@ -64,6 +67,7 @@ class GrpcCall(ClientCall):
         self.request_bytes = 0
         self.is_forwarded = is_forwarded
         self.is_internal = is_internal
+        self.is_for_other_leader = is_for_other_leader
         self.is_login_over = False
         self.on_throttle: Callable[[bool], None] | None = None
 
@@ -75,6 +79,16 @@ class GrpcCall(ClientCall):
     async def handle_locally(self, request: Message) -> Any:
         """Run the handler of a request on this node, and return the response."""
         return await settled(self.node.router.handle_locally(self.context, request))
+
+    async def forward_to_leader(self, request: Message) -> Any:
+        """Send a request once to the leader of its first partition. Raises StatusError if its outcome is unknown."""
+        try:
+            return await self.node.router.attempt(self.context, request, self.give_up_s)
+        except NoAnswerError as failure:
+            if failure.error is ErrorCode.REQUEST_TIMED_OUT:
+                raise refused(failure.error, f"the forwarded request got no response: {failure}") from None
+        # Nothing was sent. This node's handler checks the permissions, and gives each partition its error.
+        return await self.handle_locally(request)
 
     async def send_to(self, node_id: int, request: Message, timeout_s: float = NODE_TIMEOUT_S) -> Any:
         """Send a request to the given node, in one attempt. The request must be safe to repeat.

@@ -28,6 +28,7 @@ from odradek.node.cluster.addresses import GRPC_LISTENER
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.memory_limit import MemoryClaim
+from odradek.proto.call_metadata import CLUSTER_ID_KEY, LEADER_ID_KEY
 from odradek.proto.kafka.errors import ErrorCode
 
 CLIENT_ID_KEY: Final = "client-id"
@@ -175,6 +176,10 @@ class GrpcServer:
 
     async def _call(self, context: Any) -> GrpcCall:
         metadata = dict(context.invocation_metadata() or ())
+        # Before the login: the client's user belongs to the other cluster too.
+        if CLUSTER_ID_KEY in metadata and metadata[CLUSTER_ID_KEY] != self._node.image.cluster_id:
+            message = f"this node belongs to another cluster than {metadata[CLUSTER_ID_KEY]}"
+            raise StatusError(grpc.StatusCode.UNAVAILABLE, ErrorCode.INCONSISTENT_CLUSTER_ID.name, message)
         peer = self._security.peer(context)
         client_host = _host_of(peer)
         login = await self._security.identify(context, metadata, client_host)
@@ -197,6 +202,8 @@ class GrpcServer:
             deadline_s,
             is_forwarded=FORWARDED_KEY in metadata,
             is_internal=self._is_internal,
+            is_for_other_leader=LEADER_ID_KEY in metadata
+            and metadata[LEADER_ID_KEY] != str(self._node.node_id),
         )
 
     def _options(self) -> list[tuple[str, Any]]:
@@ -208,6 +215,7 @@ class GrpcServer:
             ("grpc.keepalive_timeout_ms", KEEPALIVE_MS),
             ("grpc.http2.ping_timeout_ms", KEEPALIVE_MS),
             ("grpc.http2.max_pings_without_data", 0),
+            ("grpc.keepalive_permit_without_calls", 1),  # or the idle connection of a lost client would stay
             # Never disconnect a client for sending too many keepalive pings.
             ("grpc.http2.max_ping_strikes", 0),
             ("grpc.so_reuseport", 0),  # two nodes must not share a port unnoticed

@@ -133,16 +133,16 @@ def after_first_snapshot(monkeypatch, action):
 
 def fail_at(monkeypatch, name, number=1):
     """Lose the answer to one call, and the process with it."""
-    real, seen = Calls._call_at, []
+    real, seen = ClusterConnection._send, []
 
-    async def call_at(self, address, request):
-        response = await real(self, address, request)
+    async def sending(self, link, method, request, *more):
+        response = await real(self, link, method, request, *more)
         seen.append(request.DESCRIPTOR.name)
         if seen[-1] == name and seen.count(name) == number:
             raise OSError("killed")
         return response
 
-    monkeypatch.setattr(Calls, "_call_at", call_at)
+    monkeypatch.setattr(ClusterConnection, "_send", sending)
 
 
 def test_records_settings_and_offsets_come_back(source, target, backups, alone):

@@ -15,6 +15,7 @@ from odradek.client.backup.calls import Calls
 from odradek.client.backup.groups import RestoredGroups
 from odradek.client.cli import exits
 from odradek.client.cli.output import confirming
+from odradek.client.connection import ClusterConnection
 from odradek.client.descriptions import Acl
 from odradek.common.version import VERSION
 from odradek.node.metadata.image import MetadataImage
@@ -356,16 +357,19 @@ def test_a_queue_holds_its_messages_and_their_ttl_can_be_lifted(broker, admin, r
 @ci
 @pytest.mark.usefixtures("_saved_queue")
 def test_a_restore_of_a_topic_continues_after_each_step(broker, admin, run, monkeypatch):
-    real, steps = Calls._call_at, ["RestoreGroupRequest", "RestoreSettingsRequest", "RestoreRecordsRequest"]
+    real, steps = (
+        ClusterConnection._send,
+        ["RestoreGroupRequest", "RestoreSettingsRequest", "RestoreRecordsRequest"],
+    )
 
-    async def call_at(self, address, request):
-        response = await real(self, address, request)
+    async def sending(self, link, method, request, *more):
+        response = await real(self, link, method, request, *more)
         if steps[-1:] == [request.DESCRIPTOR.name]:
             raise OSError(steps.pop())
         return response
 
     run("queue delete q", "topic delete t dlq.q")
-    monkeypatch.setattr(Calls, "_call_at", call_at)
+    monkeypatch.setattr(ClusterConnection, "_send", sending)
     for _ in range(3):
         run("restore --topic t --as old", code=exits.FAILED)
     run("restore --topic t --as old")

@@ -50,6 +50,7 @@ class Link:
 @on_node
 async def test_the_cost_of_a_round_trip(node, monkeypatch, concurrency, client_calls):
     queue, counts, done = await Queue(node.services).create(), Counter(), asyncio.Event()
+    monkeypatch.setattr(ClusterConnection, "choose", lambda *_: asyncio.sleep(0, "a:1"))
     monkeypatch.setattr(ClusterConnection, "open_stream", lambda *_: Link(queue.call(), counts))
     monkeypatch.setattr(ReconnectingStream, "_look_around", lambda *_: settle())
     monkeypatch.setattr(Cluster, "writer", nullcontext)

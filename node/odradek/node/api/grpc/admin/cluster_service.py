@@ -67,7 +67,12 @@ _ELECTION_S: Final = 4.0
 
 
 async def get_cluster(call: GrpcCall, request: pb.GetClusterRequest) -> pb.GetClusterResponse:
-    return await run(_cluster(call))
+    answer = pb.GetClusterResponse() if request.identity_only else await run(_cluster(call))
+    answer.cluster_id = call.node.image.cluster_id
+    answer.answered_by = call.node.node_id
+    answer.version = VERSION
+    answer.forwards_to_leaders = True
+    return answer
 
 
 @dataclass
@@ -115,15 +120,12 @@ def _cluster(call: GrpcCall) -> Steps[pb.GetClusterResponse]:
     leaders, replicas = census.leaders, census.replicas
     controller_id = node.controller.active_controller_id
     answer = pb.GetClusterResponse(
-        cluster_id=image.cluster_id,
         controller_id=-1 if controller_id is None else controller_id,
         topic_count=census.topics,
         partition_count=leaders.total(),
         leaderless_partition_count=leaders[NO_LEADER],
         under_replicated_partition_count=census.under_replicated,
         under_min_in_sync_partition_count=census.under_min_in_sync,
-        answered_by=node.node_id,
-        version=VERSION,
         time_ms=node.wall_ms(),
     )
     if http := node.http_access.address:

@@ -92,7 +92,7 @@ async def produce(call: GrpcCall, request: ProduceBatches) -> pb.ProduceResponse
 
     await run_if_long(add_batches(), FEW)
     answer = pb.ProduceResponse()
-    response = await call.handle_locally(asked)
+    response = await (call.forward_to_leader if call.is_for_other_leader else call.handle_locally)(asked)
 
     def add_results() -> Steps[None]:
         yield from release(asked.topic_data)
@@ -131,7 +131,12 @@ async def fetch(call: GrpcCall, request: pb.FetchRequest) -> bytes:
     if asked.max_bytes > bytes_max:
         # min_bytes is at most half of the limit, because whole batches rarely fill a response.
         asked.min_bytes, asked.max_bytes = min(asked.min_bytes, bytes_max // 2), bytes_max
-    response = await fetch_within_limit(call.handle_locally, asked, call.claim, RESPONSE_COPIES)
+    ask = call.handle_locally
+    if call.is_for_other_leader:
+        ask = call.forward_to_leader
+        # The leader's response must be back before this node gives up.
+        asked.max_wait_ms = min(asked.max_wait_ms, call.timeout_ms() // 2)
+    response = await fetch_within_limit(ask, asked, call.claim, RESPONSE_COPIES)
     check(response.error_code)
     partitions = (
         (_fetched(call, topic.topic, one), one.records or b"")
@@ -253,10 +258,9 @@ async def list_offsets(call: GrpcCall, request: pb.ListOffsetsRequest) -> pb.Lis
 
     requests = await run(_to_list(request))
     silent: set[int] = set()
+    asks_leaders = request.ask_leaders or call.is_for_other_leader
     for asked in drained(requests):
-        response = await (
-            _from_leaders(call, asked, silent) if request.ask_leaders else call.handle_locally(asked)
-        )
+        response = await (_from_leaders(call, asked, silent) if asks_leaders else call.handle_locally(asked))
         adding = add_results(response)
         await (later(adding) if requests else run(adding))  # yield, even if each request is short
     return answer
