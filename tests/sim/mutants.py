@@ -73,8 +73,8 @@ MUTANTS = [
         scenario=f"{_WAL}::test_zeros_in_place_of_a_synced_write_are_damage",
     ),
     Mutant(
-        consensus.wal_searches_a_payload_that_is_cut_off,
-        scenario=f"{_WAL}::test_a_frame_inside_an_entry_that_is_cut_off_is_not_read",
+        consensus.wal_resumes_at_a_frame_without_the_marker,
+        scenario=f"{_WAL}::test_a_frame_inside_an_entry_is_not_read_whichever_sectors_a_power_cut_loses",
     ),
     Mutant(
         consensus.wal_without_entries_gets_zeros,

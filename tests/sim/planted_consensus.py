@@ -42,12 +42,12 @@ def wal_takes_a_torn_tail_for_zeros(patch: Patches) -> None:
 
 
 def wal_ends_at_the_first_zeros(patch: Patches) -> None:
-    patch.setattr(wal_recovery, "find_frame", lambda data, position: None)
+    patch.setattr(wal_recovery, "find_frame", lambda data, position, marker: None)
 
 
-def wal_searches_a_payload_that_is_cut_off(patch: Patches) -> None:
+def wal_resumes_at_a_frame_without_the_marker(patch: Patches) -> None:
     original = wal_recovery.find_frame
-    patch.setattr(wal_recovery, "find_frame", lambda data, position: original(data, position + 1))
+    patch.setattr(wal_recovery, "find_frame", lambda data, position, marker: original(data, position, 0))
 
 
 def wal_without_entries_gets_zeros(patch: Patches) -> None:

@@ -283,8 +283,12 @@ class TestMembership:
             frozenset({4}),
         )
         await cluster.same(items)
-        learner = next(member for member in group.status().members if member.node_id == 4)
-        assert not learner.is_voter and learner.match_index == group.status().last_index
+
+        def learner():
+            return next(member for member in group.status().members if member.node_id == 4)
+
+        await cluster.until(lambda: learner().match_index == group.status().last_index)
+        assert not learner().is_voter
         old = followers(cluster, leader)[0]
         voters = sorted({1, 2, 3, 4} - {old})
         await group.change_membership(voters)

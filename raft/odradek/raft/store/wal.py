@@ -18,12 +18,14 @@ from odradek.raft.core.damage import RecoveredGroup
 from odradek.raft.core.types import Entry, HardState
 from odradek.raft.store.wal_format import (
     ENTRIES,
+    NO_MARKER,
     Part,
     continued,
     encode_batch,
     end_part,
     entries_parts,
     hard_state_part,
+    new_marker,
     segment_part,
 )
 from odradek.raft.store.wal_recovery import Recovery, WalSegment, recover
@@ -223,7 +225,9 @@ class Wal:
         """
         if not self._parts or self._file is None:
             return
-        if self._segments[-1].size >= self._segment_bytes:
+        segment = self._segments[-1]
+        # A file of an earlier format gets no marked frames, because `last_marker` would hide its older frames.
+        if segment.size >= self._segment_bytes or segment.marker == NO_MARKER:
             self._roll(self._parts)
         else:
             self._write(self._parts)
@@ -233,7 +237,7 @@ class Wal:
     def _write(self, parts: Sequence[Part]) -> None:
         file, segment = self._file, self._segments[-1]
         assert file is not None
-        data = encode_batch(parts, self._batch + 1, self._durable_batch)
+        data = encode_batch(parts, self._batch + 1, self._durable_batch, segment.marker)
         room = file.size - segment.size
         if len(data) > room:
             # Space is taken first, as a full disk refuses it. No payload is written before its header.
@@ -284,7 +288,9 @@ class Wal:
         """Start a file with `parts` and the states of all groups, in one batch. The states come last, because they
         refer to entries that may be in `parts`. The caller syncs."""
         self._file = self._disk.open(self._name(number), create=True)
-        self._segments.append(WalSegment(number, 0))
+        # The marker stays the same, so that recovery knows it even if a crash tears the start of this file.
+        marker = self._segments[-1].marker if self._segments else NO_MARKER
+        self._segments.append(WalSegment(number, 0, marker or new_marker()))
         self._write([segment_part(self._node_id, number), *parts, *self._state_parts()])
         self._opening_batch = self._freeing_batch = self._batch
 
@@ -311,7 +317,7 @@ class Wal:
         full, self._full = self._full, None
         assert full is not None
         with suppress(DiskFullError):
-            full.append([continued(self._opening_batch)])
+            full.append([continued(self._opening_batch, self._segments[-1].marker)])
         self._flusher.sync_then(full, full.close)
 
     def note_snapshot(self, group_id: int, index: int) -> None:

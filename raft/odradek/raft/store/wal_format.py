@@ -1,16 +1,21 @@
 """The file format of Raft's write-ahead log: a sequence of frames, each a header and a payload padded to 8 bytes.
 
 A *batch* is the frames of one write to the file; batches are numbered without gaps. A header has: magic, payload
-length, its batch, the newest batch that was synced at the time, last index, Raft group, kind, the bytes left in the
-batch, the payload's CRC-32C, and its own CRC-32C, so that the group of a corrupt payload is still known.
+length, its batch, the newest batch that was synced at the time, last index, Raft group, kind, the marker, the payload's
+CRC-32C, and its own CRC-32C, so that the group of a corrupt payload is still known.
 
 A bad frame is corruption if a later frame says that its batch was synced. Otherwise it is a write torn by a crash,
 or the zeros that the writer keeps ahead.
 
-Limit: frames have no random marker, because earlier releases could not read one. If a power cut or damage destroys a
-header and leaves its payload, recovery accepts a frame that a client has forged inside that payload.
+Clients choose some bytes of the entries, and could put a whole frame there. So after a destroyed header, recovery
+resumes only at a frame with the log's *marker*, a random number that never leaves the node's disk.
+
+Before format 16, the marker's field held the bytes left in the batch, and readers of those formats only test it for 0.
+They can read this format, because each batch ends with a frame of the kind END, which has 0 there. A file that they
+wrote has no marker, and so no protection.
 """
 
+import secrets
 import struct
 from collections.abc import Sequence
 from typing import Final, NamedTuple
@@ -25,6 +30,15 @@ HARD_STATE: Final = 2
 ENTRIES: Final = 3
 CONTINUED: Final = 4
 """The kind of the frame that ends a full log file. It says that the next file exists and its first write is synced."""
+END: Final = 5
+"""The kind of the frame that ends a batch. Its payload is the marker."""
+
+NO_MARKER: Final = 0
+MARKER_MIN: Final = 1 << 63
+"""A smaller number in a marker's place is a byte count of an earlier format."""
+_MARKER: Final = struct.Struct("<Q")
+_MARKER_POSITION: Final = struct.calcsize("<IIQQQiI")
+_MAGIC_BYTES: Final = MAGIC.to_bytes(4, "little")
 
 ALIGNMENT: Final = 8
 HEADER: Final = struct.Struct("<IIQQQiIQI")
@@ -42,7 +56,7 @@ _DAMAGED: Final = 1
 _INCOMPLETE: Final = 2
 _ENTRIES: Final = struct.Struct("<QQQQHHI")
 _PADDING: Final = tuple(bytes(count) for count in range(ALIGNMENT))
-SEGMENT_BATCH_SIZE: Final = HEADER_SIZE + _SEGMENT.size
+SEGMENT_BATCH_SIZE: Final = HEADER_SIZE + _SEGMENT.size + HEADER_SIZE + _MARKER.size
 """The size of a file to which no group has written yet."""
 assert HEADER_SIZE % ALIGNMENT == _SEGMENT.size % ALIGNMENT == 0
 
@@ -59,7 +73,8 @@ class Frame(NamedTuple):
     last_index: int
     group_id: int
     kind: int
-    remaining: int
+    marker: int
+    """It is 0 in the last frame of a batch, and only there."""
     payload: bytes | None
     end: int
 
@@ -157,24 +172,29 @@ def decode_entries(payload: bytes) -> EntriesRecord:
     return _new(EntriesRecord, (first_index, prev_term, term, commit, entries))
 
 
-def encode_batch(parts: Sequence[Part], batch: int, durable: int, remaining: int = 0) -> bytes:
+def new_marker() -> int:
+    return MARKER_MIN | secrets.randbits(63)
+
+
+def encode_batch(parts: Sequence[Part], batch: int, durable: int, marker: int) -> bytes:
     """Encode records, with their headers, as write number `batch`. `durable` is the last synced one."""
-    backwards: list[bytes] = []  # because a header has the size of what follows
-    for group_id, kind, last_index, payload in reversed(parts):
+    assert marker >= MARKER_MIN, marker
+    pieces: list[bytes] = []
+    for group_id, kind, last_index, payload in (*parts, (0, END, 0, _MARKER.pack(marker))):
         size = len(payload)
+        in_header = NO_MARKER if kind == END else marker
         header = HEADER.pack(
-            MAGIC, size, batch, durable, last_index, group_id, kind, remaining, crc32c(payload)
+            MAGIC, size, batch, durable, last_index, group_id, kind, in_header, crc32c(payload)
         )
-        padding = _PADDING[-size % ALIGNMENT]
-        backwards += padding, payload, _HEADER_CRC.pack(crc32c(header)), header
-        remaining += HEADER_SIZE + size + len(padding)
-    return b"".join(reversed(backwards))
+        pieces += header, _HEADER_CRC.pack(crc32c(header)), payload, _PADDING[-size % ALIGNMENT]
+    return b"".join(pieces)
 
 
-def continued(batch: int) -> bytes:
+def continued(batch: int, marker: int) -> bytes:
     """Encode the record that ends a full log file. It says that write number `batch`, the first of the next file, is
     synced and follows, so that recovery notices if that file is lost."""
-    return encode_batch([Part(0, CONTINUED, 0, b"")], batch, batch, remaining=1)
+    without_end = slice(HEADER_SIZE)  # the batch goes on in the next file
+    return encode_batch([Part(0, CONTINUED, 0, b"")], batch, batch, marker)[without_end]
 
 
 def decode_frame(data: bytes, position: int) -> Frame | None:
@@ -182,7 +202,7 @@ def decode_frame(data: bytes, position: int) -> Frame | None:
     body = position + HEADER_SIZE
     if body > len(data):
         return None
-    magic, size, batch, durable, last_index, group_id, kind, remaining, payload_crc, header_crc = (
+    magic, size, batch, durable, last_index, group_id, kind, marker, payload_crc, header_crc = (
         _HEADER_WITH_CRC.unpack_from(data, position)
     )
     if magic != MAGIC or crc32c(data[position : body - 4]) != header_crc:
@@ -193,19 +213,40 @@ def decode_frame(data: bytes, position: int) -> Frame | None:
     payload: bytes | None = data[body : body + size]
     if crc32c(payload) != payload_crc:
         payload = None
-    return _new(Frame, (batch, durable, last_index, group_id, kind, remaining, payload, end))
+    return _new(Frame, (batch, durable, last_index, group_id, kind, marker, payload, end))
 
 
-def find_frame(data: bytes, position: int) -> int | None:
-    """Return the position of the first intact frame header after `position`, to resume reading after garbage."""
+def find_frame(data: bytes, position: int, marker: int) -> int | None:
+    """Return the position of the first intact frame with `marker` after `position`, to resume reading after garbage."""
+    if marker == NO_MARKER:
+        return _find_unmarked_frame(data, position)
+    wanted = _MARKER.pack(marker)
+    found = position + _MARKER_POSITION
+    while (found := data.find(wanted, found + 1)) >= 0:
+        if decode_frame(data, found - _MARKER_POSITION) is not None:
+            return found - _MARKER_POSITION
+    return None
+
+
+def _find_unmarked_frame(data: bytes, position: int) -> int | None:
     checksum = _HEADER_CRC.pack(crc32c(data[position : position + HEADER.size]))
     if data.startswith(checksum, position + HEADER.size):
         return None  # the rest is a payload that is cut off, and a client's bytes in it may look like a frame
-    magic = MAGIC.to_bytes(4, "little")
-    while (position := data.find(magic, position + 1)) >= 0:
+    while (position := data.find(_MAGIC_BYTES, position + 1)) >= 0:
         if position % ALIGNMENT == 0 and decode_frame(data, position) is not None:
             return position
     return None
+
+
+def last_marker(data: bytes) -> int:
+    """Return the marker of a file whose start is destroyed, from its last END frame. No entry follows that frame."""
+    start_of_end = _MAGIC_BYTES + _MARKER.size.to_bytes(4, "little")
+    position = len(data)
+    while (position := data.rfind(start_of_end, 0, position)) >= 0:
+        frame = decode_frame(data, position)
+        if frame is not None and frame.kind == END and frame.payload is not None:
+            return int.from_bytes(frame.payload, "little")
+    return NO_MARKER
 
 
 def is_blank(data: bytes) -> bool:

@@ -10,8 +10,11 @@ from dataclasses import dataclass, field
 
 from odradek.raft.core.damage import RecoveredGroup
 from odradek.raft.store.wal_format import (
+    END,
     ENTRIES,
     HARD_STATE,
+    MARKER_MIN,
+    NO_MARKER,
     SEGMENT,
     SEGMENT_BATCH_SIZE,
     Frame,
@@ -20,6 +23,7 @@ from odradek.raft.store.wal_format import (
     decode_frame,
     decode_hard_state,
     find_frame,
+    last_marker,
 )
 
 
@@ -29,6 +33,8 @@ class WalSegment:
 
     number: int
     size: int
+    marker: int = NO_MARKER
+    """That of its last frames. It is NO_MARKER if a release before format 16 wrote them."""
     last_indexes: dict[int, int] = field(default_factory=dict)
 
 
@@ -65,6 +71,8 @@ class _Scan:
         # The batch that the next frame must belong to (None if any), and the lowest batch that it can belong to.
         self._expected: int | None = None
         self._at_least = 1
+        # That of the last intact frame.
+        self._marker = NO_MARKER
 
     def add_file(self, segment: WalSegment, data: bytes) -> None:
         position = 0
@@ -73,20 +81,25 @@ class _Scan:
             if frame is None:
                 self._add_problem(segment, position, self._at_least, None)
                 self._expected = None
-                position = find_frame(data, position) or len(data)
+                if position == 0 and self._marker == NO_MARKER:
+                    self._marker = last_marker(data)
+                position = find_frame(data, position, self._marker) or len(data)
                 continue
             if position == 0:
                 self._forgive_end(frame)
+            if frame.kind != END:
+                self._marker = frame.marker if frame.marker >= MARKER_MIN else NO_MARKER
+                segment.marker = self._marker
             if self._expected not in (None, frame.batch):
                 self._add_problem(segment, position, self._at_least, None)
             if frame.durable > self._durable:
                 self._durable = frame.durable
-            self._expected = self._at_least = frame.batch if frame.remaining else frame.batch + 1
+            self._expected = self._at_least = frame.batch if frame.marker else frame.batch + 1
             if frame.payload is None:
                 self._add_problem(segment, position, frame.batch, frame)
             else:
                 self._waiting.append((segment, position, frame))
-                if not frame.remaining and not self._has_problem:
+                if not frame.marker and not self._has_problem:
                     self._apply_waiting()
             position = frame.end
 
@@ -118,7 +131,7 @@ class _Scan:
         cut: int | None = None
         if self._waiting:
             segment, _, last = self._waiting[-1]
-            if isinstance(last, Frame) and last.remaining:
+            if isinstance(last, Frame) and last.marker:
                 if last.batch > self._durable:
                     cut = last.batch
                 else:
@@ -166,6 +179,8 @@ def _apply(recovery: Recovery, segment: WalSegment, frame: Frame, node_id: int) 
     recovery.last_batch = frame.batch
     payload = frame.payload
     assert payload is not None
+    if frame.kind == END:
+        return
     if frame.kind == SEGMENT:
         check_segment(payload, node_id, segment.number)
         return

@@ -5,15 +5,29 @@ from itertools import product
 from random import Random
 
 import pytest
+from google_crc32c import value as crc32c
 
 from odradek.raft.core.types import NORMAL, Entry, HardState
 from odradek.raft.store.wal import Wal
-from odradek.raft.store.wal_format import decode_frame, encode_batch, hard_state_part, is_blank
+from odradek.raft.store.wal_format import (
+    END,
+    HEADER,
+    HEADER_SIZE,
+    MAGIC,
+    decode_frame,
+    encode_batch,
+    entries_parts,
+    hard_state_part,
+    is_blank,
+    new_marker,
+    segment_part,
+)
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.disk.port import DiskError, DiskFullError
 
 FIRST = "w/00000000000000000001.wal"
+END_SIZE = HEADER_SIZE + 8
 
 
 class Bench:
@@ -180,7 +194,7 @@ def test_a_damaged_vote_is_made_good_by_a_newer_one():
     bench = Bench(MemoryDisk()).take(0)
     bench.vote(0, 7, 3)
     bench.flush()
-    position = len(image(bench.disk)) - 30
+    position = len(image(bench.disk)) - END_SIZE - 30
     content = bytearray(image(bench.disk))
     content[position] ^= 1
     bench.append(0, [b"a"])
@@ -220,7 +234,7 @@ def test_full_files_are_followed_by_new_ones_and_removed_when_covered():
 
 
 def test_a_lost_end_of_an_older_file_shows():
-    bench = Bench(MemoryDisk(), segment_bytes=300).take(0)
+    bench = Bench(MemoryDisk(), segment_bytes=500).take(0)
     sizes = []
     for number in range(6):
         bench.append(0, [b"%02d" % number * 20])
@@ -348,7 +362,7 @@ def with_zeros_ahead():
 
 
 def test_few_writes_grow_a_file_and_only_the_one_in_use_has_zeros():
-    bench, sizes = Bench(MemoryDisk(), segment_bytes=30_000).take(0), set()
+    bench, sizes = Bench(MemoryDisk(), segment_bytes=48_000).take(0), set()
     for _ in range(400):
         bench.append(0, [b"a"])
         bench.flush()
@@ -429,9 +443,87 @@ def test_a_sync_confirms_no_later_write():
     assert bench.durable == [1]
 
 
-def entry_that_holds_a_frame():
+def unmarked(part, batch):
+    """A batch of one frame, as releases before format 16 write it."""
+    size = len(part.payload)
+    fields = size, batch, batch - 1, part.last_index, part.group_id, part.kind, 0, crc32c(part.payload)
+    header = HEADER.pack(MAGIC, *fields)
+    return header + crc32c(header).to_bytes(4, "little") + part.payload + bytes(-size % 8)
+
+
+def entry_that_holds_a_frame(before=8004):
     """Clients choose some bytes of entries. These say that all writes are synced, and that the term is 99."""
-    return bytes(8004) + encode_batch([hard_state_part(0, HardState(99), 0)], 1000, 999) + bytes(800)
+    part = hard_state_part(0, HardState(99), 0)
+    return bytes(before) + unmarked(part, 1000) + encode_batch([part], 1001, 1000, new_marker()) + bytes(800)
+
+
+def test_a_frame_inside_an_entry_is_not_read_whichever_sectors_a_power_cut_loses():
+    bench = with_zeros_ahead()
+    before = bench.disk.read(FIRST)
+    bench.append(0, [entry_that_holds_a_frame(before=1028)])
+    bench.wal.flush()
+    after = bench.disk.read(FIRST)
+    sectors = [{before[at : at + 512], after[at : at + 512]} for at in range(0, len(after), 512)]
+    last_indexes = set()
+    for content in product(*sectors):
+        found = Bench(disk_with(b"".join(content))).take(0).groups[0]
+        assert (found.hard_state.term, found.is_damaged(0)) == (0, False)
+        last_indexes.add(found.last_index)
+    assert last_indexes == {2, 3}
+
+
+def test_a_frame_inside_an_entry_is_not_read_if_the_start_of_a_new_file_is_torn():
+    bench = Bench(MemoryDisk(), segment_bytes=300).take(0)
+    for text in b"a" * 300, entry_that_holds_a_frame():
+        bench.append(0, [text])
+        bench.wal.flush()
+    newest = bench.disk.open(f"w/{max(bench.disk.listdir('w'))}")
+    newest.pwrite(0, bytes(512))
+    newest.truncate(9000)  # the last END frame that is left is the client's
+    found = Bench(bench.disk).take(0).groups[0]
+    assert (found.last_index, found.hard_state.term, found.is_damaged(0)) == (1, 0, False)
+
+
+def test_after_a_destroyed_start_of_the_log_only_its_own_frames_are_read():
+    bench = Bench(MemoryDisk()).take(0)
+    for text in entry_that_holds_a_frame(), b"b":
+        bench.append(0, [text])
+        bench.flush()
+    bench.disk.open(FIRST).pwrite(0, bytes(512))
+    again = Bench(bench.disk).take(0)
+    assert (data_of(again.groups[0]), again.groups[0].hard_state.term) == ([b"b"], 0)
+    assert again.groups[0].is_damaged(0) and again.wal.corrupt_frames == 1
+
+
+def unmarked_log():
+    """Two writes of one entry each, and the zeros after them."""
+    parts = [entries_parts(0, index, index - 1, [Entry(1, NORMAL, b"old")], 0)[0] for index in (1, 2)]
+    return unmarked(segment_part(1, 1), 1) + unmarked(parts[0], 2) + unmarked(parts[1], 3) + bytes(100)
+
+
+def test_a_log_without_a_marker_continues_in_a_new_file_that_has_one():
+    bench = Bench(disk_with(unmarked_log())).take(0)
+    bench.append(0, [b"new"])
+    bench.flush()
+    newest, start = f"w/{max(bench.disk.listdir('w'))}", bench.wal._segments[-1].size
+    assert newest != FIRST and decode_frame(bench.disk.read(newest), start - END_SIZE).kind == END
+    bench.append(0, [entry_that_holds_a_frame()])
+    bench.wal.flush()
+    bench.disk.open(newest).pwrite(start, bytes(HEADER_SIZE))
+    found = Bench(bench.disk).take(0).groups[0]
+    assert (data_of(found), found.hard_state.term, found.is_damaged(0)) == (
+        [b"old", b"old", b"new"],
+        0,
+        False,
+    )
+
+
+@pytest.mark.parametrize("position", [9, 89])
+def test_a_damaged_header_in_a_log_without_a_marker_hides_no_later_frame(position):
+    content = bytearray(unmarked_log())
+    content[position] ^= 1
+    again = Bench(disk_with(bytes(content))).take(0)
+    assert again.wal.corrupt_frames == 1 and again.groups[0].last_index == 2
 
 
 def test_a_frame_inside_an_entry_that_is_cut_off_is_not_read():

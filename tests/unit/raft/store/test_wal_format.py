@@ -5,8 +5,11 @@ import pytest
 from odradek.raft.core.types import NOOP, NORMAL, Entry, HardState
 from odradek.raft.store.wal_format import (
     ALIGNMENT,
+    END,
     ENTRIES,
     HARD_STATE,
+    HEADER_SIZE,
+    NO_MARKER,
     WalFormatError,
     check_segment,
     decode_entries,
@@ -16,9 +19,11 @@ from odradek.raft.store.wal_format import (
     entries_parts,
     find_frame,
     hard_state_part,
+    new_marker,
     segment_part,
 )
 
+MARKER = new_marker()
 LOG = [Entry(1, NOOP, b""), Entry(1, NORMAL, b"a"), Entry(1, NORMAL, b"bc"), Entry(2, NORMAL, b"d" * 100)]
 
 
@@ -44,27 +49,26 @@ def test_hard_state(state):
     assert (record.state, record.last_index) == (state, 17)
 
 
-def test_a_batch_says_how_much_of_it_follows():
+def test_each_frame_of_a_batch_has_the_marker_but_the_one_that_ends_it():
     parts = [hard_state_part(-3, HardState(1), 0), *entries_parts(4, 1, 0, LOG, 0)]
-    data = encode_batch(parts, 8, 6)
+    data = encode_batch(parts, 8, 6, MARKER)
     position, frames = 0, []
     while position < len(data):
         frame = decode_frame(data, position)
         assert frame is not None and frame.end % ALIGNMENT == 0
-        assert frame.remaining == len(data) - frame.end
         frames.append(frame)
         position = frame.end
-    assert [(f.batch, f.durable, f.group_id, f.kind) for f in frames] == [
-        (8, 6, -3, HARD_STATE),
-        *[(8, 6, 4, ENTRIES)] * 3,
+    assert [(f.batch, f.durable, f.group_id, f.kind, f.marker) for f in frames] == [
+        (8, 6, -3, HARD_STATE, MARKER),
+        *[(8, 6, 4, ENTRIES, MARKER)] * 3,
+        (8, 6, 0, END, NO_MARKER),
     ]
 
 
 def test_every_flipped_bit_of_a_frame_is_noticed():
     payload_size = len(entries_parts(4, 1, 0, LOG[1:3], 0)[0].payload)
-    data = encode_batch(entries_parts(4, 1, 0, LOG[1:3], 0), 8, 6)
-    padding = -payload_size % ALIGNMENT
-    for position in range(len(data) - padding):
+    data = encode_batch(entries_parts(4, 1, 0, LOG[1:3], 0), 8, 6, MARKER)
+    for position in range(HEADER_SIZE + payload_size):
         for bit in range(8):
             damaged = bytearray(data)
             damaged[position] ^= 1 << bit
@@ -73,10 +77,11 @@ def test_every_flipped_bit_of_a_frame_is_noticed():
 
 
 def test_the_next_frame_is_found_after_garbage():
-    frame = encode_batch(entries_parts(4, 1, 0, LOG[1:3], 0), 8, 6)
+    frame = encode_batch(entries_parts(4, 1, 0, LOG[1:3], 0), 8, 6, MARKER)
     data = b"DOWL" * 10 + frame
-    assert find_frame(data, 0) == 40
-    assert find_frame(frame, 0) is None
+    assert find_frame(data, 0, MARKER) == find_frame(data, 0, NO_MARKER) == 40
+    assert find_frame(data, 0, new_marker()) is None
+    assert find_frame(frame, 0, MARKER) is None
 
 
 @pytest.mark.parametrize(("node_id", "number"), [(2, 5), (1, 6)])

@@ -1,10 +1,19 @@
 """Reading the log back, on bytes made by hand: batches, gaps, and what each loss means for a group."""
 
 from odradek.raft.core.types import NORMAL, Entry, HardState
-from odradek.raft.store.wal_format import encode_batch, entries_parts, hard_state_part, segment_part
+from odradek.raft.store.wal_format import (
+    HEADER_SIZE,
+    encode_batch,
+    entries_parts,
+    hard_state_part,
+    new_marker,
+    segment_part,
+)
 from odradek.raft.store.wal_recovery import recover
 
 OPENING = segment_part(1, 1)
+MARKER = new_marker()
+IN_PAYLOAD = HEADER_SIZE + 1
 
 
 def entry_parts(first, prev_term, *terms, group=0, commit=0):
@@ -14,7 +23,7 @@ def entry_parts(first, prev_term, *terms, group=0, commit=0):
 
 
 def batch(number, *parts, durable=None):
-    return encode_batch(parts, number, number - 1 if durable is None else durable)
+    return encode_batch(parts, number, number - 1 if durable is None else durable, MARKER)
 
 
 def read(*batches):
@@ -32,14 +41,14 @@ def test_nothing_is_nothing():
 
 def test_a_bad_batch_that_was_never_durable_ends_the_log():
     bad = bytearray(batch(2, *entry_parts(1, 0, 1), durable=1))
-    bad[-5] ^= 1
+    bad[IN_PAYLOAD] ^= 1
     recovery = read(batch(1, OPENING), bytes(bad), batch(3, *entry_parts(2, 1, 1), durable=1))
     assert recovery.corrupt_frames == 0 and recovery.groups == {}
 
 
 def test_a_bad_batch_that_was_durable_is_a_loss():
     bad = bytearray(batch(2, *entry_parts(1, 0, 1)))
-    bad[-5] ^= 1
+    bad[IN_PAYLOAD] ^= 1
     recovery = read(batch(1, OPENING), bytes(bad), batch(3, *entry_parts(2, 1, 1)))
     assert recovery.corrupt_frames == 1
     assert recovery.groups[0].is_damaged(0) and not recovery.groups[0].is_damaged(1)
@@ -52,7 +61,7 @@ def test_a_batch_that_is_missing_is_a_loss():
 
 def test_lost_entries_that_were_replaced_are_no_loss():
     bad = bytearray(batch(3, *entry_parts(2, 1, 1, 1)))
-    bad[-9] ^= 1
+    bad[IN_PAYLOAD] ^= 1
     recovery = read(
         batch(1, OPENING), batch(2, *entry_parts(1, 0, 1)), bytes(bad), batch(4, *entry_parts(2, 1, 5))
     )
@@ -62,7 +71,7 @@ def test_lost_entries_that_were_replaced_are_no_loss():
 def test_a_lost_replacement_shows_in_the_chain_of_terms():
     """3 (term 1) was replaced by 3 (term 2), and that write is lost: 4 follows, but not on what is left."""
     bad = bytearray(batch(3, *entry_parts(3, 1, 2)))
-    bad[-5] ^= 1
+    bad[IN_PAYLOAD] ^= 1
     recovery = read(
         batch(1, OPENING), batch(2, *entry_parts(1, 0, 1, 1, 1)), bytes(bad), batch(4, *entry_parts(4, 2, 2))
     )
@@ -73,7 +82,7 @@ def test_a_lost_replacement_shows_in_the_chain_of_terms():
 def test_a_lost_replacement_that_nothing_follows_is_a_loss():
     """The replaced entry ends the log at the same index, so only the header of the bad frame shows the loss."""
     bad = bytearray(batch(3, *entry_parts(3, 1, 2)))
-    bad[-5] ^= 1
+    bad[IN_PAYLOAD] ^= 1
     state = hard_state_part(0, HardState(2), 3)
     recovery = read(batch(1, OPENING), batch(2, *entry_parts(1, 0, 1, 1, 1)), bytes(bad), batch(4, state))
     record = recovery.groups[0]
