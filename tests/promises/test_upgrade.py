@@ -28,7 +28,7 @@ from odradek.v1.record_service_pb2 import ReadRecordsRequest
 from odradek.v1.record_service_pb2_grpc import RecordServiceStub
 
 pytestmark = pytest.mark.timeout(600)
-RELEASES = {"0.3.0": "57c23cc9"}
+RELEASES = {"0.3.0": "57c23cc9", "0.4.0": "7fc65c85"}
 BEFORE_QUEUES = [
     pytest.param("f31506b", id="0.2.0", marks=pytest.mark.ci),
     pytest.param("a8be4a4b", id="format-8", marks=pytest.mark.long),
@@ -123,16 +123,12 @@ def test_a_group_a_queue_and_open_transactions_continue_through_an_upgrade(capsy
     producer.begin_transaction()
     registry = Rest(cluster.nodes[1].properties["odradek.http.listener"])
 
-    def process_an_order(node):
-        assert_releases(cluster, node, release)
-        assert set(statuses_of_the_http_api(cluster)) == {200}
+    def assert_later_features_wait(node):
+        """Release 0.3.0 lacks them."""
         if node == 3:
             main(["doctor", "--watch", "0", "-s", grpc_address(cluster)])
             said = capsys.readouterr().out
             assert "Node 2 has HTTP on" in said and "Node 3 has release 0.3.0, whose HTTP" in said
-        producer.commit_transaction(60)
-        order = b"%d" % node
-        confluent.send(cluster, "orders", [order], enable_idempotence=True)
         if node > 1:
             reason = "UNSUPPORTED_VERSION" if node in cluster.nodes else "RESOURCE_NOT_FOUND"
             with sync.Admin(grpc_address(cluster)) as admin, pytest.raises(OdradekError, match=reason):
@@ -141,6 +137,15 @@ def test_a_group_a_queue_and_open_transactions_continue_through_an_upgrade(capsy
             with pytest.raises(Refused, match="needs data format 14"):
                 declare_amqp_queue(cluster)
             assert registry.add("s", record()) == 50001 and "needs data format 15" in registry.message
+
+    def process_an_order(node):
+        assert_releases(cluster, node, release)
+        assert set(statuses_of_the_http_api(cluster)) == {200}
+        producer.commit_transaction(60)
+        order = b"%d" % node
+        confluent.send(cluster, "orders", [order], enable_idempotence=True)
+        if release == "0.3.0":
+            assert_later_features_wait(node)
         assert list(work(cluster, 1)) == [order]
         # A new member starts at the offset of the transaction that was open during the last restart.
         with closing(confluent.consumer(cluster, "billing")) as member:
@@ -158,6 +163,21 @@ def test_a_group_a_queue_and_open_transactions_continue_through_an_upgrade(capsy
     declare_amqp_queue(cluster)
     producer.abort_transaction(60)
     assert [value for _, _, value in read_table(cluster, results)] == [b"1", b"2", b"3"]
+
+
+@pytest.mark.ci
+def test_release_0_4_0_reads_the_marked_raft_log_and_its_own_writes_there_are_kept(tmp_path):
+    unpack_commit(RELEASES["0.4.0"], tmp_path)
+    earlier = EarlierNode(tmp_path)
+    with Cluster(earlier, tmp_path, 1) as cluster:
+        for number, flavour in enumerate([earlier, OdradekFromFile()] * 2):
+            cluster.nodes[1].flavour = flavour
+            cluster.start()
+            cluster.create_topic(f"t{number}", replicas=1)
+            topics = confluent.admin(cluster).list_topics(timeout=30).topics
+            assert topics.keys() >= {f"t{one}" for one in range(number + 1)}
+            assert "damaged" not in cluster.nodes[1].log_tail()
+            cluster.kill(1)
 
 
 @pytest.mark.parametrize("commit", BEFORE_QUEUES)
