@@ -173,7 +173,7 @@ def test_release_0_4_0_reads_the_marked_raft_log_and_its_own_writes_there_are_ke
         for number, flavour in enumerate([earlier, OdradekFromFile()] * 2):
             cluster.nodes[1].flavour = flavour
             cluster.start()
-            cluster.create_topic(f"t{number}", replicas=1)
+            cluster.create_topic(f"t{number}", replication=1)
             topics = confluent.admin(cluster).list_topics(timeout=30).topics
             assert topics.keys() >= {f"t{one}" for one in range(number + 1)}
             assert "damaged" not in cluster.nodes[1].log_tail()

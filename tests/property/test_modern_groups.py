@@ -28,7 +28,12 @@ def step(world, random):
             world.do(GroupShard.consumer_heartbeat, world.command(member, 0, (), instance_id, **fields))
         case 2 | 3 | 4 if current and current.epoch > 0:
             owned = random.choice([None, current.assigned])
-            world.do(GroupShard.consumer_heartbeat, world.command(member, current.epoch, owned))
+            command = world.command(member, random.choice(live.possible_epochs or [current.epoch]), owned)
+            if random.random() < 0.5 or not world.shard.keep_consumer_alive(
+                command._replace(owned=None), world.now()
+            ):
+                world.do(GroupShard.consumer_heartbeat, command)
+            world.check()
         case 5:
             epoch = random.choice([-1, -2]) if instance_id else -1
             world.do(GroupShard.consumer_heartbeat, world.command(member, epoch, None, instance_id))

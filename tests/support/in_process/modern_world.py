@@ -46,12 +46,13 @@ def numbers(units):
 class ModernWorld(World):
     """Has the topic t. The group is g. `hidden` has the (principal, topic) pairs that ACLs deny."""
 
-    def __init__(self, settings=(), partitions=4):
+    def __init__(self, settings=(), partitions=4, derives_epochs=True):
         self.cluster, self.hidden = ImageWorld(), set()
         self.cluster.create("t", *[[1]] * partitions)
         self.ports = GroupPorts(
             may_describe=lambda principal, host, topic: (principal, topic) not in self.hidden,
             stores_history=lambda: True,
+            derives_epochs=lambda: derives_epochs,
         )
         self.epochs, self.assigned = {}, {}
         super().__init__(CoordinatorConfig(NodeConfig(AT_ONCE | dict(settings)), self.image))
@@ -163,6 +164,9 @@ class ModernWorld(World):
             loaded.stored = self.shard.stored
             finish(loaded.lead(self.now))
             assert _records(loaded) == _records(self.shard)
+            for group in self.shard.groups.values():
+                if isinstance(group, ModernGroup):
+                    _check_epochs(group, loaded.groups[group.group_id])
 
 
 def _records(shard):
@@ -170,10 +174,22 @@ def _records(shard):
     return {
         group.group_id: (
             group.epoch_record(),
-            {key: (one.profile, one.current, one.target) for key, one in group.members.items()},
+            {
+                key: (one.profile, one.current._replace(epoch=0, previous_epoch=0), one.target)
+                for key, one in group.members.items()
+            },
         )
         for group in groups
     }
+
+
+def _check_epochs(group, loaded):
+    """A new leader accepts each epoch that this one accepts."""
+    for key, member in group.members.items():
+        there = loaded.members[key]
+        accepted = {there.current.epoch, *there.possible_epochs}
+        assert member.current.epoch in accepted
+        assert member.current.previous_epoch in accepted | {there.current.previous_epoch}
 
 
 def _check_owners(group):

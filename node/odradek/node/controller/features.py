@@ -62,6 +62,9 @@ AMQP_LEVEL: Final = 14
 SCHEMAS_LEVEL: Final = 15
 """From this level of `odradek.data.version` on, the cluster may have the topic of the schema registry, which an earlier
 release would let clients change, and the notes of `odradek migrate`."""
+DERIVED_EPOCHS_LEVEL: Final = 16
+"""From this level of `odradek.data.version` on, a member of a group may have a later epoch than its record. An earlier
+release would fence it when it becomes the coordinator."""
 _DATA_LEVELS: Final = {GROUP_VERSION: GROUPS_LEVEL, STREAMS_VERSION: GROUPS_LEVEL, SHARE_VERSION: SHARE_LEVEL}
 
 
@@ -81,7 +84,7 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
         GROUP_VERSION: FeatureRange(0, 1),
         STREAMS_VERSION: FeatureRange(0, 1),
         SHARE_VERSION: FeatureRange(0, 2),
-        DATA_VERSION: FeatureRange(0, SCHEMAS_LEVEL),
+        DATA_VERSION: FeatureRange(0, DERIVED_EPOCHS_LEVEL),
     }
 )
 """Every feature that this release knows. Level 0 is 'switched off'."""
@@ -94,7 +97,7 @@ BOOTSTRAP_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
         GROUP_VERSION: 1,
         STREAMS_VERSION: 1,
         SHARE_VERSION: 2,
-        DATA_VERSION: SCHEMAS_LEVEL,
+        DATA_VERSION: DERIVED_EPOCHS_LEVEL,
     }
 )
 

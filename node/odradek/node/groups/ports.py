@@ -21,10 +21,12 @@ class RebalanceTotals:
 
 @dataclass(frozen=True, slots=True)
 class GroupPorts:
-    """What the group coordinator asks its node. The defaults mean no internal topics, ACLs or stored history."""
+    """What the group coordinator asks its node. The defaults mean no internal topics, no ACLs, and the oldest format."""
 
     internal_topic: Callable[[str], TopicImage | None] = lambda name: None
     may_describe: Callable[[str, str, str], bool] = lambda principal, host, topic: True
     stores_history: Callable[[], bool] = lambda: False
     """Whether all nodes can read a `RebalanceRecord`. Until then the history is only in the leader's memory."""
+    derives_epochs: Callable[[], bool] = lambda: False
+    """Whether all nodes accept a member epoch that no record of the member has (`modern/group`)."""
     totals: RebalanceTotals = field(default_factory=RebalanceTotals)

@@ -48,7 +48,7 @@ from odradek.node.groups.group import SHARE, AnyGroup
 from odradek.node.groups.history import RebalanceCause, RebalanceHistory, rebalances_of
 from odradek.node.groups.jobs import Jobs
 from odradek.node.groups.modern.group import ModernGroup
-from odradek.node.groups.modern.protocol import GroupStored, ModernProtocol
+from odradek.node.groups.modern.protocol import GroupStored, KeptAlive, ModernProtocol
 from odradek.node.groups.offsets import GroupOffsets, OffsetsStored, prepare_commit
 from odradek.node.groups.ports import GroupPorts
 from odradek.node.groups.records import (
@@ -382,8 +382,8 @@ class GroupShard(Machine):
             return self._migrating.heartbeat(group, command, now_ms)
         return self._protocol.heartbeat(command, now_ms)
 
-    def keep_consumer_alive(self, command: GroupHeartbeat, now: MachineContext) -> int | None:
-        """Extend a session and return the heartbeat interval, or return None if `consumer_heartbeat` must answer."""
+    def keep_consumer_alive(self, command: GroupHeartbeat, now: MachineContext) -> KeptAlive | None:
+        """Extend a session and return the response, or return None if `consumer_heartbeat` must answer."""
         return self._consumers.keep_alive(command, now)
 
     def committed_offsets(self, group_id: str) -> TopicOffsets:

@@ -116,6 +116,8 @@ class ClassicMembers:
             if selector in group.selected
             else (selector, finish(select(selector, now.image, self._ports, {})))
         )
+        if member is not None and not member.is_classic:
+            out.records.append(member.assignment_record())  # a classic member's epoch is always stored
         member = protocol.enroll(group, member, profile, selection, now, out)
         member.heartbeats += 1
         self._timers.cancel((JOIN, group.group_id, member_id))

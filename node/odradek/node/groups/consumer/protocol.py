@@ -134,10 +134,14 @@ class ConsumerProtocol(SubscribingProtocol[ConsumerGroup]):
     GROUP = ConsumerGroup
 
     def _interval_ms(self, group: ConsumerGroup, member: ModernMember, settings: GroupSettings) -> int:
-        # The next assignment will take much from a member with twice the average, and the others will wait for it.
-        # Only these few, and only to half: librdkafka uses the interval as the timeout of its next heartbeat.
+        """Halve the interval of the few members for which the others would wait.
+
+        It is not shortened further, because librdkafka uses it as the timeout of its next heartbeat."""
+        # The next assignment will take much from a member with twice the average.
         has_much = len(member.current.assigned) * group.size >= 2 * len(group.holders) > 0
-        is_hurried = has_much and group.epoch > group.assignment_epoch
+        will_lose_much = has_much and group.epoch > group.assignment_epoch
+        # A member that just misses the assignment being computed would be the last to hear of it.
+        is_hurried = will_lose_much or group.is_assigning
         return (settings.heartbeat_interval_ms + 1) // 2 if is_hurried else settings.heartbeat_interval_ms
 
     # Migration

@@ -4,6 +4,10 @@ A change of the members or topics raises the *group epoch*. The assignor then co
 the *assignment epoch* follows. A member first gives up what is not in its target. Only then does its *member epoch*
 follow, and it gets those parts of its target that nobody else holds.
 
+A step that changes only a member's epoch is not stored, because one join would otherwise write a record for each
+member. So a new coordinator accepts any epoch from the stored one up to the assignment epoch. That fences as well as
+before: a member that gives up a partition is stored with the assignment epoch, which exceeds all that it had.
+
 Invariant: a partition or active task is given to a member only while no other member has it or is revoking it.
 Only the members of a share group have partitions in common.
 
@@ -53,6 +57,12 @@ class MemberAssignment(NamedTuple):
     is_waiting: bool = False
     """Whether a part of the member's target is still held by others."""
 
+    def differs_only_in_epoch(self, later: MemberAssignment) -> bool:
+        """Whether the step to `later` leaves a member that has joined with all that it has, and gives it nothing."""
+        if self.epoch <= JOINING or self.revoking or later.revoking:
+            return False
+        return self.is_waiting == later.is_waiting and self.assigned == later.assigned
+
 
 @dataclass(slots=True, eq=False)
 class ModernMember:
@@ -63,6 +73,8 @@ class ModernMember:
     target: Mapping[Unit, None] = field(default_factory=dict)
     asked_ms: int | None = None  # since which wall time it has a new target that it has not acted on
     heartbeats: int = 0  # since this leader has known it
+    possible_epochs: range = range(0)
+    """Those that the previous coordinator may have given it, until its first heartbeat says which it has."""
 
     @property
     def is_classic(self) -> bool:
@@ -196,7 +208,7 @@ class ModernGroup(AnyGroup):
         if not (command.has_member_epoch or member.is_classic):
             return ErrorCode.UNSUPPORTED_VERSION
         current = member.current
-        if epoch < current.epoch:
+        if epoch < current.epoch and epoch not in member.possible_epochs:
             owned = {**current.assigned, **current.revoking}
             units = map(self.unit_of, command.offsets)
             if all(unit in owned and owned[unit] <= epoch for unit in units):
@@ -239,8 +251,16 @@ class ModernGroup(AnyGroup):
             self.static_members[profile.instance_id] = member
 
     def assign(self, member: ModernMember, current: MemberAssignment) -> None:
-        before, member.current = member.current, current
+        before = member.current
+        member.current = current
+        member.possible_epochs = range(0)
         self._hold(member, before, current)
+
+    def settle_epoch(self, member: ModernMember, claimed: int) -> None:
+        """Give a loaded member the epoch that its first heartbeat names, or else the stored one."""
+        if possible := member.possible_epochs:
+            epoch = claimed if claimed in possible else possible.start
+            self.assign(member, member.current._replace(epoch=epoch))
 
     def next_assignment(self, member: ModernMember, owned: Set[Unit] | None) -> MemberAssignment:
         """Return a member's next step to its target. `owned` is what its request says that it has, if it says so."""
@@ -321,12 +341,23 @@ class ModernGroup(AnyGroup):
                 )
             if target is not None:
                 member.target = {(one.scope, number): None for one in target.target for number in one.numbers}
+            self._derive_epoch(member)
             self.add(member)
             yield
 
+    def _derive_epoch(self, member: ModernMember) -> None:
+        """Allow for the epochs that a loaded member may have got without a record."""
+        stored = member.current
+        if member.is_classic or stored.revoking or not JOINING < stored.epoch < self.assignment_epoch:
+            return
+        member.possible_epochs = range(stored.epoch, self.assignment_epoch + 1)
+        # Otherwise each change of the coordinator would look like a rebalance.
+        if not stored.is_waiting and stored.assigned.keys() == member.target.keys():
+            member.current = stored._replace(epoch=self.assignment_epoch)
+
 
 def _check_epoch(member: ModernMember, epoch: int) -> ErrorCode:
-    if epoch == member.current.epoch:
+    if epoch == member.current.epoch or epoch in member.possible_epochs:
         return ErrorCode.NONE
     return ErrorCode.ILLEGAL_GENERATION if member.is_classic else ErrorCode.STALE_MEMBER_EPOCH
 

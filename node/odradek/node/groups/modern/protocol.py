@@ -2,8 +2,8 @@
 
 Invariants:
  1. A request that is refused changes nothing.
- 2. A member learns an epoch or an assignment only after the record with it is committed.
- 3. A heartbeat that changes nothing writes nothing.
+ 2. A member learns an epoch or an assignment only after a record with it is committed.
+ 3. A heartbeat that changes nothing, or only its member's epoch, writes nothing.
 
 The leader changes its memory first. If the log rejects a record, the shard reloads, so no change needs a rollback. The
 protocol cannot push an assignment, so a member that waits for partitions gets a shorter heartbeat interval.
@@ -62,6 +62,13 @@ class GroupStored(NamedTuple):
     """Tells the shard that a change of a consumer, share or streams group is committed."""
 
     group: ModernGroup
+
+
+class KeptAlive(NamedTuple):
+    """The response to a heartbeat that needed no record and no assignment."""
+
+    epoch: int
+    interval_ms: int
 
 
 class ModernProtocol(ABC, Generic[G]):
@@ -205,8 +212,10 @@ class ModernProtocol(ABC, Generic[G]):
             if group.TYPE == CONSUMER and command.instance_id not in group.static_members:
                 self.joining(group, command.member_id, None, settings)  # Kafka checks the size first
             member = group.member(command.member_id, command.instance_id)
-            _check_epoch(member.current, command)
+            _check_epoch(member, command)
         self._check(group, command)
+        if member is not None:
+            group.settle_epoch(member, command.epoch)
         if self._groups.get(group.group_id) is not group:
             self._install(group, now, out)
         before = None if member is None else member.profile
@@ -250,11 +259,11 @@ class ModernProtocol(ABC, Generic[G]):
         else:
             self.reply(group, token, result, out)
 
-    def keep_alive(self, command: GroupHeartbeat, now: MachineContext) -> int | None:
-        """Serve a heartbeat that needs nothing but a longer session, and return its interval. None for any other."""
+    def keep_alive(self, command: GroupHeartbeat, now: MachineContext) -> KeptAlive | None:
+        """Serve a heartbeat that needs only a longer session, and perhaps a new epoch. Return None for any other."""
         group = self._groups.of_type(self.GROUP, command.group_id)
         member = group and group.members.get(command.member_id)
-        if not group or not member or member in group.unsettled or group.resolved_index < self.topics_index:
+        if not group or not member or group.resolved_index < self.topics_index:
             return None
         profile, settings = member.profile, self.settings(group, now)
         if (
@@ -264,9 +273,29 @@ class ModernProtocol(ABC, Generic[G]):
             or self._is_assignment_due(group, now)
         ):
             return None
+        if member in group.unsettled and not self._advance_epoch(group, member):
+            return None
         member.heartbeats += 1  # an earlier one that waits for the assignor may say that it owns less
         self._extend_session(group, member, settings, now)
-        return self._interval_ms(group, member, settings)
+        return KeptAlive(member.current.epoch, self._interval_ms(group, member, settings))
+
+    def _advance_epoch(self, group: G, member: ModernMember) -> bool:
+        """Give an unsettled member the assignment epoch if it needs nothing else, and return whether that is done."""
+        if group.writes_in_flight:
+            return False  # the assignment epoch may not be committed yet
+        if member.asked_ms is not None or len(group.unsettled) == 1:
+            return False  # the history notes the member's wait, or the end of the rebalance
+        after = group.next_assignment(member, None)
+        if self._needs_record(member, after):
+            return False
+        if after.epoch != member.current.epoch:
+            group.assign(member, after)
+        return True
+
+    def _needs_record(self, member: ModernMember, after: MemberAssignment) -> bool:
+        if member.is_classic or not self._ports.derives_epochs():
+            return True
+        return not member.current.differs_only_in_epoch(after)
 
     def _extend_session(
         self, group: G, member: ModernMember, settings: GroupSettings, now: MachineContext
@@ -452,8 +481,10 @@ class ModernProtocol(ABC, Generic[G]):
             member.asked_ms = None
         if after == before:
             return
+        needs_record = self._needs_record(member, after)
         group.assign(member, after)
-        out.records.append(member.assignment_record())
+        if needs_record:
+            out.records.append(member.assignment_record())
         if after.revoking and not member.is_classic:
             self.expect(member, REVOKE, now.monotonic_ms)
         else:
@@ -554,9 +585,10 @@ def _check_released(holder: ModernMember | None, command: GroupHeartbeat) -> Non
         raise GroupError(ErrorCode.UNRELEASED_INSTANCE_ID, message)
 
 
-def _check_epoch(current: MemberAssignment, command: GroupHeartbeat) -> None:
+def _check_epoch(member: ModernMember, command: GroupHeartbeat) -> None:
     """Fence a member with a wrong epoch. The previous one passes if the response with the new one may be lost."""
-    if command.epoch == current.epoch:
+    current = member.current
+    if command.epoch == current.epoch or command.epoch in member.possible_epochs:
         return
     is_behind = command.epoch == current.previous_epoch < current.epoch
     if not (is_behind and command.owned is not None and command.owned <= current.assigned.keys()):

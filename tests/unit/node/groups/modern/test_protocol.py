@@ -26,6 +26,23 @@ def handover(world):
     return kept, sorted({0, 1, 2, 3} - set(kept))
 
 
+def keep_alive(world, member):
+    """A heartbeat on the fast path."""
+    kept = world.shard.keep_consumer_alive(world.command(member), world.now())
+    if kept is not None:
+        world.epochs[member] = kept.epoch
+    return kept
+
+
+def one_each(**options):
+    """a, b, c and d have one partition each at epoch 5, so that further members move nothing."""
+    world = ModernWorld(**options)
+    for member in "abcd":
+        world.join(member)
+    assert sorted(world.confirm(*"abcd")) == [[0], [1], [2], [3]] and set(world.epochs.values()) == {5}
+    return world
+
+
 def test_the_first_member_gets_epoch_2_and_a_heartbeat_without_news_writes_nothing():
     world = ModernWorld()
     joined = world.join("a")
@@ -61,16 +78,91 @@ def test_the_previous_epoch_passes_only_if_the_member_owns_nothing_else(world):
     assert numbers(world.join("a").assigned) == kept
 
 
+def test_a_join_writes_no_record_for_members_that_keep_their_partitions():
+    world = one_each()
+    world.join("e")
+    entries = len(world.log)
+    assert [keep_alive(world, "a"), keep_alive(world, "b"), world.beat("c").epoch] == [
+        (6, 5000),
+        (6, 5000),
+        6,
+    ]
+    assert (len(world.log), world.group.state_name) == (entries, "Reconciling")
+    assert keep_alive(world, "d") is None, "the last member ends the rebalance in the history"
+    assert (world.beat("d").epoch, world.group.state_name, world.group.rebalance) == (6, "Stable", None)
+
+
+def test_each_epoch_is_stored_while_an_earlier_release_may_become_the_coordinator():
+    world = one_each(derives_epochs=False)
+    world.join("e")
+    world.restart()
+    assert keep_alive(world, "a") is None
+    assert [world.beat("a").epoch, world.join("b").epoch, world.beat("c", 5, world.assigned["c"]).epoch] == [
+        6
+    ] * 3
+    assert [world.shard.stored.groups["g"].members[one].current.epoch for one in "abcd"] == [6, 6, 6, 5]
+    world.join("f")
+    assert keep_alive(world, "a") is None
+
+
+def test_no_member_learns_an_epoch_whose_assignment_is_not_committed():
+    world = one_each()
+    world.hold = True
+    world.do(GroupShard.consumer_heartbeat, world.command("e", 0, (), topics=["t"], rebalance_timeout_ms=1))
+    world.settle()
+    assert world.group.assignment_epoch == 6 and keep_alive(world, "a") is None
+    token = world.do(GroupShard.consumer_heartbeat, world.command("a"))
+    assert token in world.due
+    world.release()
+    assert world.answer(token).epoch == 6
+
+
+def test_a_new_coordinator_accepts_the_epochs_that_were_not_stored():
+    world = one_each()
+    world.join("e")
+    world.beat("a"), world.beat("b")
+    world.join("f")
+    world.beat("a")
+    assert [world.epochs[one] for one in "abc"] == [7, 6, 5]
+    for _ in range(2):
+        world.restart()
+        assert (world.group.state_name, world.group.rebalance) == ("Stable", None)
+    for member in "abc":
+        assert world.shard.check_fetch("g", member, world.epochs[member]) is OK
+        assert [world.commit(member, epoch) for epoch in (world.epochs[member], 8)] == [OK, STALE]
+        assert (world.beat(member, 8).error, world.beat(member).epoch) == (FENCED, 7)
+    assert world.beat("a", 5).error is FENCED, "its first heartbeat has said which epoch it has"
+
+
+@pytest.mark.parametrize("restarts", [0, 1, 2, 3])
+def test_an_epoch_that_was_not_stored_commits_nothing_that_the_member_has_given_up(restarts):
+    world = ModernWorld(partitions=2)
+    world.join("a")
+    world.join("idle", topics=[])
+    epoch = world.beat("a").epoch
+    world.join("b")
+    steps = [
+        lambda: world.beat("a"),
+        lambda: world.beat("a", owned=world.assigned["a"]),
+        lambda: world.beat("b"),
+    ]
+    for number, step in enumerate(steps):
+        if number == restarts:
+            world.restart()
+        assert not step().error
+    if restarts == len(steps):
+        world.restart()
+    (kept,), (moved,) = numbers(world.assigned["a"]), numbers(world.assigned["b"])
+    assert [world.commit("a", epoch, partition) for partition in (kept, moved)] == [OK, STALE]
+
+
 def test_targets_are_computed_at_most_once_per_interval():
     world = ModernWorld({"group.consumer.assignment.interval.ms": "1000"})
     world.join("a")
     early = world.join("b")
     assert (early.epoch, early.interval_ms, world.group.state_name) == (2, 5000, "Assigning")
     world.advance(999)
-    assert (world.beat("b").epoch, world.shard.keep_consumer_alive(world.command("a"), world.now())) == (
-        2,
-        2500,
-    )
+    assert (world.beat("b").epoch, keep_alive(world, "a")) == (2, (2, 2500))
     world.advance(1)
     assert world.beat("b").epoch == 3
 
@@ -93,6 +185,16 @@ def test_only_a_member_that_will_lose_much_and_has_no_news_gets_half_the_interva
     assert world.join("a").interval_ms == 5000
     world.advance(1000)
     assert [world.beat(member).interval_ms for member in "aab"] == [5000] * 3
+
+
+def test_a_member_that_just_misses_an_assignment_gets_half_the_interval(monkeypatch):
+    world = one_each()
+    monkeypatch.setattr(jobs, "STEPS_AT_ONCE", 0)
+    world.do(GroupShard.consumer_heartbeat, world.command("e", 0, (), topics=["t"], rebalance_timeout_ms=1))
+    assert keep_alive(world, "a") == (5, 2500)
+    monkeypatch.undo()
+    world.settle()
+    assert keep_alive(world, "a") == (6, 5000)
 
 
 @pytest.mark.parametrize("restarts", [False, True])
@@ -146,7 +248,7 @@ def test_a_heartbeat_that_waits_for_the_assignor_yields_to_a_later_acknowledgeme
 
 def test_a_silent_member_is_removed_after_its_session(world):
     world.advance(SESSION_MS - 1)
-    assert world.shard.keep_consumer_alive(world.command("a"), world.now()) == 5000
+    assert keep_alive(world, "a") == (2, 5000)
     world.advance(SESSION_MS - 1)
     assert world.group.size == 1
     world.join("b")

@@ -24,6 +24,7 @@ from odradek.node.groups.consumer.group import ConsumerGroup
 from odradek.node.groups.group import CONSUMER, GroupError
 from odradek.node.groups.history import topic_name
 from odradek.node.groups.modern.group import AWAY, JOINING, by_scope
+from odradek.node.groups.modern.protocol import KeptAlive
 from odradek.node.groups.shard import GroupShard
 from odradek.node.log_dirs.identity import format_uuid, random_uuid
 from odradek.node.node import Node
@@ -59,9 +60,9 @@ def _heartbeat(
 
 
 def fast_path(node: Node, route: SessionRoute) -> FastPath:
-    """Serve a heartbeat without news from its frame. A member repeats the same bytes, and gets the same answer."""
+    """Serve a heartbeat that gets no assignment from its frame. A member repeats its bytes, and so does the answer."""
     access, context = node.access, route.context
-    last_body, command, answers = b"", None, dict[int, bytes]()
+    last_body, command, answers = b"", None, dict[KeptAlive, bytes]()
 
     def take(frame: memoryview, correlation_id: int) -> Reply | None:
         nonlocal last_body, command, answers
@@ -76,16 +77,18 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath:
         if command.admit is not None and not command.admit():
             return None
         shard = node.coordinators.read(GroupShard, command.group_id)
-        if isinstance(shard, ErrorCode) or not (
-            interval_ms := shard.keep_consumer_alive(command, node.coordinators.now())
-        ):
+        if isinstance(shard, ErrorCode):
             return None
-        if interval_ms not in answers:
+        kept = shard.keep_consumer_alive(command, node.coordinators.now())
+        if kept is None:
+            return None
+        if kept not in answers:
             result = HeartbeatResult(
-                member_id=command.member_id, epoch=command.epoch, interval_ms=interval_ms
+                member_id=command.member_id, epoch=kept.epoch, interval_ms=kept.interval_ms
             )
-            answers = {interval_ms: encode_to_bytes(_response(result), route.version)}
-        reply, answer = Reply(route, correlation_id), answers[interval_ms]
+            answers = {kept: encode_to_bytes(_response(result), route.version)}
+        answer = answers[kept]
+        reply = Reply(route, correlation_id)
         reply.buffers = (_HEADER.pack(_HEADER.size - 4 + len(answer), correlation_id) + answer,)
         return reply
 
