@@ -21,7 +21,7 @@ class RebalanceTotals:
 
 @dataclass(frozen=True, slots=True)
 class GroupPorts:
-    """What the group coordinator asks its node. The defaults mean no internal topics, no ACLs, and the oldest format."""
+    """What the group coordinator asks its node. By default there are no internal topics, ACLs or newer formats."""
 
     internal_topic: Callable[[str], TopicImage | None] = lambda name: None
     may_describe: Callable[[str, str, str], bool] = lambda principal, host, topic: True
