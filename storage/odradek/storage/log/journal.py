@@ -221,6 +221,7 @@ class Journal:
             return
         self._position, self._room = end, self._file_bytes - end
         self._frame, self._entries = self._frame + 1, bytearray()
+        self._reports = []  # or an idle journal would keep deleted logs in memory
 
     def _write_and_submit(self) -> None:
         """Write a frame now, even without entries, and have it synced with the next round."""
