@@ -69,3 +69,20 @@ def test_a_dead_letter_does_not_keep_the_disks_full(sizes_mb):
         assert free_bytes(stage) > 5_000_000
         stage.node = stage.cluster.brokers[stage.partition("amqp.dead").leader_id - 1]
         assert stage.values("amqp.dead").count(BODY) == 1
+
+
+def test_a_queue_that_is_never_empty_frees_the_space_of_finished_messages():
+    stage = Stage({"log.segment.bytes": 1 << 30}, 1)
+    (node,) = stage.cluster.brokers
+    node.disk.capacity = 8_000_000
+    stage.cluster.settings_of[node.node_id]["odradek.amqp.listener"] = f"{node.address[0]}:{PORT}"
+    with stage:
+        worker, publisher = Channel(stage), Channel(stage)
+        worker.send("Queue.Declare", queue="work", durable=True)
+        worker.send("Basic.Consume", queue="work")
+        for _ in range(30):
+            publisher.publish("work")
+        used_bytes = node.disk.used_bytes
+        worker.send("Basic.Ack", delivery_tag=29, multiple=True)
+        stage.wait(30)
+        assert used_bytes - node.disk.used_bytes > 20 * len(BODY)

@@ -1,7 +1,8 @@
 """Defines every topic config of Kafka 4.4 and of queues, and turns overrides and defaults into a `LogConfig`.
 
 Differences from Kafka, on purpose: `flush.messages` defaults to 1, because an acknowledged record is on disk
-here unless somebody asks for less; a number that is not a number (NaN) is refused.
+here unless somebody asks for less; the default of `segment.bytes` is only an upper limit; a number that is not a
+number (NaN) is refused.
 
 `LogConfig` itself checks nothing, so that a test can have segments of a few bytes; `parse_topic_configs`
 checks everything.
@@ -26,6 +27,7 @@ from odradek.proto.kafka.config_types import (
 )
 
 _LETTER_HEADER_BYTES: Final = 16 * 1024
+_SEGMENT_BYTES: Final = 1 << 30
 
 #: (name, type, default, allowed, broker synonyms from the strongest to the weakest, documentation)
 _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = (
@@ -126,8 +128,9 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
      "log.retention.ms log.retention.minutes log.retention.hours",
      "How long the topic keeps records. The node deletes a segment once its newest record is this old. -1 means no"
      " time limit."),
-    ("segment.bytes", "INT", "1073741824", ">=1048576", "log.segment.bytes",
-     "Segment size at which the node starts a new segment."),
+    ("segment.bytes", "INT", str(_SEGMENT_BYTES), ">=1048576", "log.segment.bytes",
+     "Segment size at which the node starts a new segment. Unless this setting or log.segment.bytes is set, the"
+     " default is only an upper limit, and a segment holds at most a quarter of its partition."),
     ("segment.index.bytes", "INT", "10485760", ">=4", "log.index.size.max.bytes",
      "Maximum size of a segment's index file. When the index is full, the node starts a new segment."),
     ("segment.jitter.ms", "LONG", "0", ">=0", "log.roll.jitter.ms log.roll.jitter.hours",
@@ -195,7 +198,8 @@ class LogConfig:
     restore_id: str = ""
     retention_bytes: int = -1
     retention_ms: int = 604_800_000
-    segment_bytes: int = 1_073_741_824
+    segment_bytes: int | None = None
+    """None if nobody has set it. Then the log sizes its segments itself (`segment/sizing`)."""
     segment_index_bytes: int = 10_485_760
     segment_jitter_ms: int = 0
     segment_ms: int = 604_800_000
@@ -227,6 +231,11 @@ class LogConfig:
     def batch_bytes_max(self) -> int:
         """`max.message.bytes`, and in a dead-letter topic room for the headers that a letter adds to its record."""
         return self.max_message_bytes + (_LETTER_HEADER_BYTES if self.dead_letter_group_enable else 0)
+
+    @property
+    def segment_bytes_max(self) -> int:
+        """`segment.bytes` or its default. No append may be larger."""
+        return _SEGMENT_BYTES if self.segment_bytes is None else self.segment_bytes
 
     @property
     def waits_for_queues(self) -> bool:

@@ -200,7 +200,7 @@ OF_TOPICS = {
         {"odradek.queue.enable": "true"}),
     "retention.bytes": Effect(250, records_left, 5, 4, SEGMENT_A_BATCH),
     "retention.ms": Effect(3000, records_left, 5, 0),
-    "segment.bytes": Effect(1 << 20, partial(segments, size=300_000), 1, 2),
+    "segment.bytes": Effect(1 << 30, partial(segments, size=300_000), 2, 1),
     "segment.index.bytes": Effect(8, partial(segments, size=5000), 1, 2),
     "segment.jitter.ms": Effect(100_000, rolls_early, False, True, {"segment.ms": 100_000}),
     "segment.ms": Effect(3000, partial(segments, pause_s=1.2), 1, 2),

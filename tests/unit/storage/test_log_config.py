@@ -34,11 +34,17 @@ def test_the_table_and_the_class_have_the_same_names_and_defaults():
         "internal_segment_bytes"
     }
     for name, definition in topic_definitions().items():
-        if name == "internal.segment.bytes":
+        if name in ("internal.segment.bytes", "segment.bytes"):
             continue
         value = definition.default_value
         expected = frozenset(value) if name == "cleanup.policy" and isinstance(value, tuple) else value
         assert getattr(DEFAULT_LOG_CONFIG, field_of[name]) == expected, name
+
+
+def test_the_default_segment_size_is_only_an_upper_limit():
+    default = topic_definitions()["segment.bytes"].default_value
+    assert (DEFAULT_LOG_CONFIG.segment_bytes, DEFAULT_LOG_CONFIG.segment_bytes_max) == (None, default)
+    assert parse_topic_configs({"segment.bytes": str(default)}).segment_bytes == default
 
 
 def test_every_default_is_allowed():

@@ -23,6 +23,7 @@ from odradek.node.metadata.amqp_clients import is_gone
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.image import EMPTY_IMAGE
 from odradek.node.metadata.tables import AmqpRow
+from odradek.node.metadata.topic_names import AMQP_SEGMENT_BYTES
 from odradek.node.requests.router import after
 from odradek.node.share.settings import COUNTED_DELIVERIES_MAX
 from odradek.proto.kafka.codec import encode
@@ -54,7 +55,7 @@ _TOPIC_CONFIGS: Final = {
     "odradek.queue.max.delay.ms": 366 * 86_400_000,
     "retention.bytes": -1,
     "retention.ms": -1,  # `upkeep` deletes what is finished
-    "segment.bytes": 2 * BODY_BYTES_MAX,
+    "segment.bytes": AMQP_SEGMENT_BYTES,
 }
 _GROUP_CONFIGS: Final = QUEUE_MARK | {
     "odradek.share.max.open.records": "100000",

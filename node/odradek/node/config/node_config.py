@@ -350,6 +350,8 @@ class NodeConfig:
     def topic_defaults(self) -> LogConfig:
         """The log configuration of a topic without overrides."""
         names = {synonym for definition in topic_definitions().values() for synonym in definition.synonyms}
+        if not self.is_set("log.segment.bytes"):
+            names.remove("log.segment.bytes")  # its default must not count as the user's choice
         return log_config_from_broker({name: self.value(name) for name in names})
 
     def topic_log_config(self, overrides: Mapping[str, str]) -> LogConfig:

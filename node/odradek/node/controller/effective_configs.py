@@ -8,7 +8,7 @@ Topics with equal configs, or with none, share one `LogConfig`.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Hashable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final, NamedTuple, cast
@@ -31,6 +31,7 @@ from odradek.node.metadata.image import (
     MetadataImage,
     ResourceType,
 )
+from odradek.node.metadata.topic_names import AMQP_SEGMENT_BYTES
 from odradek.proto.amqp.names import PREFIXES as AMQP_PREFIXES
 from odradek.proto.kafka.config_types import ConfigDefinition, split_list
 from odradek.storage.log_config import LogConfig, topic_definitions
@@ -50,7 +51,7 @@ class _ResolvedConfigs(NamedTuple):
     own: Configs | None
     everyone: Configs | None
     node: NodeConfig
-    log_configs: dict[tuple[tuple[str, str], ...], LogConfig]
+    log_configs: dict[Hashable, LogConfig]
 
 
 class EffectiveConfigs:
@@ -100,7 +101,9 @@ class EffectiveConfigs:
         overrides = image.configs.get((ResourceType.TOPIC, topic))
         if overrides is None:
             return node.topic_defaults
-        key = tuple(sorted(overrides.items()))
+        # The node gives an AMQP queue its `segment.bytes`, so that value is not the user's choice.
+        is_preset = overrides.get("segment.bytes") == AMQP_SEGMENT_BYTES and bool(image.amqp_queue_of(topic))
+        key = is_preset, tuple(sorted(overrides.items()))
         config = self._current.log_configs.get(key)
         if config is None:
             try:
@@ -114,6 +117,8 @@ class EffectiveConfigs:
                     error,
                 )
                 config = node.topic_defaults
+            if is_preset:
+                config = replace(config, segment_bytes=None)
             if len(self._current.log_configs) >= _CACHED_MAX:
                 self._current.log_configs.clear()
             self._current.log_configs[key] = config

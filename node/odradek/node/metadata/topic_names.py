@@ -27,6 +27,8 @@ SCHEMAS_CONFIGS: Final = {
     "unclean.leader.election.enable": "false",
 }
 """Keep the cluster's defaults from the schema registry's topic. Stored topics are recognized by them, so they stay."""
+AMQP_SEGMENT_BYTES: Final = "33554432"
+"""The `segment.bytes` of an AMQP queue's topic. It keeps the cluster's default from refusing the largest messages."""
 
 _LEGAL_NAME: Final = re.compile(r"[a-zA-Z0-9._-]+", re.ASCII)
 

@@ -285,7 +285,7 @@ def _size(entry: Entry) -> int:
 
 
 def _bytes_max(config: LogConfig) -> int:
-    return min(config.batch_bytes_max, config.segment_bytes)
+    return min(config.batch_bytes_max, config.segment_bytes_max)
 
 
 async def _batch(entries: Sequence[Entry], config: LogConfig) -> bytearray:

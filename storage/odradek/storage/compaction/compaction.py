@@ -35,6 +35,7 @@ from odradek.storage.log.cleaner_checkpoint import CleanerCheckpoint
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.segment.segment import MAX_RELATIVE_OFFSET, CorruptSegmentError, Segment
+from odradek.storage.segment.sizing import PARTS, segment_limit
 
 _READ_BYTES: Final = 64 * 1024
 _WARMED_BYTES: Final = 4 << 20
@@ -163,17 +164,18 @@ class Compaction:
         self._output = None
 
     def _may_merge(self, output: Segment, segment: Segment) -> bool:
-        """Whether `segment` may be merged into the cleaned segment `output`. A small one may exceed `segment.bytes`."""
+        """Whether `segment` may be merged into the cleaned segment `output`. A small one may exceed the size limit."""
         # If small outputs kept the limit too, the segments of a log that shrinks would never merge.
         config, size = self._log.config, output.size + segment.size
-        if size > config.segment_bytes and output.size > config.segment_bytes // 8:
+        bytes_max = segment_limit(self._local.segments, config, self._local.log_dir.segment_bounds)
+        if size > bytes_max and output.size > bytes_max // 8:
             return False
         if max(size, segment.next_offset - 1 - output.base_offset) > MAX_RELATIVE_OFFSET:
             return False
         if not config.is_deleted or config.retention_ms < 0 or output.max_timestamp < 0:
             return True
         # Retention deletes whole segments, so one that always takes newer records would never be deleted.
-        period_ms = config.retention_ms // 4 + 1
+        period_ms = config.retention_ms // PARTS + 1
         return output.max_timestamp // period_ms >= segment.max_timestamp // period_ms
 
     def _read(self, segment: Segment) -> Iterator[list[tuple[BatchHeader, bytes]] | BlockingJob | None]:

@@ -9,7 +9,8 @@
     4. The `.swap` file is removed.
 
 The directory is synced before each of these, in a worker thread. A Fetch response that is being sent can go on reading
-an old segment until its file is removed, after `file.delete.delay.ms`.
+an old segment until its file is removed, after `file.delete.delay.ms`. A full disk needs the space for the next copy,
+so there the file is removed at once.
 """
 
 from __future__ import annotations
@@ -115,7 +116,7 @@ class CleanedSegment:
         self._disk.open(local.swap_mark, create=True).close()
         yield from self._sync(names=True)
         try:
-            self._replace_files(now_ms + self._log.config.file_delete_delay_ms)
+            replaced = self._replace_files(now_ms + self._log.config.file_delete_delay_ms)
         except DiskError as error:
             local.log_dir.fail(error)  # only recovery can complete a half-done swap
             raise
@@ -125,11 +126,20 @@ class CleanedSegment:
         yield from self._sync(f"{local.path}/{CLEANER_CHECKPOINT}", names=True)
         self._disk.remove(local.swap_mark)
         local.swap_mark = None
+        if local.log_dir.writability.wants_room:
+            yield from in_worker(local.log_dir.path, self._removing(replaced))
 
-    def _replace_files(self, remove_ms: int) -> None:
+    def _removing(self, segments: list[Segment]) -> Steps[None]:
+        for segment in segments:
+            self._disk.remove(segment.log_path)
+            yield
+
+    def _replace_files(self, remove_ms: int) -> list[Segment]:
+        """Put the new segment in place of the old ones, and return those. Their files are removed at `remove_ms`."""
         local, disk, new = self._local, self._disk, self.segment
         local.swaps += 1
-        for old in local.segments.replace(new):
+        replaced = local.segments.replace(new)
+        for old in replaced:
             path, old.suffix = old.log_path, f".{local.swaps}.deleted"
             disk.rename(path, old.log_path)
             local.log_dir.remove_later(remove_ms, old.log_path)
@@ -141,6 +151,7 @@ class CleanedSegment:
         for path in (new.log_path, *new.index_paths):
             disk.rename(path, path.removesuffix(_CLEANED))
         new.suffix = ""
+        return replaced
 
     def give_up(self) -> Steps[None]:
         """Abandon the swap and remove unused `.cleaned` files. The log keeps the segments that it has, old or new."""

@@ -59,6 +59,7 @@ from odradek.storage.log.journal_format import TAG_PREFIX, journal_files
 from odradek.storage.log.recent_writes import RecentWrites
 from odradek.storage.queue.run_file import Pages
 from odradek.storage.segment.segment import CorruptSegmentError
+from odradek.storage.segment.sizing import SegmentBounds, bounds_of_volume
 
 logger = logging.getLogger(__name__)
 
@@ -141,6 +142,7 @@ class LogDirectory:
         self.on_full: Callable[[], None] | None = None
         """Called when the disk has become full."""
         self.writability = Writability(disk, path, limits.reserve_bytes)
+        self.segment_bounds = SegmentBounds()
         self.on_new_log: Callable[[str, bytes], Sequence[Syncable]] = lambda name, topic_id: ()
         """A hook called with name and topic id before a log is created in or moved to this directory. It may raise
         DiskError. The files that it returns are synced before any record of the log counts as flushed.
@@ -175,6 +177,8 @@ class LogDirectory:
         disk = self.disk
         make_directory(disk, self.path)
         self._lock = disk.lock(f"{self.path}/{LOCK_FILE}")
+        volume_bytes, _ = disk.space(self.path)
+        self.segment_bounds = bounds_of_volume(volume_bytes)
         entries = disk.listdir(self.path)
         if journal := journal_files(entries):
             from odradek.storage.log.journal_replay import replay  # a clean start does not need it

@@ -47,6 +47,7 @@ from odradek.storage.producers.producer_state import ActiveProducer, Duplicate, 
 from odradek.storage.queue.index import INDEX_DELAY_MS, QueueIndex
 from odradek.storage.segment.gaps import from_offset
 from odradek.storage.segment.segments import must_roll, roll_jitter_ms, room_of
+from odradek.storage.segment.sizing import segment_limit
 from odradek.storage.validation.batch_validator import (
     RecordFault,
     Rejected,
@@ -65,6 +66,8 @@ _FIRST_PRODUCE_OF_TRANSACTIONS_V2: Final = 12
 _NEWEST_PRODUCE: Final = 13
 _ROOM_BYTES: Final = 64 * 1024
 """The most bytes that a log takes between two full checks, and so before it notices that the disk's reserve is used."""
+_EXCESS_CHECK_MS: Final = 1000
+"""Logs that outgrow `retention.bytes` apply it at multiples of this time, so that one checkpoint serves them all."""
 
 
 @dataclass(slots=True)
@@ -449,7 +452,7 @@ class PartitionLog:
             fits = joined is not None and size <= local.room and newest_ms <= local.room_until_ms
             if fits and allowance >= 0:
                 writability.allowance = allowance
-            elif later_offsets and size > config.segment_bytes:
+            elif later_offsets and size > config.segment_bytes_max:
                 return _NOT_PLAIN
             else:
                 self.make_room(local, data, last_offset, newest_ms, now_ms, Headroom.PRODUCE)
@@ -604,17 +607,21 @@ class PartitionLog:
         local.room = 0
         if local.prerequisites:
             finish(local.settle())
-        if local.is_sealed or must_roll(
-            local.active, self.config, size, last_offset, newest_ms, now_ms, self._jitter_ms
-        ):
+        bytes_max = segment_limit(local.segments, self.config, self.log_dir.segment_bounds)
+        is_begun = local.ahead is data  # a large batch stays where it is, even if the limit has fallen since
+        is_full = not is_begun and must_roll(
+            local.active, self.config, bytes_max, size, last_offset, newest_ms, now_ms, self._jitter_ms
+        )
+        if is_full or local.is_sealed:
             self.epochs.save(local)
             self.roll(local, now_ms)
+            self._schedule_retention(local, now_ms)
         if local.active.file is None:
             local.open_active()
         if local.needs_purge_file:
             local.write_purge_point(local.purge_point)
         if is_dense and 3 * size < _ROOM_BYTES and self.is_ready:
-            room, local.room_until_ms = room_of(local.active, self.config, self._jitter_ms)
+            room, local.room_until_ms = room_of(local.active, self.config, bytes_max, self._jitter_ms)
             local.room = min(room, _ROOM_BYTES)
 
     def roll(self, local: LocalLog, now_ms: int, bulk: Hashable = None) -> None:
@@ -625,6 +632,14 @@ class PartitionLog:
             self.producers.save()
             local.begin_segment(now_ms, bulk)
         local.is_sealed = False
+
+    def _schedule_retention(self, local: LocalLog, now_ms: int) -> None:
+        """After a roll, have `retention.bytes` applied soon: a fast writer fills a disk between two periodic checks."""
+        config = self.config
+        is_limited = config.segment_bytes is None and config.is_deleted and config.retention_bytes >= 0
+        if is_limited and local.segments.size > config.retention_bytes:
+            self.is_retention_due = True
+            self._scheduler(self, now_ms - now_ms % _EXCESS_CHECK_MS + _EXCESS_CHECK_MS)
 
     def _schedule_upkeep(self, local: LocalLog, now_ms: int) -> None:
         """After an append, schedule the sync of a topic that does not wait for it, and the indexing of a queue."""

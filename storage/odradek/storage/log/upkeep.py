@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import logging
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import takewhile
@@ -16,6 +17,7 @@ from odradek.storage.disk.port import DiskError, DiskFullError
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER, SegmentSummary, plan_retention
+from odradek.storage.segment.sizing import is_too_old
 
 logger = logging.getLogger(__name__)
 
@@ -54,6 +56,7 @@ def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[boo
     """
     if log.is_retention_due:
         config = None
+        _close_old_segment(log, local, now_ms)
     elif log.offsets.log_start <= local.segments[0].base_offset:
         return True
     else:  # after DeleteRecords, only segments below the log start go: age and size wait for their check
@@ -86,6 +89,16 @@ def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[boo
         while drop_oldest(log, local, start, now_ms + log.config.file_delete_delay_ms):
             yield
     return True
+
+
+def _close_old_segment(log: PartitionLog, local: LocalLog, now_ms: int) -> None:
+    """Roll an active segment that has been open too long, so that newer records do not keep its first ones."""
+    is_busy = local.ahead is not None or bool(
+        local.prerequisites
+    )  # a roll would block, so the next check does it
+    if not is_busy and is_too_old(local.segments, log.config, now_ms):
+        with suppress(DiskFullError):
+            log.roll(local, now_ms, "retention")
 
 
 def overdue_segments(log: PartitionLog, now_ms: int) -> Steps[list[SegmentSummary]]:

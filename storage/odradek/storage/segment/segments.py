@@ -26,6 +26,7 @@ _base_offset = attrgetter("base_offset")
 def must_roll(
     segment: Segment,
     config: LogConfig,
+    bytes_max: int,
     size: int,
     last_offset: int,
     max_timestamp: int,
@@ -34,27 +35,32 @@ def must_roll(
 ) -> bool:
     """Whether the active segment must roll before an append of `size` bytes that ends at `last_offset`.
 
-    Its age is `max_timestamp` (ms) minus its first batch's timestamp. Without timestamps, wall-clock time counts.
-    A batch that has its arrival counts with that.
+    `bytes_max` is its size limit (see `sizing`), and `max_timestamp` (ms) is that of the appended batches.
     """
     used = segment.size
     if not used:
         return False
-    if used + size > config.segment_bytes or last_offset - segment.base_offset > MAX_RELATIVE_OFFSET:
+    if used + size > bytes_max or last_offset - segment.base_offset > MAX_RELATIVE_OFFSET:
         return True
     # An index can only have become full with its newest entry.
     if segment.is_just_indexed and _has_full_index(segment, config.segment_index_bytes):
         return True
+    return age_ms(segment, max_timestamp, now_ms) + jitter_ms > config.max_segment_ms
+
+
+def age_ms(segment: Segment, timestamp: int, now_ms: int) -> int:
+    """Return `timestamp` minus that of the segment's first batch. Without timestamps, wall-clock time counts.
+
+    A batch that has its arrival counts with that. Raises DiskError.
+    """
     first = segment.first_timestamp or segment.look_up_first_timestamp()
-    if first >= 0 and max_timestamp >= 0:
-        age_ms = max_timestamp - first
-    else:
-        segment.created_ms = segment.created_ms or now_ms  # a segment that was loaded has none
-        age_ms = now_ms - segment.created_ms
-    return age_ms + jitter_ms > config.max_segment_ms
+    if first >= 0 and timestamp >= 0:
+        return timestamp - first
+    segment.created_ms = segment.created_ms or now_ms  # a segment that was loaded has none
+    return now_ms - segment.created_ms
 
 
-def room_of(segment: Segment, config: LogConfig, jitter_ms: int) -> tuple[int, int]:
+def room_of(segment: Segment, config: LogConfig, bytes_max: int, jitter_ms: int) -> tuple[int, int]:
     """Return how many bytes and offsets, and up to which timestamp, can be appended before `must_roll` may hold."""
     first = segment.first_timestamp
     if first is None or first < 0:
@@ -62,7 +68,7 @@ def room_of(segment: Segment, config: LogConfig, jitter_ms: int) -> tuple[int, i
     entries = max(len(segment.offsets), len(segment.times))
     entries_left = config.segment_index_bytes // TIME_ENTRY_SIZE - entries
     room = min(
-        config.segment_bytes - segment.size,
+        bytes_max - segment.size,
         MAX_RELATIVE_OFFSET - segment.next_offset + segment.base_offset,
         (entries_left - 2) * config.index_interval_bytes,
     )
@@ -90,7 +96,7 @@ def _has_full_index(segment: Segment, index_bytes: int) -> bool:
 class Segments:
     """The segments of one log, oldest first, with lookup by offset and removal from either end."""
 
-    __slots__ = ("_list", "_loaded", "active", "directory", "disk", "generation")
+    __slots__ = ("_closed_bytes", "_list", "_loaded", "active", "directory", "disk", "generation")
 
     def __init__(self, disk: Disk, directory: str, segments: list[Segment]) -> None:
         assert segments, f"{directory}: a log without a segment"
@@ -98,6 +104,8 @@ class Segments:
         self.directory = directory
         self._list = segments
         self._loaded: list[Segment] = []
+        self._closed_bytes: int | None = None
+        """The size of the closed segments, or None until `size` adds it up again."""
         self.active = segments[-1]
         self.generation = 0
         """Incremented when the log is truncated or unloaded, so that reads and syncs begun earlier can be discarded."""
@@ -110,6 +118,13 @@ class Segments:
 
     def __getitem__(self, index: int) -> Segment:
         return self._list[index]
+
+    @property
+    def size(self) -> int:
+        """The bytes in all segments. Raises DiskError."""
+        if self._closed_bytes is None:
+            self._closed_bytes = sum(segment.size for segment in self._list[:-1])
+        return self._closed_bytes + self.active.size
 
     def all(self) -> list[Segment]:
         """Return a copy of the list of segments, oldest first."""
@@ -153,6 +168,7 @@ class Segments:
         """Begin a new active segment; the old one stays loaded for readers just behind the end."""
         old = self.active
         old.next_offset = base_offset
+        self._closed_bytes = None
         self._loaded.append(old)
         if len(self._loaded) > MAX_LOADED:
             self._loaded.pop(0).unload()
@@ -195,6 +211,7 @@ class Segments:
         return taken
 
     def _forget(self, segments: list[Segment]) -> None:
+        self._closed_bytes = None
         for segment in segments:
             if segment in self._loaded:
                 self._loaded.remove(segment)

@@ -296,10 +296,10 @@ def _check_size(size: int, config: LogConfig) -> Rejected | None:
             ErrorCode.MESSAGE_TOO_LARGE,
             f"The batch has {size} bytes, max.message.bytes allows {config.max_message_bytes}",
         )
-    if size > config.segment_bytes:
+    if size > config.segment_bytes_max:
         return Rejected(
             ErrorCode.RECORD_LIST_TOO_LARGE,
-            f"The batch has {size} bytes, segment.bytes allows {config.segment_bytes}",
+            f"The batch has {size} bytes, segment.bytes allows {config.segment_bytes_max}",
         )
     return None
 

@@ -33,7 +33,7 @@ def plain_limits(config: LogConfig) -> PlainLimits:
     is_kept &= config.message_timestamp_type == "CreateTime" and not config.restore_id
     near_ms = NEAR_MS if config.stores_arrival else INT64_MAX
     return (
-        min(PLAIN_BYTES_MAX, config.max_message_bytes, config.segment_bytes) if is_kept else 0,
+        min(PLAIN_BYTES_MAX, config.max_message_bytes, config.segment_bytes_max) if is_kept else 0,
         min(config.message_timestamp_before_max_ms, near_ms),
         min(config.message_timestamp_after_max_ms, near_ms),
         config.is_compacted,

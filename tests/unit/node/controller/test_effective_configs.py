@@ -33,6 +33,25 @@ class TestWhichValueCounts:
         assert retention(effective, image) == 4000
         assert effective.log_config(image, "u").retention_ms == 3000
 
+    @pytest.mark.parametrize(
+        ("kind", "name", "setting"),
+        [
+            (TOPIC, "t", "segment_bytes"),
+            (BROKER, "", "log_segment_bytes"),
+            (BROKER, "1", "log_segment_bytes"),
+        ],
+    )
+    def test_a_segment_size_is_chosen_even_if_it_is_the_default(
+        self, image, after, effective, kind, name, setting
+    ):
+        assert effective.log_config(image, "t").segment_bytes is None
+        image = after(image, [set_config(kind, name, **{setting: str(1 << 30)})])
+        assert effective.log_config(image, "t").segment_bytes == 1 << 30
+
+    def test_a_segment_size_in_the_file_is_chosen(self, image):
+        effective = EffectiveConfigs(NodeConfig({"log.segment.bytes": str(1 << 30)}))
+        assert effective.log_config(image, "t").segment_bytes == 1 << 30
+
     def test_another_brokers_configs_do_not_count(self, image, after, effective):
         image = after(image, [set_config(BROKER, "2", log_retention_ms="9")])
         assert effective.log_config(image, "t").retention_ms == 604_800_000

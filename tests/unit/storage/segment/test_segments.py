@@ -58,7 +58,8 @@ def test_both_ends():
 
 def _rolls(config, *, size=70, last_offset=10, age_ms=0, now_ms=NOW_MS):
     active = _segments(1).active
-    return must_roll(active, config, size, last_offset, NOW_MS + age_ms if age_ms >= 0 else -1, now_ms)
+    timestamp = NOW_MS + age_ms if age_ms >= 0 else -1
+    return must_roll(active, config, config.segment_bytes_max, size, last_offset, timestamp, now_ms)
 
 
 def test_size_rolls():
@@ -93,12 +94,12 @@ def test_a_full_index_rolls():
 def test_an_index_without_room_for_an_entry_gets_one():
     active = _segments(1).active
     active.reset_indexes()
-    assert not must_roll(active, LogConfig(segment_index_bytes=4), 70, 10, NOW_MS, NOW_MS)
+    assert not must_roll(active, LogConfig(segment_index_bytes=4), 1000, 70, 10, NOW_MS, NOW_MS)
 
 
 def test_an_empty_segment_does_not_roll():
     empty = _segments(1).roll(10, NOW_MS)
-    assert not must_roll(empty, LogConfig(segment_bytes=1, segment_ms=1), 70, 10, NOW_MS + 10**9, NOW_MS)
+    assert not must_roll(empty, LogConfig(segment_ms=1), 1, 70, 10, NOW_MS + 10**9, NOW_MS)
 
 
 def test_age_is_known_after_a_restart():
@@ -107,4 +108,4 @@ def test_age_is_known_after_a_restart():
     found = Segment(segments.disk, "t-0", 0, 10)
     found.load()
     found.open_end()
-    assert must_roll(found, LogConfig(segment_ms=1000), 70, 10, NOW_MS + 2000, NOW_MS)
+    assert must_roll(found, LogConfig(segment_ms=1000), 1000, 70, 10, NOW_MS + 2000, NOW_MS)

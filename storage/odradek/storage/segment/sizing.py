@@ -1,0 +1,59 @@
+"""Sizes the segments of a topic for which nobody has set `segment.bytes`. It does no I/O.
+
+Retention and compaction work on whole, closed segments. So a segment holds at most a quarter of its log: a quarter of
+the log's bytes, of `retention.bytes` and of `retention.ms`. A growing log has about 25 segments when it reaches 1 GiB.
+
+Each append checks the bytes. The age is checked along with retention, because a roll for every few milliseconds of a
+short `retention.ms`, or of old records that are written quickly, would make thousands of files.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from odradek.storage.log_config import LogConfig
+from odradek.storage.segment.segments import Segments, age_ms
+
+PARTS: Final = 4
+_SMALLEST_BYTES: Final = 1 << 20
+_BLOCK_BYTES: Final = 4096
+_SMALLEST_PER_VOLUME: Final = 1024
+_COMPACTED_BYTES_MAX: Final = 64 << 20
+_COMPACTED_PER_VOLUME: Final = 40
+
+
+class SegmentBounds(NamedTuple):
+    """The range in which a volume keeps the size limit of segments."""
+
+    least_bytes: int = _SMALLEST_BYTES
+    """A roll costs several syncs and files, so no segment is closed for its size before it has this many bytes."""
+    compacted_bytes_max: int = _COMPACTED_BYTES_MAX
+    """Half the headroom (`disk/writability`), so that compaction can copy any segment on a full disk."""
+
+
+def bounds_of_volume(volume_bytes: int) -> SegmentBounds:
+    """Return the bounds for a volume of this size, which is 0 if its file system does not tell."""
+    if not volume_bytes:
+        return SegmentBounds()
+    least_bytes = max(volume_bytes // _SMALLEST_PER_VOLUME, _BLOCK_BYTES)
+    compacted_bytes = volume_bytes // _COMPACTED_PER_VOLUME
+    return SegmentBounds(min(least_bytes, _SMALLEST_BYTES), min(compacted_bytes, _COMPACTED_BYTES_MAX))
+
+
+def segment_limit(segments: Segments, config: LogConfig, bounds: SegmentBounds) -> int:
+    """Return how many bytes a segment of this log may hold now. A larger batch gets its own. Raises DiskError."""
+    if config.segment_bytes is not None:
+        return config.segment_bytes
+    kept_bytes = segments.size
+    if config.is_deleted and config.retention_bytes >= 0:
+        kept_bytes = min(kept_bytes, config.retention_bytes)
+    most_bytes = bounds.compacted_bytes_max if config.is_compacted else config.segment_bytes_max
+    return max(bounds.least_bytes, min(kept_bytes // PARTS, most_bytes))
+
+
+def is_too_old(segments: Segments, config: LogConfig, now_ms: int) -> bool:
+    """Whether the active segment has been open for its share of `retention.ms`. Raises DiskError."""
+    if config.segment_bytes is not None or not config.is_deleted or config.retention_ms < 0:
+        return False
+    active = segments.active
+    return active.size > 0 and age_ms(active, now_ms, now_ms) > config.retention_ms // PARTS
