@@ -7,7 +7,7 @@ from functools import partial
 from itertools import count, cycle
 
 from tests.sim.clocks import EPOCH_MS
-from tests.sim.month.files import Topic
+from tests.sim.month.files import KEYS, RECORD_BYTES_MAX, Topic
 from tests.sim.month.rounds import DAY, HOUR, NEVER, ROUND, WEEK, is_working_time
 from tests.sim.setup_and_end import create_topics
 from tests.sim.transacting import Requests, fetch_fields
@@ -20,12 +20,18 @@ from odradek.proto.kafka.record_batch import TRANSACTIONAL, Record, build_batch,
 SESSION = 2 * ROUND + HOUR
 TOPICS = {
     "plain": {},
-    "limited": {"retention.bytes": 2_000, "internal.segment.bytes": 1_000},
+    "limited": {"retention.bytes": 2_000},
     "brief": {"retention.ms": 10 * HOUR},
     "table": {"cleanup.policy": "compact"},
     "prompt": {"cleanup.policy": "compact", "max.compaction.lag.ms": DAY},
 }
 """The topics that stay, and the kinds of those that come and go."""
+BUSY_TOPICS = {
+    "clicks": {"retention.bytes": 100_000},
+    "traces": {"retention.ms": 10 * HOUR},
+    "states": {"cleanup.policy": "compact"},
+}
+"""These get a large record in every round. Together they would fill a disk within a week."""
 _QUEUE = {"odradek.queue.enable": "true"}
 _ACCEPT, _REJECT = 1, 3
 _GROUP, _SET, _DELETE = 32, 0, 1
@@ -74,10 +80,10 @@ class User(Requests):
         self.producer = {"producer_id": response.producer_id, "producer_epoch": response.producer_epoch}
         self._sequences = {}
 
-    async def write(self, topic, index=0, *, transactional_id=None, will_commit=True, headers=()):
+    async def write(self, topic, index=0, *, transactional_id=None, will_commit=True, headers=(), size=400):
         """Write one record. One in four is a tombstone, and some of those are the last of their keys."""
         random, tp = self.random, (topic.name, index)
-        key, value = b"%d" % random.randrange(4), bytes(random.randrange(200, 400))
+        key, value = b"%d" % random.randrange(KEYS), bytes(random.randrange(size // 2, size))
         if topic.is_compacted and random.random() < 0.25:
             key, value = random.choice([key, b"%d" % self.month.now]), None
         record = Record(0, EPOCH_MS + self.month.now, key, value, headers)
@@ -125,6 +131,8 @@ async def company(user):
     for name, configs in TOPICS.items():
         month.launch(producer, NEVER, await user.create(name, configs))
     month.launch(producer, 0, await user.create("abandoned", {}))
+    for name, configs in BUSY_TOPICS.items():
+        month.launch(busy_producer, await user.create(name, configs))
     passing = [classic_group, consumer_group, transactor, queue]
     for application in passing:
         month.launch(application, NEVER)
@@ -146,6 +154,14 @@ async def producer(user, length, topic):
         if is_busy:
             for index in range(topic.partitions):
                 await user.write(topic, index)
+        yield
+
+
+async def busy_producer(user, topic):
+    """Writes day and night, so that its topic's newest segment never expires as a whole."""
+    await user.init_producer()
+    while True:
+        await user.write(topic, size=RECORD_BYTES_MAX)
         yield
 
 

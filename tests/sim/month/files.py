@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from tests.sim.clocks import EPOCH_MS
 from tests.sim.cluster import RAFT_LIMITS
 from tests.sim.month.expiry import names_in
-from tests.sim.month.rounds import DAY, HOUR, LATE, NEVER, WEEK
+from tests.sim.month.rounds import DAY, HOUR, LATE, NEVER, ROUND, WEEK
 
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.raft.host import HostSettings
@@ -16,6 +16,13 @@ from odradek.storage.limits import DEFAULT_LIMITS
 from odradek.storage.log.journal_format import PREFIX
 
 STORAGE_LIMITS = DEFAULT_LIMITS._asdict() | {"journal_file_bytes": 32_768}
+DISK_BYTES = 2 << 20
+RECORD_BYTES_MAX = 32_000
+_SMALL_SEGMENT_BYTES = RECORD_BYTES_MAX + 200
+"""A segment may always have one batch."""
+KEYS = 4
+_COMPACTED_BYTES_MAX = 3 * KEYS * RECORD_BYTES_MAX
+"""The latest values, as much again that is dirty, and the active segment."""
 
 
 @dataclass
@@ -49,17 +56,21 @@ def check(month):
         _check_own_files(verdict, node, sizes)
 
 
+def check_free_space(month):
+    for node in month.cluster.nodes:
+        used = node.disk.used_bytes
+        month.verdict.check(used < 0.9 * DISK_BYTES, "M1 a small disk does not fill", node, used)
+
+
 def _check_retention(verdict, where, configs, segments, written, now):
     lasts, limit = configs.get("retention.ms", WEEK), configs.get("retention.bytes", NEVER)
     sizes = list(map(len, segments))
-    fits = sum(sizes[1:]) < limit and max(sizes) <= configs.get("internal.segment.bytes", NEVER)
+    fits = sum(sizes[1:]) < limit and max(sizes) <= max(limit / 4, _SMALL_SEGMENT_BYTES)
     verdict.check(fits, "M1 a log stays within retention.bytes", where, sizes)
     batches = [[header for _, header in iter_headers(segment)] for segment in segments]
     if ages := [now - header.max_timestamp for header in batches[0]]:
         verdict.check(min(ages) < lasts + LATE, "M2 records expire", where, f"{min(ages) // HOUR} h old")
-        verdict.check(
-            max(ages) - min(ages) < configs.get("segment.ms", WEEK) + HOUR, "M2 segments roll", where
-        )
+        verdict.check(max(ages) - min(ages) < lasts / 4 + ROUND + HOUR, "M2 segments roll", where)
     kept = {header.base_offset for headers in batches for header in headers}
     if gone := [record for record in written if record.offset not in kept]:
         is_old = now - gone[-1].timestamp > lasts
@@ -75,6 +86,8 @@ def _check_compaction(verdict, where, configs, segments, written, now):
         for _, header in iter_headers(segment)
         if header.record_count
     }
+    size = sum(map(len, segments))
+    verdict.check(size < _COMPACTED_BYTES_MAX, "M1 a compacted log stays near its latest values", where, size)
     # Without a bound, the dirty half of a log waits for its roll, and that for an append after the weekend.
     lag, replaced_at = configs.get("max.compaction.lag.ms", 2 * WEEK + 3 * DAY) + LATE, {}
     for record in reversed(written):

@@ -6,6 +6,8 @@ Heartbeats would cost most of a day of CPU time, so the clocks skip from one rou
 timers of retention and expiry are the node's own, with their default settings. A skip must elect no leader, who would
 load its state and compute its deadlines again, and so hide the faults that are sought here. Raft takes a skip for a
 pause of its node, and sessions are longer than a round.
+
+No topic has a segment size, and the disks hold less than the applications write in a week.
 """
 
 from functools import partial
@@ -70,6 +72,7 @@ class Month(Simulation):
         """The whole run. Raises what a check raises."""
         for node in self.cluster.nodes:
             node.storage_limits = files.STORAGE_LIMITS
+            node.disk.capacity = files.DISK_BYTES
             node.start()
         self.until(self._is_whole, _WAIT_S, "L2 the cluster starts")
         self.launch(applications.company)
@@ -104,6 +107,7 @@ class Month(Simulation):
         if at % WEEK == RESTART:
             self._restart_in_turn(memory)
         self._run_applications()
+        files.check_free_space(self)
         memory.age()
 
     async def _check_lifetimes(self, client):

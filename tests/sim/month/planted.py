@@ -2,6 +2,7 @@
 
 from heapq import heappush
 
+from tests.sim.cluster import everywhere
 from tests.sim.month import memory
 from tests.sim.month.rounds import DAY, NEVER
 
@@ -9,6 +10,7 @@ from odradek.node.groups.cleanup import OffsetCleanup
 from odradek.storage.log import upkeep
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.manager.log_schedule import LogSchedule
+from odradek.storage.segment import sizing
 
 
 def _check_retention_by_deadline(patch, next_check_ms):
@@ -38,6 +40,14 @@ def month_emptied_topic_outlives_its_retention(patch):
         return NEVER if 0 < log.offsets.log_start == log.offsets.log_end else 0
 
     _check_retention_by_deadline(patch, never_if_emptied)
+
+
+def month_segments_of_the_default_size(patch):
+    everywhere(patch, "segment_limit", sizing.segment_limit, lambda _, config, __: config.segment_bytes_max)
+
+
+def month_segments_open_for_a_week(patch):
+    patch.setattr(upkeep, "is_too_old", lambda *_: False)
 
 
 def month_deleted_logs_kept_by_the_schedule(patch):
