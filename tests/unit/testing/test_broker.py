@@ -220,7 +220,7 @@ async def test_a_request_that_waits_for_a_fault_leaves_no_task():
 
 async def test_a_peer_that_does_not_read_does_not_hold_up_the_end():
     async with Broker() as broker:
-        await broker.create_topic("orders")
+        await broker.create_topic("orders", configs={"segment.bytes": 1 << 30})  # a Fetch reads one segment
         async with broker.producer() as producer:
             for _ in range(20):
                 await producer.publish("orders", bytes(900_000))

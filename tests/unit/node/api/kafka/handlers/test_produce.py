@@ -158,7 +158,7 @@ async def test_a_long_append_is_refused_if_the_partition_goes_meanwhile(world, i
 
 
 async def test_pipelined_requests_keep_their_order_across_pauses(kafka):
-    await kafka.create("t", *[[1]] * 40, configs={"max.message.bytes": "9000000"})
+    await kafka.create("t", *[[1]] * 40, configs={"max.message.bytes": "9000000", "segment.bytes": "9000000"})
     vars(asyncio.get_running_loop())["slice_clock"] = itertools.count().__next__  # each step ends a slice
     requests = [[("t", index, batch(1)) for index in range(40)], [("t", 39, batch(2))]]
     requests += [[("t", 39, batch(3, bytes(500_000)))], [("t", 39, batch(4))]]
