@@ -453,10 +453,7 @@ def announcement(
     if amqp:
         first += f"For RabbitMQ's clients and Celery: {amqp}\n"
     elif not (config.is_set("process.roles") or config.is_set("odradek.amqp.listener")):
-        first += (
-            "AMQP is off, because this node has custom settings."
-            " To turn it on, set odradek.amqp.listener=127.0.0.1:5672\n"
-        )
+        first += "AMQP is off. To turn it on, set odradek.amqp.listener=127.0.0.1:5672\n"
     if not config.is_broker or config.value("odradek.log.format") == "json":
         return first
     if config.client_listeners[0].protocol != "PLAINTEXT":

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from functools import cache
+from itertools import compress, islice
 from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, later, release, run, run_if_long
@@ -10,6 +12,7 @@ from odradek.node.api.grpc.arguments import non_empty, one_of, short_id
 from odradek.node.api.grpc.methods import RESPONSE_COPIES, GrpcCall
 from odradek.node.api.grpc.records.log_messages import ProduceBatches, encode_fetched
 from odradek.node.api.grpc.refusal import check, error_of, invalid, refused
+from odradek.node.gateway.admin.queue_names import may_be_mistaken, warning_for_publisher
 from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
 from odradek.node.gateway.partition_requests import (
     FEW,
@@ -43,6 +46,8 @@ TIGHT_BYTES_MAX: Final = 256 * 1024
 FETCH_PARTITION_BYTES_MAX: Final = 1024 * 1024
 FETCH_WAIT_MS_MAX: Final = 60_000
 LEADER_TIMEOUT_S: Final = 2.0
+_WARNINGS_MAX: Final = 10
+"""In one Metadata response. Each takes a request to a coordinator."""
 ACKS: Final = {record_pb2.ACKS_UNSPECIFIED: -1, record_pb2.ACKS_ALL: -1, record_pb2.ACKS_LEADER: 1}
 
 
@@ -198,7 +203,18 @@ async def metadata(call: GrpcCall, request: pb.MetadataRequest) -> pb.MetadataRe
     if not names:  # the gRPC API has no internal topics
         internal = call.node.internal_topics.names()
         response.topics = [topic for topic in response.topics if topic.name not in internal]
-    return await run(_described(call, response))
+    answer = await run(_described(call, response))
+    if names and request.create_topics:
+        await _warn_of_queue_names(call, answer)
+    return answer
+
+
+async def _warn_of_queue_names(call: GrpcCall, answer: pb.MetadataResponse) -> None:
+    doubts = await run(collect(may_be_mistaken(call.ports, topic.name) for topic in answer.topics))
+    topics = list(islice(compress(answer.topics, doubts), _WARNINGS_MAX)) if any(doubts) else []
+    warnings = await asyncio.gather(*(warning_for_publisher(call, topic.name) for topic in topics))
+    for topic, warning in zip(topics, warnings, strict=True):
+        topic.warning = warning
 
 
 def _described(call: GrpcCall, response: Any) -> Steps[pb.MetadataResponse]:
