@@ -211,6 +211,8 @@ MUTANTS = [
     ),
     Mutant(month.month_size_limit_checked_once, 1, days=10),
     Mutant(month.month_emptied_topic_outlives_its_retention, 1, days=10),
+    Mutant(month.month_segments_of_the_default_size, 1, days=10),
+    Mutant(month.month_segments_open_for_a_week, 1, days=10),
     Mutant(month.month_deleted_logs_kept_by_the_schedule, 1, days=10),
     Mutant(month.month_deleted_logs_kept_by_a_cycle_through_the_listener, 1, days=10),
     Mutant(month.month_offsets_expire_a_day_early, 1, days=10),
