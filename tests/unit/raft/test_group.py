@@ -175,6 +175,21 @@ class TestThreeNodes:
         await cluster.crash(leader)
         await cluster.groups[await cluster.leader()].propose(b"c")
 
+    @in_virtual_time
+    async def test_a_leader_goes_on_when_a_majority_returns_with_empty_disks_within_its_term(self):
+        cluster, leader = await three_nodes()
+        await cluster.groups[leader].propose(b"a")
+        await cluster.same([b"a"])
+        for victim in followers(cluster, leader):
+            await cluster.crash(victim)
+            cluster.disks[victim] = new_disk()
+        for victim in {1, 2, 3} - {leader}:
+            await cluster.start(victim)
+        await asyncio.wait_for(cluster.groups[leader].propose(b"b"), 60)
+        await cluster.same([b"a", b"b"])
+        await cluster.crash(leader)
+        await cluster.groups[await cluster.leader()].propose(b"c")
+
 
 def followers(cluster, leader):
     return [node_id for node_id in sorted(cluster.groups) if node_id != leader]

@@ -9,7 +9,8 @@ does not count. A disk that was replaced by an empty one shows no loss: `electio
 3. The node does not vote, campaign or acknowledge. It answers the leader with "log lost" and with how much of the log
    it has received again, and the leader resends the whole log.
 4. Once no older leader can form a majority with a vote or acknowledgement that the node has forgotten, the leader sends
-   it a commit index of the current term. From then on the node counts towards majorities again.
+   it a commit index of the current term. From then on the node counts towards majorities again. If a majority has lost
+   its logs, that takes an answer from every voter.
 5. A single voter has no leader to resend its log. It refuses to start until the operator restores the log, or chooses
    to continue with what is left (`--force-voters`).
 """

@@ -205,6 +205,17 @@ class RaftReplicator:
                 is_holder = partial(self._holds, progress.recovery_index)
                 if may_count_again(self._membership.configuration, member, is_holder):
                     progress.on_recovered()
+                else:
+                    self._readmit_if_unanimous()
+
+    def _readmit_if_unanimous(self) -> None:
+        """Count all refilled followers again if every voter has an entry from after the last loss. Then no voter knows
+        of a newer leader, and this log is the most complete one that is left, as after a unanimous election."""
+        index = max(progress.recovery_index for progress in self.progress.values())
+        refilled = {member for member, progress in self.progress.items() if progress.held_index >= index}
+        if all(self._holds(index, voter) for voter in self._membership.configuration.voters - refilled):
+            for member in refilled:
+                self.progress[member].on_recovered()
 
     def _holds(self, index: int, voter: int) -> bool:
         if voter == self._node_id:

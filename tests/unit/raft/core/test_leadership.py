@@ -210,6 +210,24 @@ def test_who_lost_its_log_counts_again_once_the_others_rule_out_that_it_promised
     assert not subject.leadership.replication.progress[2].recovery_index
 
 
+@pytest.mark.parametrize(("voters", "lost"), [(3, [2, 3]), (5, [2, 3, 4]), (5, [2, 3, 4, 5])])
+def test_a_majority_that_lost_its_logs_counts_again_once_every_voter_has_answered(voters, lost):
+    """The last voter may be the only one that knows of a newer leader."""
+    subject = Office(*range(1, voters + 1))
+    subject.accept(*range(2, voters + 1))
+    progress = subject.leadership.replication.progress
+    for member in lost:
+        lose(subject, member)
+    subject.sync()
+    for member in range(2, voters + 1):
+        assert all(progress[one].recovery_index for one in lost), member
+        if member in lost:
+            lose(subject, member, held=subject.log.last_index)
+        else:
+            subject.accept(member)
+    assert not any(progress[one].recovery_index for one in lost)
+
+
 def test_who_lost_its_log_neither_counts_nor_hears_of_commitment_until_then(subject):
     subject.accept(2, 3)
     subject.leadership.propose([b"a"])
