@@ -10,8 +10,8 @@ voters: 3
 # It cannot be changed later.
 separateRoles: false
 
-# Settings of all nodes, as in docs/operate/configuration.md. A change restarts the pods one by one. They are in a
-# ConfigMap, so put no passwords here. Quote a number of more than 15 digits, which Helm would round.
+# Settings of all nodes, as in docs/operate/configuration.md. A change restarts the pods one by one. They are in the
+# pods' spec, so put no passwords here. Quote a number of more than 15 digits, which Helm would round.
 settings:
   default.replication.factor: 3
   min.insync.replicas: 2
@@ -100,6 +100,8 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 
+# Before an upgrade changes anything, a Job starts a throwaway node with the new image, settings and secrets.
+trialStart: true
 # With `OnDelete`, a pod gets a change only when you delete it.
 updateStrategy: RollingUpdate
 clusterDomain: cluster.local

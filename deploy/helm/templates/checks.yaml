@@ -63,7 +63,8 @@
 {{- end -}}
 
 {{- /* What the running cluster was made with. `helm template` asks no cluster, and skips this. */ -}}
-{{- with dig "metadata" "annotations" dict (lookup "v1" "ConfigMap" .Release.Namespace $name) -}}
+{{- $running := lookup "v1" "ConfigMap" .Release.Namespace (print $name "-recovery") | default (lookup "v1" "ConfigMap" .Release.Namespace $name) -}}
+{{- with dig "metadata" "annotations" dict $running -}}
 {{- if ne (get . "odradek/separate-roles") (toString $.Values.separateRoles) -}}
 {{- fail "separateRoles cannot be changed: the new voters would not have the cluster's metadata" -}}
 {{- end -}}

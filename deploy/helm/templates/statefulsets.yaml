@@ -1,7 +1,6 @@
 {{- $tls := .Values.tls }}
 {{- $auth := .Values.auth }}
 {{- $scheme := $tls.secretName | empty | ternary "HTTP" "HTTPS" }}
-{{- $restricted := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
 {{- range $component, $name := include "odradek.sets" . | fromYaml }}
 {{- $isBroker := eq $component "broker" }}
 {{- $own := $isBroker | ternary $.Values $.Values.controllers }}
@@ -28,8 +27,10 @@ spec:
     metadata:
       labels:
         {{- merge (fromYaml $selector) $.Values.podLabels | toYaml | nindent 8 }}
+      {{- with $.Values.podAnnotations }}
       annotations:
-        {{- merge (dict "odradek/settings" (include "odradek.properties" $ | sha256sum)) $.Values.podAnnotations | toYaml | nindent 8 }}
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       {{- with include "odradek.account" $ }}
       serviceAccountName: {{ quote . }}
@@ -73,7 +74,7 @@ spec:
               valueFrom:
                 fieldRef: {fieldPath: spec.nodeName}
           resources: {{ toJson $own.resources }}
-          securityContext: {{ toJson $restricted }}
+          securityContext: {{ include "odradek.restricted" $ }}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
             - {name: account, mountPath: /etc/odradek/account, readOnly: true}
@@ -106,7 +107,7 @@ spec:
               shift $((number % $#))
               set -- --set broker.rack="$1"
               {{- end }}
-              recovery=/etc/odradek/settings/$POD_NAME
+              recovery=/etc/odradek/recovery/$POD_NAME
               if [ -f "$recovery.lost-directories" ]; then
                 for lost in $(cat "$recovery.lost-directories"); do set -- "$@" --lost-directory="$lost"; done
               fi
@@ -128,10 +129,12 @@ spec:
                   fi
                 fi
               fi
-              exec odradek start --config /etc/odradek/settings/server.properties "$@" \
+              printenv SERVER_PROPERTIES >/tmp/server.properties
+              exec odradek start --config /tmp/server.properties "$@" \
                 --set node.id="$id" --set process.roles="$roles" --set advertised.listeners="$advertised" \
                 --set listeners="$(echo "$advertised" | sed "s/$POD_HOST//g")"
           env:
+            {{- include "odradek.settingsVariable" $ | nindent 12 }}
             - name: POD_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
@@ -179,17 +182,12 @@ spec:
             timeoutSeconds: 10
             failureThreshold: 6
           resources: {{ toJson $own.resources }}
-          securityContext: {{ toJson $restricted }}
+          securityContext: {{ include "odradek.restricted" $ }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/odradek}
             - {name: tmp, mountPath: /tmp}
-            - {name: settings, mountPath: /etc/odradek/settings, readOnly: true}
-            {{- if $tls.secretName }}
-            - {name: tls, mountPath: /etc/odradek/tls, readOnly: true}
-            {{- end }}
-            {{- if $auth.secretName }}
-            - {name: users, mountPath: /etc/odradek/users, readOnly: true}
-            {{- end }}
+            - {name: recovery, mountPath: /etc/odradek/recovery, readOnly: true}
+            {{- include "odradek.secretMounts" $ | trim | nindent 12 }}
       volumes:
         - {name: tmp, emptyDir: {}}
         {{- if $rack.nodeLabel }}
@@ -199,23 +197,10 @@ spec:
               - serviceAccountToken: {path: token}
               - configMap: {name: kube-root-ca.crt}
         {{- end }}
-        - name: settings
-          configMap: {name: {{ include "odradek.name" $ }}}
-        {{- if $tls.secretName }}
-        - name: tls
-          secret:
-            secretName: {{ $tls.secretName | quote }}
-            defaultMode: 288  # 0440
-            items:
-              - {key: {{ $tls.keystoreKey | quote }}, path: node.pem}
-              - {key: {{ $tls.caKey | quote }}, path: ca.pem}
-        {{- end }}
-        {{- if $auth.secretName }}
-        - name: users
-          secret:
-            secretName: {{ $auth.secretName | quote }}
-            defaultMode: 288
-        {{- end }}
+        # Optional, because a rollback to chart 1.2 deletes it while these pods still run.
+        - name: recovery
+          configMap: {name: {{ include "odradek.name" $ }}-recovery, optional: true}
+        {{- include "odradek.secretVolumes" $ | trim | nindent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -86,18 +86,26 @@ def make_secrets(folder: Path) -> dict[str, dict[str, str]]:
     }
 
 
+def expand(text: str, variables: dict[str, str]) -> str:
+    """Replaces `$(NAME)` and `$$` as the kubelet does in a container's command and variables."""
+    return re.sub(r"\$\$|\$\((\w+)\)", lambda at: variables.get(at[1], at[0]) if at[1] else "$", text)
+
+
+def variables_of(name: str, pod: dict) -> dict[str, str]:
+    variables: dict[str, str] = {}
+    for one in pod["spec"]["containers"][0]["env"]:
+        if "valueFrom" in one:
+            assert one["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
+        variables[one["name"]] = expand(one.get("value", name), variables)
+    return variables
+
+
 def service_of(name: str, pod: dict, data: dict[str, dict[str, str]], folder: Path) -> dict:
     """Writes the volumes of a pod into `folder`. `data` has the entries of config maps and secrets, by their names."""
     (container,) = pod["spec"]["containers"]
-    variables: dict[str, str] = {}
-
-    def expand(text: str) -> str:
-        return re.sub(r"\$\$|\$\((\w+)\)", lambda at: variables.get(at[1], at[0]) if at[1] else "$", text)
-
-    for one in container["env"]:
-        if "valueFrom" in one:
-            assert one["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
-        variables[one["name"]] = expand(one.get("value", name))
+    variables = variables_of(name, pod)
+    # All services share the machine's /tmp.
+    command = [part.replace("/tmp/", f"{folder / name}/tmp/") for part in container["command"]]
     for mount in container["volumeMounts"]:
         (folder / name / mount["name"]).mkdir(parents=True, exist_ok=True)
     for volume in pod["spec"]["volumes"]:
@@ -107,7 +115,7 @@ def service_of(name: str, pod: dict, data: dict[str, dict[str, str]], folder: Pa
             (folder / name / volume["name"] / item["path"]).write_text(entries[item["key"]])
     return {
         "hostname": name,
-        "entrypoint": list(map(expand, container["command"])),
+        "entrypoint": [expand(part, variables) for part in command],
         "environment": variables,
         "volumes": [
             f"{folder / name / one['name']}:{one['mountPath']}:{'ro' if one.get('readOnly') else 'rw'}"
@@ -132,6 +140,13 @@ class Pods(Compose):
         data = self.secrets | {config_map["metadata"]["name"]: config_map["data"]}
         self.services[name] = service_of(name, pod, data, self.folder)
         self.start(name)
+
+    def run_job(self, name: str, pod: dict) -> int:
+        """Runs a pod to its end, and returns its exit code. As in a container, its other processes end with it."""
+        service = service_of(name, pod, self.secrets, self.folder)
+        service["entrypoint"] = ["unshare", "--pid", "--kill-child", *service["entrypoint"]]
+        self.services[name] = service
+        return self.start(name).wait(90)
 
     def passes(self, name: str, probe: str) -> bool:
         assert self._running[name].poll() is None, f"{name} has ended"

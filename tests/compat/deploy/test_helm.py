@@ -16,6 +16,7 @@ from tests.compat.deploy.chart import (
     helm,
     pods_of,
     rendered,
+    variables_of,
 )
 from tests.compat.deploy.compose import AMQP_ROUND_TRIP, why_not
 from tests.support.waiting import wait_until
@@ -24,6 +25,7 @@ from odradek.node.config.properties import parse_properties
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
+RECOVERY = ("ConfigMap", "odradek-recovery")
 MONITORED = {"serviceMonitor": {"enabled": True}}
 AMQP = {"amqp": {"enabled": True}}
 SEPARATE = {"separateRoles": True}
@@ -35,6 +37,14 @@ import base64, ssl, sys, urllib.request as web
 request = web.Request(sys.argv[1], headers={"Authorization": b"Basic " + base64.b64encode(sys.argv[2].encode())})
 print(web.urlopen(request, context=ssl.create_default_context(cafile=sys.argv[3])).read().decode())
 """
+
+
+def settings_of(pod):
+    return parse_properties(variables_of("odradek-0", pod)["SERVER_PROPERTIES"])
+
+
+def trial_of(objects):
+    return objects["Job", "odradek-trial"]["spec"]["template"]
 
 
 @pytest.fixture
@@ -83,12 +93,53 @@ def test_settings_reach_the_node_as_given_and_restart_the_pods():
     given = {
         "log.retention.bytes": 10 * 2**30,
         "auto.create.topics.enable": False,
-        "broker.rack": 'a\\b "ü" <\nc=d"',
+        "broker.rack": 'a\\b "ü" <\nc=d $$ $(POD_NAME) ${a}"',
     }
     objects = rendered({"settings": given})
-    found = parse_properties(objects["ConfigMap", "odradek"]["data"]["server.properties"])
+    found = settings_of(pods_of(objects)["odradek-0"])
     assert [found[name] for name in given] == ["10737418240", "false", given["broker.rack"]]
     assert pods_of(objects)["odradek-0"] != pods_of(rendered({}))["odradek-0"]
+
+
+@pytest.mark.parametrize("values", [{}, SEPARATE | ZONES], ids=["default", "separate"])
+def test_new_settings_change_nothing_that_a_running_pod_reads(values):
+    old = rendered(values)
+    new = rendered(values | SECURED | AMQP | {"settings": {"num.partitions": "three"}})
+    assert old[RECOVERY]["data"] == new[RECOVERY]["data"] == {}
+    for name, pod in pods_of(old).items():
+        mounted = [one["configMap"]["name"] for one in pod["spec"]["volumes"] if "configMap" in one]
+        assert mounted == ["odradek-recovery"]
+        assert "num.partitions" not in settings_of(pod)
+        assert settings_of(pods_of(new)[name])["num.partitions"] == "three"
+
+
+def test_the_trial_start_comes_before_an_upgrade_and_is_no_node_of_the_cluster():
+    objects = rendered(SECURED | ZONES | {"trialStart": None})  # as with --reuse-values from an earlier chart
+    assert objects["Job", "odradek-trial"]["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade"
+    trial = trial_of(objects)
+    assert settings_of(trial) == settings_of(pods_of(objects)["odradek-0"])
+    assert "serviceAccountName" not in trial["spec"], "the upgrade creates the account only afterwards"
+    selector = objects["Service", "odradek-nodes"]["spec"]["selector"]
+    assert not selector.items() <= trial["metadata"]["labels"].items()
+    assert ("Job", "odradek-trial") not in rendered({"trialStart": False})
+
+
+@pytest.mark.usefixtures("namespaces")
+@pytest.mark.parametrize(
+    ("settings", "said"),
+    [
+        ({}, None),
+        ({"num.partitions": "three"}, "num.partitions=three is not valid"),
+        ({"ssl.cipher.suites": "NO_SUCH_SUITE"}, "ssl.cipher.suites"),
+    ],
+    ids=["valid", "mistyped", "refused-by-a-listener"],
+)
+def test_the_trial_start_fails_if_a_node_would_not_start(settings, said, tmp_path):
+    objects = rendered(SEPARATE | SECURED | AMQP | {"settings": settings})
+    with Pods(["odradek-0"], tmp_path) as pods:
+        code = pods.run_job("odradek-0", trial_of(objects))
+        assert code == (1 if said else 0)
+        assert (said or "") in pods.log("odradek-0")
 
 
 def test_amqp_is_off_by_default_and_else_a_port_of_the_brokers_and_the_service():
@@ -100,7 +151,7 @@ def test_amqp_is_off_by_default_and_else_a_port_of_the_brokers_and_the_service()
     ]
     (broker,) = pods_of(objects)["odradek-0"]["spec"]["containers"]
     assert {"name": "amqp", "containerPort": 5672} in broker["ports"]
-    assert "amqp" not in str(objects["StatefulSet", "odradek-controller"]).lower()
+    assert "5672" not in str(objects["StatefulSet", "odradek-controller"])
 
 
 @pytest.mark.usefixtures("namespaces")
@@ -115,7 +166,7 @@ def test_amqp_has_the_security_of_the_other_clients(values, tmp_path):
             done = pods.inside("odradek-0", "python", "-c", AMQP_ROUND_TRIP, *arguments)
             return done.stdout or done.stderr
 
-        pods.run("odradek-0", pods_of(objects)["odradek-0"], objects["ConfigMap", "odradek"])
+        pods.run("odradek-0", pods_of(objects)["odradek-0"], objects[RECOVERY])
         pods.await_ready(["odradek-0"])
         assert round_trip(PASSWORDS["admin"]) == "hello\n"
         assert ("ACCESS_REFUSED" if "auth" in values else "hello") in round_trip("wrong")
@@ -124,7 +175,7 @@ def test_amqp_has_the_security_of_the_other_clients(values, tmp_path):
 @pytest.mark.parametrize("more", [[], ["a.test", "b.test"]])
 def test_the_console_knows_the_names_of_the_service(more):
     objects = rendered({"settings": {"odradek.http.hosts": ",".join(more)}} if more else {})
-    found = parse_properties(objects["ConfigMap", "odradek"]["data"]["server.properties"])
+    found = settings_of(pods_of(objects)["odradek-0"])
     assert found["odradek.http.hosts"].split(",") == ["odradek", "odradek.shop.svc", SERVICE, *more]
 
 
@@ -149,7 +200,7 @@ def test_a_cluster_starts_grows_to_five_brokers_and_shrinks(values, tmp_path):
 
         def run(names):
             for name in names:
-                pods.run(name, templates[name], objects["ConfigMap", "odradek"])
+                pods.run(name, templates[name], objects[RECOVERY])
 
         def holders():
             rows = json.loads(pods.odradek("cluster", "partitions", "orders", "-o", "json"))
@@ -199,10 +250,10 @@ def assert_monitors_get_series(pods, objects, names):
 @pytest.mark.usefixtures("namespaces")
 def test_a_replaced_pod_is_not_ready_before_its_replicas_are_in_sync(tmp_path):
     objects = rendered({})
-    templates, settings = pods_of(objects), objects["ConfigMap", "odradek"]
+    templates = pods_of(objects)
     with Pods(templates, tmp_path) as pods:
         for name, template in templates.items():
-            pods.run(name, template, settings)
+            pods.run(name, template, objects[RECOVERY])
         pods.await_ready(templates)
         pods.odradek(
             "topic", "create", "orders", "-p", "1", "-c", "follower.replication.throttled.replicas=*"
@@ -213,7 +264,7 @@ def test_a_replaced_pod_is_not_ready_before_its_replicas_are_in_sync(tmp_path):
             "for _ in 1 2 3 4 5 6 7 8; do head -c 500000 /dev/urandom | base64 | odradek produce orders; done"
         )
         assert pods.inside("odradek-0", "sh", "-ec", write).returncode == 0
-        pods.run("odradek-2", templates["odradek-2"], settings)
+        pods.run("odradek-2", templates["odradek-2"], objects[RECOVERY])
         wait_until(lambda: pods.passes("odradek-2", "readinessProbe"), 60, "the node serves")
         assert not pods.is_ready("odradek-2")
         pods.odradek("config", "delete", "node:2", "follower.replication.throttled.rate")
@@ -225,7 +276,7 @@ def test_a_replaced_pod_is_not_ready_before_its_replicas_are_in_sync(tmp_path):
 def test_one_node_with_tls_alone(tmp_path):
     objects = rendered(ALONE | {"tls": SECURED["tls"]})
     with Pods(["odradek-0"], tmp_path) as pods:
-        pods.run("odradek-0", pods_of(objects)["odradek-0"], objects["ConfigMap", "odradek"])
+        pods.run("odradek-0", pods_of(objects)["odradek-0"], objects[RECOVERY])
         pods.await_ready(["odradek-0"])
         assert "created" in pods.odradek("topic", "create", "orders")
         assert pods.inside("odradek-0", "odradek", "topic", "list", "--no-tls").returncode != 0
@@ -242,7 +293,7 @@ def test_pods_recover_from_lost_volumes_and_forgotten_values_do_nothing(tmp_path
             objects = rendered(racks | {"recovery": recovery})
             assert pods_of(objects) == templates, "no other pod restarts"
             for name in names:
-                pods.run(name, templates[name], objects["ConfigMap", "odradek"])
+                pods.run(name, templates[name], objects[RECOVERY])
 
         def lose(name):
             pods.kill(name)

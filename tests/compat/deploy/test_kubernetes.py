@@ -21,6 +21,7 @@ from odradek.node.cli import main
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
+CONFIG_MAPS = "/api/v1/namespaces/shop/configmaps"
 PODS = "/api/v1/namespaces/shop/pods"
 
 
@@ -55,9 +56,9 @@ class Api:
         return None
 
     def upgrade(self, values, *options, chart=CHART):
-        return helm(
-            "upgrade", "--install", "odradek", chart, *options, values=values, kubeconfig=self.kubeconfig
-        )
+        # Nothing here runs a Job. test_helm runs the trial start.
+        arguments = ("upgrade", "--install", "odradek", chart, "--no-hooks", *options)
+        return helm(*arguments, values=values, kubeconfig=self.kubeconfig)
 
 
 @pytest.fixture
@@ -121,7 +122,7 @@ class Kubelet:
                 if name in self._uids:
                     assert self._ready.issuperset(self._uids.values()), "two pods are down"
                     self._pods.stop(name)
-                self._pods.run(name, pod, self._api.ask("/api/v1/namespaces/shop/configmaps/odradek"))
+                self._pods.run(name, pod, self._api.ask(f"{CONFIG_MAPS}/odradek-recovery"))
                 self._uids[name] = uid
                 self.started.append(name)
             elif uid not in self._ready and self._pods.is_ready(name):
@@ -183,13 +184,28 @@ def test_the_values_of_the_first_chart_are_reused_and_take_the_new_ones(api, tmp
         done = api.upgrade({}, "--reuse-values", "--set", assignments)
         assert done.returncode == 0, done.stderr
         pod = api.ask("/apis/apps/v1/namespaces/shop/statefulsets/odradek")["spec"]["template"]["spec"]
-        files = api.ask("/api/v1/namespaces/shop/configmaps/odradek")["data"]
+        files = api.ask(f"{CONFIG_MAPS}/odradek-recovery").get("data", {})
         return pod.get("serviceAccountName"), files.get("odradek-0.force-voters-at")
 
     assert reuse("replicas=3") == (None, None)
     assert reuse("recovery.odradek-0.forceVotersAt=1700000000") == (None, "1700000000")
     assert reuse("serviceAccount.create=true,rack.nodeLabel=zone") == ("odradek", "1700000000")
     assert reuse("recovery.odradek-0.forceVotersAt=0") == ("odradek", None)
+
+
+def test_pods_of_the_chart_of_0_4_0_keep_their_settings_and_its_checks_hold(api, tmp_path):
+    unpack_commit("7fc65c85", tmp_path)
+    assert api.upgrade({}, chart=str(tmp_path / "deploy" / "helm")).returncode == 0
+    files = api.ask(f"{CONFIG_MAPS}/odradek")["data"]
+    assert "voters cannot be lowered from 3" in api.upgrade({"voters": 1}).stderr
+    for mistake in "three", "four":
+        done = api.upgrade({"settings": {"num.partitions": mistake}})
+        assert done.returncode == 0, done.stderr
+        assert api.ask(f"{CONFIG_MAPS}/odradek")["data"] == files
+
+    api.ask(f"{CONFIG_MAPS}/odradek", "DELETE")
+    assert api.upgrade({}).returncode == 0
+    assert [one["metadata"]["name"] for one in api.ask(CONFIG_MAPS)["items"]] == ["odradek-recovery"]
 
 
 def test_a_pod_reads_its_rack_from_its_machine_with_its_own_account(api, tmp_path):
