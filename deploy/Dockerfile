@@ -36,6 +36,7 @@ RUN install -d -o odradek -g odradek /var/lib/kafka/data /etc/kafka/secrets /bit
  && ln -s /opt/odradek/entrypoint.sh /opt/bitnami/scripts/kafka/run.sh
 ENV PATH=/opt/odradek/bin:$PATH \
     PYTHONUNBUFFERED=1 \
+    KAFKA_ODRADEK_AMQP_DEFAULT_HOST=0.0.0.0 \
     KAFKA_ODRADEK_GRPC_LISTENER=0.0.0.0:50051 \
     KAFKA_ODRADEK_HTTP_LISTENER=0.0.0.0:9644
 USER odradek

@@ -6,20 +6,20 @@
 #   * Data goes to the volume that was mounted for it, at the path of whichever image.
 #   * Without KAFKA_LISTENERS, they are KAFKA_ADVERTISED_LISTENERS on every address.
 #   * Without anything, it is one node that clients on the same machine reach at localhost:9092, and by AMQP.
-#   * Arguments are those of the `odradek` command, in place of `start`; a shell or a path is run as it is, because some
-#     compose files prepare something and call the image's start script, which is this one.
-#   * `start` with only the options for a recovery is the usual start, or it would found a new cluster beside the volume.
+#   * Options after `start` add to all this, and win over it. `--config` takes the place of the mounted file.
+#   * Other arguments are those of the `odradek` command; a shell or a path is run as it is, because some compose files
+#     prepare something and call the image's start script, which is this one.
 set -eu
 
-is_recovery() { # a node that `start` has begun in one of its own default folders stays there
-    printf '%s\n' "$*" | grep -Eqx 'start( --force-voters| --lost-directory[ =][^ ]+)+' &&
-        [ ! -f data/meta.properties ] && [ ! -f /tmp/kafka-logs/meta.properties ]
-}
-
+is_plain=false
 case "${1:-}" in
-"") set -- start ;;
+"")
+    is_plain=true
+    set -- start
+    ;;
+start) ;;
 sh | bash | /*) exec "$@" ;;
-*) is_recovery "$@" || exec odradek "$@" ;;
+*) exec odradek "$@" ;;
 esac
 
 variable() { # the value of a variable, empty if there is none
@@ -31,23 +31,88 @@ setting() { # the value of a setting, from KAFKA_ or Bitnami's KAFKA_CFG_
     printf '%s' "${value:-$(variable "KAFKA_CFG_$1")}"
 }
 
+settings_in() { # a file's settings as lines of NAME=VALUE. A file that cannot be read is refused by the node itself.
+    [ ! -f "$1" ] || PYTHONIOENCODING=utf-8:replace python3 -c '
+import sys
+from odradek.common import text_files
+from odradek.node.config.properties import parse_properties
+for name, value in parse_properties(text_files.read(sys.argv[1])).items():
+    print(name, value.replace("\n", " "), sep="=")
+' "$1" 2>/dev/null || :
+}
+
+last_value() { # of a name, in lines of NAME=VALUE
+    printf '%s\n' "$2" | sed -En "s/^ *$1 *= *//p" | tail -n 1
+}
+
+data_folder() { # the first data directory that a file's settings, the variables and the options name, if any
+    folders=$(last_value 'log\.dirs' "$2")
+    folders=${folders:-$(setting LOG_DIRS)}
+    folders=${folders:-$(last_value 'log\.dirs' "$1")}
+    folders=${folders:-$(last_value 'log\.dir' "$2")}
+    folders=${folders:-$(setting LOG_DIR)}
+    folders=${folders:-$(last_value 'log\.dir' "$1")}
+    printf '%s' "$folders" | sed -E 's/ *(,.*)?$//'
+}
+
+# The options that stand for settings, as lines of NAME=VALUE.
+of_options=
+own_config=
+previous=
+for option; do
+    case $previous in
+    --config | --data | --listen | --set) option=$previous=$option ;;
+    esac
+    case $option in
+    -h | --help) exec odradek "$@" ;;
+    --config=*) own_config=${option#*=} ;;
+    --data=*) of_options=$(printf '%s\n' "$of_options" "log.dirs=${option#*=}") ;;
+    --listen=*) of_options=$(printf '%s\n' "$of_options" "listeners=${option#*=}") ;;
+    --set=*) of_options=$(printf '%s\n' "$of_options" "${option#*=}") ;;
+    esac
+    previous=$option
+done
+# A pipe can be read only once, and defaults that are set without knowing it would win over it.
+if [ -n "$own_config" ] && [ ! -f "$own_config" ]; then exec odradek "$@"; fi
+
 for config in /mnt/shared/config /bitnami/kafka/config /etc/kafka/docker; do
     config=$config/server.properties
     if [ -f "$config" ]; then break; fi
 done
+of_mounted=$(settings_in "$config")
+of_own=$(settings_in "$own_config")
+of_file=$of_mounted
+if [ -n "$own_config" ]; then of_file=$of_own; fi
 
-# The settings that the file names, as the node reads them. A file that cannot be read is refused by the node itself.
-names=$(
-    [ ! -f "$config" ] || PYTHONIOENCODING=utf-8:replace python3 -c '
-import sys
-from odradek.common import text_files
-from odradek.node.config.properties import parse_properties
-print(*parse_properties(text_files.read(sys.argv[1])), sep="\n")
-' "$config" 2>/dev/null || :
-)
-is_set() { # whether the file has a setting
-    printf '%s\n' "$names" | grep -Eqx "$1"
+is_set() { # whether the file or an option has a setting
+    printf '%s\n' "$of_file" "$of_options" | grep -Eq "^ *$1 *="
 }
+
+volume=/var/lib/odradek
+if mountpoint -q /var/lib/kafka/data; then volume=/var/lib/kafka/data; fi
+for mounted in /bitnami /bitnami/kafka /bitnami/kafka/data; do
+    if mountpoint -q "$mounted"; then volume=/bitnami/kafka/data; fi
+done
+
+# A node that began without this script's defaults stays so: they would hide its data, or change its id and listeners.
+# Images up to 0.4.0 gave `start` none of them.
+began_without_defaults() {
+    named=$(data_folder "$of_own" "$of_options")
+    usual=$(data_folder "$of_mounted" "")
+    for folder in "${named:-data}" "${named:-/tmp/kafka-logs}"; do
+        if [ ! -f "$folder/meta.properties" ]; then continue; fi
+        # A start without arguments uses this folder too.
+        if [ "$folder" -ef "${usual:-$volume}" ]; then continue; fi
+        # Releases from 0.5.0 on write this property.
+        if [ -n "$named" ] && grep -q '^odradek\.created\.by=' "$folder/meta.properties"; then continue; fi
+        return 0
+    done
+    return 1
+}
+if ! $is_plain && began_without_defaults; then
+    echo "odradek: the node in $folder began without the image's defaults and mounted settings, and stays so" >&2
+    exec odradek "$@"
+fi
 
 # Bitnami's image takes some values from a file or from what a command prints.
 for name in KAFKA_CLUSTER_ID KAFKA_KRAFT_CLUSTER_ID; do
@@ -65,18 +130,15 @@ for name in KAFKA_NODE_ID KAFKA_CONTROLLER_QUORUM_VOTERS; do
     fi
 done
 
-# As with `odradek start`, a node with any setting opens AMQP only if it says so. The image sets these two itself.
-if [ ! -f "$config" ] && ! env | grep '^KAFKA_' | grep -Eqv '^KAFKA_ODRADEK_(GRPC|HTTP)_LISTENER='; then
+# As with `odradek start`, a node without any settings opens AMQP whatever the age of its data. The node cannot tell,
+# because the image and this script always give it some.
+of_variables=$(env | grep '^KAFKA_' | grep -Ev '^KAFKA_ODRADEK_(GRPC_LISTENER|HTTP_LISTENER|AMQP_DEFAULT_HOST)=' || :)
+if [ ! -f "$config" ] && [ -z "$own_config$of_options$of_variables" ]; then
     export KAFKA_ODRADEK_AMQP_LISTENER=0.0.0.0:5672
 fi
 
 if [ -z "$(setting LOG_DIRS)$(setting LOG_DIR)" ] && ! is_set 'log\.dirs?'; then
-    KAFKA_LOG_DIRS=/var/lib/odradek
-    if mountpoint -q /var/lib/kafka/data; then KAFKA_LOG_DIRS=/var/lib/kafka/data; fi
-    for volume in /bitnami /bitnami/kafka /bitnami/kafka/data; do
-        if mountpoint -q "$volume"; then KAFKA_LOG_DIRS=/bitnami/kafka/data; fi
-    done
-    export KAFKA_LOG_DIRS
+    export KAFKA_LOG_DIRS="$volume"
 fi
 
 if [ -z "$(setting LISTENERS)" ] && ! is_set listeners; then
@@ -86,11 +148,11 @@ if [ -z "$(setting LISTENERS)" ] && ! is_set listeners; then
         export KAFKA_LISTENERS
     elif [ -z "$(setting PROCESS_ROLES)" ] && ! is_set 'process\.roles'; then
         export KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9092
-        export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092
+        is_set 'advertised\.listeners' || export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092
     fi
 fi
 
-if [ -f "$config" ]; then
+if [ -z "$own_config" ] && [ -f "$config" ]; then
     exec odradek "$@" --config "$config"
 fi
 exec odradek "$@"

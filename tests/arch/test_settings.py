@@ -34,6 +34,7 @@ _READ_BY_NODE_CONFIG = {
     "listener.security.protocol.map",
     "inter.broker.listener.name",
     "security.inter.broker.protocol",
+    "odradek.amqp.default.host",
     "odradek.http.api.default",
     "odradek.http.hosts",
     "log.dir",

@@ -14,6 +14,8 @@ from confluent_kafka.admin import AdminClient
 from tests.support.places import ROOT
 from tests.support.processes.servers import free_port
 
+from odradek.node.config.default_amqp import CREATED_BY
+
 pytestmark = pytest.mark.skipif(shutil.which("sh") is None, reason="no shell to run the script")
 
 TELL = "#!/bin/sh\necho \"arguments $*\"\nenv | grep '^KAFKA_' | sort\n"
@@ -45,28 +47,92 @@ def test_without_anything_it_is_a_node_for_the_host(tmp_path: Path) -> None:
     ]
 
 
-def test_only_a_node_without_settings_opens_amqp_by_itself(tmp_path: Path) -> None:
+def test_the_script_opens_amqp_only_for_a_node_without_settings(tmp_path: Path) -> None:
     of_image = dict(re.findall(r"(KAFKA_\w+)=(\S+)", (ROOT / "deploy" / "Dockerfile").read_text()))
     assert "KAFKA_ODRADEK_AMQP_LISTENER=0.0.0.0:5672" in told(tmp_path, **of_image)
-    assert "AMQP" not in str(told(tmp_path, **of_image, KAFKA_NUM_PARTITIONS="3"))
+    assert "AMQP_LISTENER" in str(told(tmp_path, "start", "--log-level=debug", **of_image))
+    assert "AMQP_LISTENER" not in str(told(tmp_path, "start", "--set", "num.partitions=3", **of_image))
+    assert "AMQP_LISTENER" not in str(told(tmp_path, **of_image, KAFKA_NUM_PARTITIONS="3"))
     assert "KAFKA_ODRADEK_AMQP_LISTENER=" in told(tmp_path, **of_image, KAFKA_ODRADEK_AMQP_LISTENER="")
 
 
+def store_node(folder: Path, properties: str = "") -> None:
+    folder.mkdir()
+    (folder / "meta.properties").write_text(properties)
+
+
 @pytest.mark.parametrize(
-    ("options", "data", "is_usual"),
+    "options",
+    ["", "--log-level debug", "--force-voters --set a.b=c", "--lost-directory a --lost-directory=-b"],
+)
+def test_options_add_to_the_mounted_settings_and_the_volume(tmp_path: Path, options: str) -> None:
+    file = tmp_path / "server.properties"
+    file.write_text("num.partitions=3\n")
+    arguments = ["start", *options.split()]
+    assert told(tmp_path, *arguments) == [
+        f"arguments {' '.join(arguments)} --config {file}",
+        "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092",
+        "KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9092",
+        "KAFKA_LOG_DIRS=/var/lib/odradek",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("options", "defaults"),
     [
-        ("--force-voters", ".", True),
-        ("--lost-directory a --lost-directory=-b", ".", True),
-        ("--force-voters --data /x", ".", False),
-        ("--force-voters", "data", False),
-        ("--force-voters", "logs", False),
+        ("--data x", "ADVERTISED_LISTENERS LISTENERS"),
+        ("--set=log.dir=x", "ADVERTISED_LISTENERS LISTENERS"),
+        ("--listen=0.0.0.0:1", "LOG_DIRS"),
+        ("--set listeners=PLAINTEXT://:1", "LOG_DIRS"),
+        ("--set process.roles=broker", "LOG_DIRS"),
+        ("--set advertised.listeners=PLAINTEXT://a:1", "LISTENERS LOG_DIRS"),
+        ("--config own", "LISTENERS"),
+        ("--config /dev/stdin", ""),
     ],
 )
-def test_a_start_for_a_recovery_finds_the_data_of_the_starts_before(tmp_path, options, data, is_usual):
-    (tmp_path / data).mkdir(exist_ok=True)
-    (tmp_path / data / "meta.properties").touch()
-    variables = told(tmp_path)[1:] if is_usual else []
-    assert told(tmp_path, "start", *options.split()) == [f"arguments start {options}", *variables]
+def test_no_default_contradicts_an_option(tmp_path: Path, options: str, defaults: str) -> None:
+    (tmp_path / "own").write_text("log.dirs=x\nadvertised.listeners=PLAINTEXT://a:1\n")
+    _, *variables = told(tmp_path, "start", *options.split())
+    assert [line.partition("=")[0] for line in variables] == [f"KAFKA_{name}" for name in defaults.split()]
+
+
+def test_a_file_among_the_options_replaces_the_mounted_one(tmp_path: Path) -> None:
+    (tmp_path / "server.properties").write_text("log.dirs=/data\n")
+    (tmp_path / "own").write_text("listeners=PLAINTEXT://:1\n")
+    assert told(tmp_path, "start", "--config=own") == [
+        "arguments start --config=own",
+        "KAFKA_LOG_DIRS=/var/lib/odradek",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("options", "data"),
+    [
+        ("--log-level debug", "data"),
+        ("--force-voters", "logs"),
+        ("--data x", "x"),
+        ("--set log.dirs=x,y", "x"),
+        ("--config own", "x"),
+    ],
+)
+def test_a_node_that_began_without_the_defaults_stays_so(tmp_path: Path, options: str, data: str) -> None:
+    (tmp_path / "server.properties").write_text("node.id=7\n")
+    (tmp_path / "own").write_text("log.dir=x\n")
+    store_node(tmp_path / data)
+    assert told(tmp_path, "start", *options.split()) == [f"arguments start {options}"]
+    assert "--config" in told(tmp_path)[0]
+
+
+@pytest.mark.parametrize(
+    ("mounted", "options", "properties"),
+    [("node.id=7", "--data data", f"{CREATED_BY}=0.5.0"), ("log.dirs=./data/", "--log-level debug", "")],
+)
+def test_a_node_that_began_with_the_defaults_keeps_them(tmp_path, mounted, options, properties) -> None:
+    (tmp_path / "server.properties").write_text(mounted)
+    first = told(tmp_path, "start", *options.split())
+    assert "--config" in first[0]
+    store_node(tmp_path / "data", properties)
+    assert told(tmp_path, "start", *options.split()) == first
 
 
 def test_listeners_follow_the_advertised_ones(tmp_path: Path) -> None:

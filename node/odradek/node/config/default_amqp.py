@@ -1,7 +1,7 @@
 """Decides whether a node serves AMQP although its settings do not ask for that, and at which address.
 
-The listener is for this machine only. A node that has any security never gets it. Neither does a node with settings
-whose data is from a release before 0.5.0, because an upgrade must open no port.
+By default the listener is for this machine only. A node that has any security never gets it. Neither does a node with
+settings whose data is from a release before 0.5.0, because an upgrade must open no port.
 """
 
 from __future__ import annotations
@@ -30,7 +30,8 @@ def default_amqp_settings(config: NodeConfig, *, has_settings: bool) -> dict[str
     others = filter(None, (config.grpc_listener, config.grpc_internal, config.http_listener))
     taken = [listener.port for listener in config.listeners] + [port for _, port in others]
     is_usual = config.listeners[0].port != 0 and AMQP_PORT not in taken
-    address = format_address("127.0.0.1", AMQP_PORT if is_usual else 0)
+    host = str(config.value("odradek.amqp.default.host"))
+    address = format_address(host, AMQP_PORT if is_usual else 0)
     return {"odradek.amqp.listener": address, "odradek.amqp.required": "false"}
 
 

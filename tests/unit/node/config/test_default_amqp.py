@@ -1,6 +1,9 @@
 """Which nodes serve AMQP without asking for it."""
 
+import re
+
 import pytest
+from tests.support.places import ROOT
 from tests.unit.node.whole_node import started
 
 from odradek.node.config import load_config
@@ -41,6 +44,14 @@ def test_a_new_node_has_it_on_loopback_wherever_its_settings_come_from(tmp_path)
 )
 def test_a_node_that_is_secured_or_of_a_cluster_or_declines_has_none(tmp_path, settings):
     assert listener(tmp_path, *settings) is None
+
+
+def test_in_the_image_it_is_on_all_addresses_but_only_for_the_same_nodes(tmp_path):
+    of_image = dict(re.findall(r"(KAFKA_\w+)=(\S+)", (ROOT / "deploy" / "Dockerfile").read_text()))
+    assert listener(tmp_path, UNRELATED, environ=of_image) == ("0.0.0.0", 5672)
+    assert listener(tmp_path, "listeners=SASL_PLAINTEXT://:9092", environ=of_image) is None
+    (tmp_path / "meta.properties").write_text(EARLIER_META)
+    assert listener(tmp_path, UNRELATED, environ=of_image) is None
 
 
 def test_it_leaves_the_usual_port_to_another_listener_of_the_node(tmp_path):

@@ -91,6 +91,9 @@ ROWS = (
         doc="ID of this node, which must be unique in the cluster."),
     Row("num.partitions", "INT", "1", ">=1", SUPPORTED,
         doc="Number of partitions of a new topic, unless the client specifies a number."),
+    Row("odradek.amqp.default.host", "STRING", "127.0.0.1", "nonempty", SUPPORTED,
+        doc="Host on which a node listens if it serves AMQP without odradek.amqp.listener being set. The container"
+        " image sets 0.0.0.0, because a published port does not reach the container's loopback."),
     Row("odradek.amqp.listener", "STRING", "", "", SUPPORTED,
         doc="Address for RabbitMQ clients (AMQP 0-9-1), as `host:port`. An empty value disables AMQP. A new node"
         " without process.roles and without security listens on 127.0.0.1:5672."),
