@@ -20,7 +20,7 @@ import grpc.aio
 from odradek.client import forking
 from odradek.client.errors import CallTimeoutError, ClosedError, OdradekError, unavailable
 from odradek.client.event_loop import check_loop
-from odradek.client.node_link import Caller, CallMetadata, NodeLink, other_cluster
+from odradek.client.node_link import CallMetadata, ClientIdentity, NodeLink, other_cluster
 from odradek.client.rpc import RequestT, ResponseT, Rpc, rpc_of
 from odradek.client.security import Security
 from odradek.common.addresses import split_address
@@ -86,7 +86,7 @@ class ClusterConnection:
     ) -> None:
         if not isinstance(security, Security | None):
             raise TypeError(f"security must be a Security, not {type(security).__name__}")
-        self._caller = Caller(client_id, security or Security(tls=False))
+        self._client = ClientIdentity(client_id, security or Security(tls=False))
         self._bootstrap = parse_addresses(bootstrap)
         self._learnt: tuple[str, ...] = ()
         self._random = random or Random()
@@ -114,7 +114,7 @@ class ClusterConnection:
     @property
     def cluster_id(self) -> str:
         """The id of the cluster that serves the calls; empty until a node has answered."""
-        return self._caller.cluster_id
+        return self._client.cluster_id
 
     @property
     def addresses(self) -> tuple[str, ...]:
@@ -248,14 +248,14 @@ class ClusterConnection:
         """Open a bidirectional stream to the node that `choose` has just returned.
 
         Raises OdradekError. The stream itself raises `AioRpcError`, which `on_failure` converts."""
-        return self._link(address).open_stream(method, self._caller.metadata(self.cluster_id))
+        return self._link(address).open_stream(method, self._client.metadata(self.cluster_id))
 
     def on_failure(self, address: str, failed: grpc.aio.AioRpcError) -> OdradekError:
         return self._links[address].on_failure(failed)
 
     def is_replaced(self, cluster_id: str) -> bool:
         """Whether the cluster with this id, if it is one, has been replaced by another."""
-        return cluster_id not in ("", self._caller.cluster_id)
+        return cluster_id not in ("", self._client.cluster_id)
 
     async def _send(
         self,
@@ -268,7 +268,7 @@ class ClusterConnection:
     ) -> ResponseT:
         if self.is_replaced(cluster_id):
             raise other_cluster(f"cluster {cluster_id} was replaced by cluster {self.cluster_id}")
-        metadata = self._caller.metadata(self.cluster_id) + more
+        metadata = self._client.metadata(self.cluster_id) + more
         try:
             response: ResponseT = await link.call(
                 method, request, metadata, max(0.001, deadline_s - _after(0))
@@ -295,7 +295,7 @@ class ClusterConnection:
         link = self._links.get(address)
         if link is None:
             self._loop = asyncio.get_running_loop()
-            link = NodeLink(address, self._caller, self._on_fault, is_given=address in self._bootstrap)
+            link = NodeLink(address, self._client, self._on_fault, is_given=address in self._bootstrap)
             self._links[address] = link
         return link
 
@@ -381,7 +381,7 @@ class ClusterConnection:
             ",".join(self._bootstrap),
             cluster_id,
         )
-        self._caller.cluster_id = cluster_id
+        self._client.cluster_id = cluster_id
         self._learnt = ()
         for link in self._links.values():
             link.disconnect()

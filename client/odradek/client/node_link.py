@@ -57,7 +57,7 @@ log = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class Caller:
+class ClientIdentity:
     """What the links of one client share. `cluster_id` is empty until the first node has answered."""
 
     client_id: str
@@ -104,11 +104,16 @@ class NodeLink:
     `on_fault` gets the link and the cause whenever the node cannot be reached."""
 
     def __init__(
-        self, address: str, caller: Caller, on_fault: Callable[[NodeLink, str], None], *, is_given: bool
+        self,
+        address: str,
+        client: ClientIdentity,
+        on_fault: Callable[[NodeLink, str], None],
+        *,
+        is_given: bool,
     ) -> None:
         self.address = address
         self.is_given = is_given
-        self._caller = caller
+        self._client = client
         self._on_fault = on_fault
         self._channel: _Channel | None = None
         self._ended: list[_Channel] = []
@@ -239,33 +244,33 @@ class NodeLink:
 
     async def _connect_trusting(self, authority: str | None) -> None:
         """Open a channel, and keep it if its node is of the client's cluster. Raises OdradekError."""
-        channel = _Channel(self._caller.security, self.address, authority)
+        channel = _Channel(self._client.security, self.address, authority)
         self._ended.append(channel)  # until the node has proved to be the right one
         try:
             node = await self._identify(channel)
         except grpc.aio.AioRpcError as failed:
             self.other_cluster_id = ""
             is_untrusted = authority is None and _NOT_VERIFIED.match(failed.details() or "")
-            if is_untrusted and (found := await self._caller.security.authority_of(self.address)):
+            if is_untrusted and (found := await self._client.security.authority_of(self.address)):
                 return await self._connect_trusting(found)
             error = await self._diagnose(failed, authority)
         else:
             self.is_wrong_port = False
-            self._caller.cluster_id = self._caller.cluster_id or node.cluster_id
-            if node.cluster_id == self._caller.cluster_id:
+            self._client.cluster_id = self._client.cluster_id or node.cluster_id
+            if node.cluster_id == self._client.cluster_id:
                 self._ended.remove(channel)
                 self._on_connected(channel, node)
                 return None
             self.other_cluster_id = node.cluster_id
             error = other_cluster(
-                f"the node at {self.address} belongs to cluster {node.cluster_id}, not {self._caller.cluster_id}"
+                f"the node at {self.address} belongs to cluster {node.cluster_id}, not {self._client.cluster_id}"
             )
             self._on_fault(self, error.message)
         raise error
 
     async def _identify(self, channel: _Channel) -> GetClusterResponse:
         # The node at a given address may have been replaced, and then the client needs its new cluster id.
-        metadata = self._caller.metadata("" if self.is_given else self._caller.cluster_id)
+        metadata = self._client.metadata("" if self.is_given else self._client.cluster_id)
         timer = asyncio.get_running_loop().call_later(SILENCE_S, self._on_silence, channel)
         try:
             node: GetClusterResponse = await channel.unary(_GET_CLUSTER)(
@@ -293,7 +298,7 @@ class NodeLink:
         """Find out why an attempt has failed, and report it unless a node has refused the login."""
         error = from_rpc(failed)
         details = failed.details() or ""
-        security = self._caller.security
+        security = self._client.security
         is_suspect = error.reason == "UNAVAILABLE" and _CLOSED_AT_ONCE.match(details)
         if is_suspect and (why := await security.why_refused(self.address, authority)):
             self.is_wrong_port = False
@@ -317,7 +322,7 @@ class NodeLink:
         if self.has_answered or not _OTHER_PROTOCOL.match(details):
             self.is_wrong_port = False
             return None
-        if not self.is_wrong_port and (why := await self._caller.security.why_not_grpc(self.address)):
+        if not self.is_wrong_port and (why := await self._client.security.why_not_grpc(self.address)):
             wrong_port.log.warning("%s", why)
             self.is_wrong_port = True
             self.fault = why
