@@ -63,6 +63,20 @@ def test_librdkafka_reads_the_same_after_a_kill(compacted):
     assert read_table(compacted, TOPIC) == WANTED
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("topic", "limit"),
+    [("keys", {"cleanup.policy": "compact"}), ("bytes", {"retention.bytes": str(1 << 20)})],
+)
+def test_a_topic_without_a_segment_size_stays_small(compacted, topic, limit):
+    value = bytes(50_000)
+    with compacted.connect() as connection:
+        make_topic(connection, topic, 1, 1, limit)
+    put(compacted, topic, [(b"key", value)] * 200)
+    wait_until(lambda: len(read_table(compacted, topic)) <= 80, 30, compacted.log_tail)
+    assert read_table(compacted, topic)[-1] == (199, b"key", value)
+
+
 def test_kafka_python(compacted):
     consumer, place, found = (
         KafkaConsumer(bootstrap_servers=compacted.bootstrap),
