@@ -80,6 +80,7 @@ from odradek.node.transactions.shard import TransactionShard
 from odradek.node.transactions.states import TxnMetadata
 from odradek.proto.kafka.messages.controller import AlterPartitionRequest
 from odradek.raft.ports import Address
+from odradek.raft.store.wal_writer import WalWriter
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.log_dirs import LogDirs
@@ -368,6 +369,11 @@ class Node:
     def quorum(self) -> LocalQuorum:
         assert self._quorum is not None, "only a controller has Raft groups"
         return self._quorum
+
+    @property
+    def wal_writer(self) -> WalWriter | None:
+        """The writer of the Raft log, while this node has one."""
+        return None if self._quorum is None else self._quorum.wal_writer
 
     async def current(self) -> None:
         """Wait until this node has applied all metadata that was committed before the call."""

@@ -183,6 +183,11 @@ class RaftHost:
             self.settings.trailing_log_bytes,
         )
 
+    @property
+    def writer(self) -> WalWriter | None:
+        """The writer of the write-ahead log, which knows whether the disk is full or hangs. None unless started."""
+        return None if self._context is None else self._context.writer
+
     def _new_flusher(self, name: str) -> Flusher:
         """Create a flusher (it runs fsyncs) for one kind of Raft file, so that it never waits for other files'
         syncs."""

@@ -38,6 +38,7 @@ from odradek.raft.ports import (
     StateMachine,
 )
 from odradek.raft.store.wal_format import WalFormatError
+from odradek.raft.store.wal_writer import WalWriter
 from odradek.raft.transport.handshake import History
 from odradek.storage.disk.port import Disk, DiskLockedError
 
@@ -175,6 +176,10 @@ class LocalQuorum:
     def sync_durations(self) -> Mapping[str, Durations]:
         """The durations of Raft's fsyncs, for the write-ahead log and for snapshots."""
         return self._host.sync_durations
+
+    @property
+    def wal_writer(self) -> WalWriter | None:
+        return self._host.writer
 
     # -- life
 

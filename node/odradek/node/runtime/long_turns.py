@@ -1,7 +1,8 @@
 """Counts and logs each iteration ("turn") of the event loop that takes more than 100 ms, with its cause.
 
 A periodic timer runs on the loop. While it is overdue, a thread samples the loop's stack, and finds the request being
-served in the local variables. So requests need no instrumentation."""
+served in the local variables. So requests need no instrumentation. The thread also logs a turn that does not end, as
+when a write blocks on a frozen file system."""
 
 from __future__ import annotations
 
@@ -24,6 +25,8 @@ TICK_S: Final = 0.02
 """The period of the timer that detects a blocked event loop. Measured durations can be too long by this much. An
 idle node runs it less often (`pace`), so the turn that ends a quiet time can be measured up to 80 ms too short."""
 _SAMPLED_FROM_S: Final = 0.06
+_BLOCKED_SAMPLES: Final = 250
+"""Five seconds or more. Counted in samples, so that a paused process is not taken for a blocked one."""
 _PLUMBING: Final = (
     "odradek.node.cli",
     "odradek.common.slices",
@@ -86,7 +89,11 @@ class LongTurns:
     def _sample(self, thread: int) -> None:
         while not self._ended.wait(max(TICK_S, self._ticked_s + _SAMPLED_FROM_S - monotonic())):
             if monotonic() >= self._ticked_s + _SAMPLED_FROM_S:
-                self._samples[cause_of(sys._current_frames()[thread])] += 1
+                cause = cause_of(sys._current_frames()[thread])
+                self._samples[cause] += 1
+                if self._samples[cause] == _BLOCKED_SAMPLES:
+                    text = "the event loop has been blocked for %d s, perhaps by a disk that hangs: %s%s"
+                    log.error(text, monotonic() - self._ticked_s, *cause)
 
 
 def cause_of(innermost: FrameType) -> Cause:

@@ -56,7 +56,7 @@ from odradek.node.server.joining import (
 from odradek.node.server.kafka_listener import kafka_listener
 from odradek.node.server.shard_choice import choose_shards, confirm_shards
 from odradek.storage.disk.port import DiskError, DiskLockedError
-from odradek.storage.disk.writability import keep_reserve
+from odradek.storage.disk.writability import COUNTED_MS_MAX, keep_reserve
 from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.manager.log_dirs import LogDirs
 
@@ -310,6 +310,7 @@ class Server:
             lifecycle.begin()
             await lifecycle.serving()
         self._maintenance.start()
+        self._new_timer(self._check_disks).schedule(0)
         self._node.queue_upkeep.start()
         self._cleaner.start()
         if self._amqp is not None:
@@ -513,6 +514,12 @@ class Server:
         return timer
 
     # -- failures
+
+    def _check_disks(self, now_ms: int) -> int:
+        """Notice a log directory that hangs. A single node sends no heartbeats, and maintenance waits for the disk."""
+        for log_dir in self._log_dirs.dirs:
+            log_dir.unwritable_reason(now_ms)
+        return now_ms + COUNTED_MS_MAX
 
     def _on_log_dir_failure(self, log_dir: LogDirectory, error: DiskError) -> None:
         self._node.replication.on_log_dir_failure(self._log_dirs.logs_in(log_dir))

@@ -31,13 +31,13 @@ class WalWriter:
         call_later: Callable[[float, Callable[[], None]], asyncio.TimerHandle],
         on_writable: Callable[[bool], None],
     ) -> None:
-        self._path = path
+        self.path = path
         self._wal = wal
         self._call_later = call_later
         self._on_writable = on_writable
         self._is_full = False
         self._stays_full = False
-        self._is_hanging = False
+        self.hangs = False
         self._is_watched = False
         self._synced = 0
         self._seconds_without_sync = 0
@@ -52,7 +52,13 @@ class WalWriter:
 
     @property
     def is_writable(self) -> bool:
-        return not (self._stays_full or self._is_hanging)
+        return not (self._stays_full or self.hangs)
+
+    @property
+    def unwritable_reason(self) -> str | None:
+        if self.is_writable:
+            return None
+        return "its disk hangs" if self.hangs else "its disk is full"
 
     def flush(self, is_retry: bool = False) -> None:
         """Write what all groups have queued, in one write; while the disk is full that happens at the next attempt.
@@ -63,16 +69,16 @@ class WalWriter:
             self._wal.flush()
         except DiskFullError as error:
             if self._is_full:
-                self._change(True, self._is_hanging)
+                self._change(True, self.hangs)
             else:
                 self._is_full = True
-                logger.error("%s: the disk of the Raft log is full: %s", self._path, error)
+                logger.error("%s: the disk of the Raft log is full: %s", self.path, error)
             self._attempt = self._call_later(ROOM_RETRY_S, lambda: self.flush(is_retry=True))
             return
         if self._is_full:
             self._is_full = False
-            logger.warning("%s: the disk of the Raft log has free space again", self._path)
-            self._change(False, self._is_hanging)
+            logger.warning("%s: the disk of the Raft log has free space again", self.path)
+            self._change(False, self.hangs)
         if not self._is_watched and not self._wal.is_synced:
             self._is_watched = True
             self._look = self._call_later(1, self._watch)
@@ -83,14 +89,14 @@ class WalWriter:
         self._synced = wal.durable_batch
         if wal.is_synced or wal.durable_batch != synced:
             self._seconds_without_sync = 0
-            if self._is_hanging:
-                logger.warning("%s: the disk of the Raft log responds again", self._path)
+            if self.hangs:
+                logger.warning("%s: the disk of the Raft log responds again", self.path)
                 self._change(self._stays_full, False)
         else:
             self._seconds_without_sync += 1
             if self._seconds_without_sync == _SYNC_S_MAX:
                 logger.error(
-                    "%s: the disk of the Raft log hangs: no sync has ended for %d s", self._path, _SYNC_S_MAX
+                    "%s: the disk of the Raft log hangs: no sync has ended for %d s", self.path, _SYNC_S_MAX
                 )
                 self._change(self._stays_full, True)
         self._is_watched = not wal.is_synced
@@ -99,6 +105,6 @@ class WalWriter:
 
     def _change(self, stays_full: bool, is_hanging: bool) -> None:
         before = self.is_writable
-        self._stays_full, self._is_hanging = stays_full, is_hanging
+        self._stays_full, self.hangs = stays_full, is_hanging
         if self.is_writable != before:
             self._on_writable(self.is_writable)

@@ -8,7 +8,7 @@ and stays offline until the process ends.
 
 A disk counts as full from when it refuses records until a further 5 % (at most 10 GiB) is free and a trial file can be
 written. It hangs when a sync, or a disk call of the directory's worker thread, takes SYNC_MS_MAX. The broker checks
-that at each heartbeat to the controller, and log maintenance measures the free space each second.
+that each second and at each heartbeat, and log maintenance measures the free space each second.
 """
 
 from __future__ import annotations

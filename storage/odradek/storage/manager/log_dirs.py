@@ -344,7 +344,8 @@ class LogDirs:
     ) -> Steps[DescribedDir]:
         if log_dir.error is not None:
             return DescribedDir(log_dir.path, False, -1, -1, [])
-        total, usable = self._disk.space(log_dir.path)
+        # A call to a disk that hangs could block the event loop.
+        total, usable = self._disk.space(log_dir.path) if log_dir.responds else (-1, -1)
         keys = (
             wanted
             if wanted is not None

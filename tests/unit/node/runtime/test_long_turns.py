@@ -5,6 +5,7 @@ from collections import Counter
 
 import pytest
 from tests.support.clients import wire
+from tests.support.waiting import wait_until
 
 from odradek.node.partition.replicas import Replicas
 from odradek.node.requests.router import Router
@@ -37,6 +38,12 @@ async def test_a_long_turn_is_counted_and_logged_with_its_request(name, ask, mon
             await asyncio.sleep(2 * long_turns.TICK_S)
     assert long_turns.COUNTS[name] >= 1
     assert f"ms of CPU): {name} of client 'wire' at 127.0.0.1, in " in caplog.text
+
+
+async def test_a_turn_that_does_not_end_is_logged_while_it_lasts(monkeypatch, caplog):
+    monkeypatch.setattr(long_turns, "_BLOCKED_SAMPLES", 3)
+    with long_turns.LongTurns(asyncio.get_running_loop()):
+        wait_until(lambda: "the event loop has been blocked" in caplog.text, 30, "the log line")
 
 
 async def test_a_long_turn_of_a_grpc_call_is_counted_under_its_method(monkeypatch):

@@ -25,6 +25,8 @@ from odradek.node.api.http.text import Family, Page, labels
 from odradek.node.config.listeners import GRPC_LISTENER
 from odradek.node.quotas.buckets import QuotaType
 from odradek.node.runtime import long_turns
+from odradek.node.transactions.shard import TransactionShard
+from odradek.node.transactions.states import TxnState
 from odradek.proto.kafka.api import ApiKey
 from odradek.raft.core.types import Role
 from odradek.storage.disk.port import DiskError
@@ -65,6 +67,7 @@ def write_node(page: Page, sources: Sources) -> Iterator[None]:
     yield from _traffic(page, sources)
     yield from write_controller(page, sources.node)
     yield from write_groups(page, sources.node)
+    yield from _transactions(page, sources)
     yield from _clients(page, sources)
 
 
@@ -361,6 +364,11 @@ def _raft(page: Page, sources: Sources) -> None:
         applied.add(status.applied_index, series)
         for member in status.members:
             match.add(member.match_index, labels(group=group.group_id, node=member.node_id))
+    writable = page.gauge(
+        prefix + "log_writable", "1 while the Raft log accepts writes, 0 while its disk is full or hangs"
+    )
+    if (wal := sources.node.wal_writer) is not None:
+        writable.add(int(wal.is_writable), labels(directory=wal.path))
     times = page.histogram(
         prefix + "fsync_seconds",
         "Duration of each fsync of Raft's files. The label says whether the file is the log or a snapshot (a"
@@ -399,6 +407,22 @@ def _metadata_quorum(page: Page, sources: Sources) -> None:
     page.gauge(
         prefix + "current_state", "Always 1. The label gives this node's role in the metadata Raft group"
     ).add(1, labels(current_state=state))
+
+
+def _transactions(page: Page, sources: Sources) -> Iterator[None]:
+    now_ms = sources.node.wall_ms()
+    overdue_ms = 0
+    for shard in sources.node.coordinators.state_machines():
+        transactions = shard.machine(TransactionShard)
+        for name in list(transactions.stored) if shard.is_leading else ():
+            one = transactions.describe(name)
+            if one.state is TxnState.ONGOING or one.is_prepared:
+                overdue_ms = max(overdue_ms, now_ms - one.start_ms - one.timeout_ms)
+            yield
+    page.gauge(
+        "odradek_transaction_overdue_seconds",
+        "The longest time by which an unfinished transaction that this node coordinates has exceeded its timeout",
+    ).add(overdue_ms / 1000)
 
 
 def _clients(page: Page, sources: Sources) -> Iterator[None]:

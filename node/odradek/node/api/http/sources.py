@@ -6,6 +6,9 @@ A node is ready when it has joined its cluster, was not fenced at the last heart
 heartbeat within a session: the same conditions allow it to acknowledge records. A node that waits for a quorum is
 alive, because a restart would not help. A node that is only a controller is ready while it knows the active one.
 The first process of `--processes` is ready only while all others are too, so that one check covers the host.
+
+A node with a disk that hangs is not ready, but alive: it would hang again after a restart. A node with a full disk is
+ready, because clients must reach it to read and delete records.
 """
 
 from __future__ import annotations
@@ -39,9 +42,16 @@ class Sources:
 
     def why_not_ready(self) -> list[str]:
         problems = self.why_out_of_touch()
+        problems += [f"a disk hangs: {path}" for path in self._hanging_paths()]
         if not problems and (absent := self.node.absent_processes()):
             problems.append(f"a process of this host does not serve: node {', '.join(map(str, absent))}")
         return problems
+
+    def _hanging_paths(self) -> list[str]:
+        paths = [one.path for one in self.node.log_dirs.dirs if one.error is None and not one.responds]
+        if (wal := self.node.wal_writer) is not None and wal.hangs:
+            paths.append(wal.path)
+        return paths
 
     def why_not_in_sync(self) -> Steps[list[str]]:
         """Return the reasons why the next node should not stop yet, after a restart of this one.

@@ -159,8 +159,10 @@ def _security_findings(node: Node) -> ConfigEntry:
 
 def _storage_problems(node: Node) -> ConfigEntry:
     reasons = {one.path: one.unwritable_reason(node.monotonic_ms()) for one in node.log_dirs.dirs}
+    wal = node.wal_writer
     problems = {
         "unwritable": {path: reason for path, reason in reasons.items() if reason},
+        "unwritable_raft": {} if wal is None or wal.is_writable else {wal.path: wal.unwritable_reason},
         "uncompacted": [log.name for log, retry_ms in node.log_dirs.schedule.compacted.items() if retry_ms],
         "crc": google_crc32c.implementation,
     }
