@@ -97,6 +97,13 @@ class QueueCounts(ExtendedTuple, _QueueCountsItems):
     #: The size of the records that are older than `retention.ms`, but are kept because the queue has unfinished
     #: messages. Each replica uses this much disk space.
     held_bytes: int = 0
+    #: When a message was last rejected or used up its attempts, or 0 if none has. In a queue with a dead-letter topic,
+    #: it is also 0 while there are no dead letters.
+    last_failure_ms: int = 0
+    #: When a message last expired, or 0 as for `last_failure_ms`.
+    last_expiry_ms: int = 0
+    #: When `lost` last rose, or 0 if it never has.
+    last_loss_ms: int = 0
 
 
 class QueuePartition(NamedTuple):

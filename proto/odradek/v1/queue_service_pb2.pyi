@@ -384,7 +384,7 @@ class QueueTopic(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., bindings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class QueueCounts(_message.Message):
-    __slots__ = ("ready", "in_progress", "backing_off", "delayed", "dead", "dead_pending", "oldest_ready_age_ms", "next_due_ms", "expired", "discarded", "lost", "held_bytes")
+    __slots__ = ("ready", "in_progress", "backing_off", "delayed", "dead", "dead_pending", "oldest_ready_age_ms", "next_due_ms", "expired", "discarded", "lost", "held_bytes", "last_failure_ms", "last_expiry_ms", "last_loss_ms")
     READY_FIELD_NUMBER: _ClassVar[int]
     IN_PROGRESS_FIELD_NUMBER: _ClassVar[int]
     BACKING_OFF_FIELD_NUMBER: _ClassVar[int]
@@ -397,6 +397,9 @@ class QueueCounts(_message.Message):
     DISCARDED_FIELD_NUMBER: _ClassVar[int]
     LOST_FIELD_NUMBER: _ClassVar[int]
     HELD_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LAST_FAILURE_MS_FIELD_NUMBER: _ClassVar[int]
+    LAST_EXPIRY_MS_FIELD_NUMBER: _ClassVar[int]
+    LAST_LOSS_MS_FIELD_NUMBER: _ClassVar[int]
     ready: int
     in_progress: int
     backing_off: int
@@ -409,7 +412,10 @@ class QueueCounts(_message.Message):
     discarded: int
     lost: int
     held_bytes: int
-    def __init__(self, ready: _Optional[int] = ..., in_progress: _Optional[int] = ..., backing_off: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., dead_pending: _Optional[int] = ..., oldest_ready_age_ms: _Optional[int] = ..., next_due_ms: _Optional[int] = ..., expired: _Optional[int] = ..., discarded: _Optional[int] = ..., lost: _Optional[int] = ..., held_bytes: _Optional[int] = ...) -> None: ...
+    last_failure_ms: int
+    last_expiry_ms: int
+    last_loss_ms: int
+    def __init__(self, ready: _Optional[int] = ..., in_progress: _Optional[int] = ..., backing_off: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., dead_pending: _Optional[int] = ..., oldest_ready_age_ms: _Optional[int] = ..., next_due_ms: _Optional[int] = ..., expired: _Optional[int] = ..., discarded: _Optional[int] = ..., lost: _Optional[int] = ..., held_bytes: _Optional[int] = ..., last_failure_ms: _Optional[int] = ..., last_expiry_ms: _Optional[int] = ..., last_loss_ms: _Optional[int] = ...) -> None: ...
 
 class QueuePartition(_message.Message):
     __slots__ = ("topic", "partition", "start_offset", "counts", "dead_letter_error", "error")

@@ -87,6 +87,7 @@ async def _carry_out(
         # Each `basic.get` counts, and the age of the oldest message would take most of its time.
         response.counts = await _count(share, queue, with_age=not request.is_use)
         response.counts.problem = (letters.problem if queue.open.archiving else "") or _problem(share, queue)
+        _add_times(queue, response.counts)
         if queue.settings.is_queue and (response.counts.lag or response.counts.dead or share.index_error):
             response.counts.held_bytes = await slices.run(_held_bytes(share, queue, response.counts))
         return response
@@ -116,6 +117,16 @@ async def _carry_out(
             for state in request.states:
                 await _peek(share, queue, state, min(request.limit, _PEEKED_MAX), response.entries)
     return response
+
+
+def _add_times(queue: ShareQueue, counts: ShareCounts) -> None:
+    """Say when messages last failed, expired or were lost.
+
+    Failures and expiries are left out once an operator has redriven or purged all of their dead letters."""
+    counts.last_loss_ms = queue.progress.last_loss_ms
+    if counts.dead or counts.archiving or not queue.settings.dead_letter_topic:
+        counts.last_failure_ms = queue.progress.last_failure_ms
+        counts.last_expiry_ms = queue.progress.last_expiry_ms
 
 
 def _held_bytes(share: SharePartition, queue: ShareQueue, counts: ShareCounts) -> Steps[int]:

@@ -510,6 +510,8 @@ class SharePartition:
 
     def report_loss(self, count: int, what: str = "records that were not finished") -> None:
         log.warning("%s: retention or DeleteRecords removed %d %s", self, count, what)
+        if self.queue is not None:
+            self.queue.progress.last_loss_ms = self.ports.wall_ms()
 
     def serve_soon(self) -> None:
         self.empty_until_ms = 0

@@ -77,6 +77,10 @@ class ShareProgress(Message, versions="0", flexible="0+"):
     """At the last count, no untaken record below it was a message of the group."""
     unsure_end: int = int64("0+", tag=8)
     """A stream may have had the records below it from a leader that ended before it could store that."""
+    last_failure_ms: int = int64("0+", tag=9)
+    """When a record was last rejected or used up its deliveries. Like the next two, it is wall ms, or 0 for never."""
+    last_expiry_ms: int = int64("0+", tag=10)
+    last_loss_ms: int = int64("0+", tag=11)
 
 
 def store_skipped(skipped: Skipped, progress: ShareProgress, update: SharePartitionUpdate) -> None:

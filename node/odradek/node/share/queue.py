@@ -318,14 +318,13 @@ class ShareQueue:
 
     def _expire_in(self, span: Span, index: QueueIndex, now_ms: int) -> bool:
         """Give up the expired records of a span. True if there were any."""
-        if self.is_awaited and not span.deliveries:
-            now_ms -= _STORING_MS
-        if not (expired := index.expired(span.first, span.end, now_ms)):
+        grace_ms = _STORING_MS if self.is_awaited and not span.deliveries else 0
+        if not (expired := index.expired(span.first, span.end, now_ms - grace_ms)):
             return False
         for first, end in index.aborted(span.first, span.end) if self.settings.reads_committed else ():
             self.finish(first, end)
         for first, end in expired:
-            self.expire(first, end)
+            self.expire(first, end, now_ms)
         self._fruitless_us += _EXPIRE_US * (len(expired) + 1)
         return True
 
@@ -430,7 +429,7 @@ class ShareQueue:
                     span.suspicion = 0  # its worker has survived it
                     self._release(span, one.delay_ms, log.wall_ms, one.reason)
                 elif one.kind == REJECT:
-                    self._give_up(span, REJECTED, one.reason)
+                    self._fail(span, REJECTED, one.reason, log.wall_ms)
                 elif one.kind == PUT_BACK:
                     self._undo(span)
                 else:
@@ -502,7 +501,7 @@ class ShareQueue:
     def _release(self, span: Span, delay_ms: int, now_ms: int, reason: str = "") -> None:
         settings = self.settings
         if span.deliveries >= settings.max_deliveries:
-            self._give_up(span, EXCEEDED, reason)
+            self._fail(span, EXCEEDED, reason, now_ms)
             return
         span.deliveries = min(span.deliveries, COUNTED_DELIVERIES_MAX - 1)
         if delay_ms < 0 and settings.backoff_ms:
@@ -523,10 +522,15 @@ class ShareQueue:
                     break
                 self.open.move(span, READY)
 
-    def expire(self, first: int, end: int) -> None:
+    def expire(self, first: int, end: int, now_ms: int) -> None:
         for span in self.open.isolate(first, end):
             self.progress.expired += span.end - span.first
+            self.progress.last_expiry_ms = now_ms
             self._give_up(span, EXPIRED)
+
+    def _fail(self, span: Span, standard: str, reason: str, now_ms: int) -> None:
+        self.progress.last_failure_ms = now_ms
+        self._give_up(span, standard, reason)
 
     def _give_up(self, span: Span, standard: str, reason: str = "") -> None:
         amqp = self.settings.amqp

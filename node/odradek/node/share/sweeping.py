@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_right
 from collections.abc import Callable
+from functools import partial
 from operator import attrgetter
 from typing import Final
 
@@ -47,7 +48,7 @@ def sweep_open(queue: ShareQueue, index: QueueIndex, end: int, now_ms: int) -> S
             return
         stop = min(queue.open.overlapping(first, first + WINDOW)[-1].end, end)
         marks = yield from index.marks(first, stop, now_ms, queue.settings.reads_committed, Skipped())
-        for mark, remove in (VOID, queue.finish), (OVERDUE, queue.expire):
+        for mark, remove in (VOID, queue.finish), (OVERDUE, partial(queue.expire, now_ms=now_ms)):
             for low, high in marked(marks, first, mark):
                 for span in queue.open.overlapping(low, high):
                     if span.state in (READY, BACKING_OFF) and not span.is_redriven:
@@ -176,7 +177,7 @@ def _expire_some(queue: ShareQueue, index: QueueIndex, offsets: range, now_ms: i
         for lane, overdue in by_lane.items():
             for first, end in ranges_of(overdue):
                 queue.open.add(Span(first, end, lane))
-                queue.expire(first, end)
+                queue.expire(first, end, now_ms)
         if by_lane:
             queue.skipped.add_sweep(at, now_ms)
         yield

@@ -10,6 +10,8 @@ DEFAULT_VHOST: Final = "/"
 PREFIXES: Final = ("amqp.", "amqp-")
 EXPIRY_ARGUMENTS: Final = frozenset({"x-expires", "x-message-ttl"})
 """A queue with one of them often has no consumer on purpose: it delays messages, or keeps results."""
+PLANNED_EXPIRY_ARGUMENTS: Final = EXPIRY_ARGUMENTS | {"x-dead-letter-exchange"}
+"""In a queue with one of them, messages often expire on purpose: a delay is an expiry into a dead-letter exchange."""
 _NOT_IN_NAME: Final = re.compile(r"[^a-zA-Z0-9._-]")
 _NOT_IN_VHOST: Final = re.compile(r"[^a-zA-Z0-9_-]")
 _HASHED: Final = re.compile(r"--[0-9a-f]{24}\Z")

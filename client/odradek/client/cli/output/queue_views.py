@@ -111,6 +111,9 @@ def _counts_data(counts: QueueCounts) -> dict[str, Any]:
     return counts._asdict() | {
         "oldest_ready_age_ms": counts.oldest_ready_age_ms if counts.ready else None,
         "next_due_ms": counts.next_due_ms or None,
+        "last_failure_ms": counts.last_failure_ms or None,
+        "last_expiry_ms": counts.last_expiry_ms or None,
+        "last_loss_ms": counts.last_loss_ms or None,
     }
 
 

@@ -8,7 +8,7 @@ for that briefly, and otherwise shows the previous answer.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final
 
 from odradek.node.api.http.text import Page, labels
@@ -17,7 +17,7 @@ from odradek.node.groups.share.state import ShareStates
 from odradek.node.node import Node
 from odradek.node.requests.api import settled
 from odradek.node.requests.router import after
-from odradek.proto.amqp.names import EXPIRY_ARGUMENTS
+from odradek.proto.amqp.names import EXPIRY_ARGUMENTS, PLANNED_EXPIRY_ARGUMENTS
 from odradek.proto.amqp.tables import read_table
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.messages.between_nodes import ShareCounts
@@ -27,6 +27,8 @@ WAIT_S: Final = 0.5
 KEEP_S: Final = 150.0
 """How long an answer may stand in for a late one: more than two of Prometheus's default intervals."""
 
+_EXPIRING: Final = ',expiring="true"'
+"""The label of a series for which the alert rules make an exception."""
 _STATES: Final = {
     "ready": "ready",
     "in_progress": "acquired",
@@ -97,6 +99,16 @@ class _QueueFamilies:
             "Bytes older than retention.ms that the topic keeps because the queue still needs them",
         )
         self._totals = {name: page.counter(prefix + name, text) for name, text in _TOTALS.items()}
+        self._last_failure = page.gauge(
+            prefix + "last_failure_timestamp_seconds",
+            "Unix time at which a message was last rejected or used up its attempts. It is 0 if none has, and while a"
+            " queue with a dead-letter topic has no dead letters",
+        )
+        self._last_expiry = page.gauge(
+            prefix + "last_expiry_timestamp_seconds",
+            "Unix time at which a message last expired. It is 0 if none has, and while a queue with a dead-letter"
+            " topic has no dead letters",
+        )
         self._unknown = page.gauge(
             prefix + "unknown_partitions",
             "Partitions of a queue that are missing from this scrape because their leader did not respond",
@@ -104,27 +116,32 @@ class _QueueFamilies:
 
     def write(self, group: Any) -> Iterator[None]:
         amqp = self._image.amqp_queue_of(group.group_id)
-        is_expiring = amqp is not None and not EXPIRY_ARGUMENTS.isdisjoint(read_table(amqp.arguments))
+        arguments = {} if amqp is None else read_table(amqp.arguments)
         for topic in group.topics:
             series, known = labels(queue=group.group_id, topic=topic.topic_name), []
             for partition in topic.partitions:
                 if partition.counts:
                     known.append(decode(ShareCounts, 0, partition.counts))
                     if self._per_partition:
-                        self._add(
-                            f'{series},partition="{partition.partition_index}"', known[-1:], is_expiring
-                        )
+                        self._add(f'{series},partition="{partition.partition_index}"', known[-1:], arguments)
                 yield
             self._unknown.add(len(topic.partitions) - len(known), series)
             # A partial sum would look like the reset of a counter.
             if not self._per_partition and len(known) == len(topic.partitions):
-                self._add(series, known, is_expiring)
+                self._add(series, known, arguments)
 
-    def _add(self, series: str, counts: Sequence[ShareCounts], is_expiring: bool) -> None:
+    def _add(self, series: str, counts: Sequence[ShareCounts], arguments: Collection[str]) -> None:
+        """Add the series of some partitions. `arguments` are those of an AMQP queue."""
         for state, field in _STATES.items():
             self._messages.add(sum(getattr(one, field) for one in counts), f'{series},state="{state}"')
         for field, family in self._totals.items():
             family.add(sum(getattr(one, field) for one in counts), series)
         self._held.add(sum(one.held_bytes for one in counts), series)
         ages_ms = (self._now_ms - one.oldest_ready_ms for one in counts if one.oldest_ready_ms >= 0)
-        self._oldest.add(max([0, *ages_ms]) / 1000, series + ',expiring="true"' * is_expiring)
+        may_wait = not EXPIRY_ARGUMENTS.isdisjoint(arguments)
+        self._oldest.add(max([0, *ages_ms]) / 1000, series + _EXPIRING * may_wait)
+        failure_ms = max((one.last_failure_ms for one in counts), default=0)
+        self._last_failure.add(failure_ms / 1000, series)
+        expiry_ms = max((one.last_expiry_ms for one in counts), default=0)
+        may_expire = not PLANNED_EXPIRY_ARGUMENTS.isdisjoint(arguments)
+        self._last_expiry.add(expiry_ms / 1000, series + _EXPIRING * may_expire)

@@ -262,6 +262,10 @@ class ShareCounts(Message, versions="0", flexible="0+"):
     problem: str = string("0+")
     held_bytes: int = int64("0+", tag=0)
     """The size of the segments that are older than `retention.ms`, and stay because the group is a queue."""
+    last_failure_ms: int = int64("0+", tag=1)
+    """As in `ShareProgress`, like the next two: 0 for none."""
+    last_expiry_ms: int = int64("0+", tag=2)
+    last_loss_ms: int = int64("0+", tag=3)
 
     @property
     def lag(self) -> int:

@@ -66,6 +66,12 @@ async def test_each_state_and_each_loss_has_its_series(broker, scrape):
             while not (found := await scrape())["messages a a 0 dead"]:
                 assert found["messages a a 0 dead_pending"] == 1
     assert found.pop("oldest_ready_seconds q q 1") > 0
+    for name in (
+        "failure_timestamp_seconds a a",
+        "failure_timestamp_seconds b b",
+        "expiry_timestamp_seconds b b",
+    ):
+        assert found.pop(f"last_{name} 0") > 0
     assert {name: value for name, value in found.items() if value} == {
         "messages a a 0 in_progress": 6,
         "messages a a 0 backing_off": 3,

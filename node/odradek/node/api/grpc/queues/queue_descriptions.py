@@ -35,6 +35,7 @@ _SUMMED: Final = {
     "held_bytes": "held_bytes",
 }
 """The field of `ShareCounts` for each sum in QueueCounts."""
+_LATEST: Final = ("last_failure_ms", "last_expiry_ms", "last_loss_ms")
 
 
 def authorized_queue(call: GrpcCall, method: str, operation: Operation, name: str) -> str:
@@ -99,6 +100,9 @@ def _add_partitions(queue: pb.Queue, topics: list[Any], now_ms: int) -> Steps[No
             for field, source in _SUMMED.items():
                 setattr(counts, field, getattr(found, source))
                 setattr(total, field, getattr(total, field) + getattr(found, source))
+            for field in _LATEST:
+                setattr(counts, field, getattr(found, field))
+                setattr(total, field, max(getattr(total, field), getattr(found, field)))
             if found.oldest_ready_ms >= 0:
                 counts.oldest_ready_age_ms = max(0, now_ms - found.oldest_ready_ms)
                 total.oldest_ready_age_ms = max(total.oldest_ready_age_ms, counts.oldest_ready_age_ms)
