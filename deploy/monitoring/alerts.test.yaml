@@ -20,6 +20,23 @@ tests:
               summary: "a knows no active controller."
               runbook_url: docs/operate/alerts.md#odradeknocontroller
 
+  - name: a shard counts when no voter knows its leader, and the metadata has one
+    interval: 1m
+    input_series:
+      - {series: 'odradek_raft_leader{instance="a",group="0"}', values: 1x6 -1x3}
+      - {series: 'odradek_raft_leader{instance="a",group="1"}', values: -1x10}
+      - {series: 'odradek_raft_leader{instance="b",group="1"}', values: 2 -1 2 2 -1x6}
+    alert_rule_test:
+      - {alertname: OdradekShardWithoutLeader, eval_time: 3m, exp_alerts: []}
+      - alertname: OdradekShardWithoutLeader
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: "Coordinator shards without a leader: 1."
+              runbook_url: docs/operate/alerts.md#odradekshardwithoutleader
+      - {alertname: OdradekShardWithoutLeader, eval_time: 9m, exp_alerts: []}
+
   - name: all nodes are gone
     interval: 1m
     input_series:
@@ -136,7 +153,21 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: a, directory: /full}
             exp_annotations:
-              summary: "The log directory /full of a is full or hangs."
+              summary: "The disk of /full on a is full or hangs."
+              runbook_url: docs/operate/alerts.md#odradekdisktakesnowrites
+
+  - name: a Raft log hangs for a moment, and later for long
+    interval: 1m
+    input_series:
+      - {series: 'odradek_raft_log_writable{instance="a",directory="/meta"}', values: 1 0 1 0x3}
+    alert_rule_test:
+      - {alertname: OdradekDiskTakesNoWrites, eval_time: 3m, exp_alerts: []}
+      - alertname: OdradekDiskTakesNoWrites
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, directory: /meta}
+            exp_annotations:
+              summary: "The disk of /meta on a is full or hangs."
               runbook_url: docs/operate/alerts.md#odradekdisktakesnowrites
 
   - name: a disk fills
@@ -267,3 +298,62 @@ tests:
             exp_annotations:
               summary: "Unfinished messages or dead letters of queue mails were deleted."
               runbook_url: docs/operate/alerts.md#odradekqueuelostmessages
+
+  - name: a failure or an expiry counts for an hour, or until its dead letters are gone
+    interval: 1m
+    input_series:
+      - {series: 'odradek_queue_last_failure_timestamp_seconds{instance="a",queue="new",topic="new",partition="0"}', values: _ _ 100x70}
+      - {series: 'odradek_queue_last_failure_timestamp_seconds{instance="a",queue="new",topic="new",partition="1"}', values: _ _ 0x70}
+      - {series: 'odradek_queue_last_failure_timestamp_seconds{instance="a",queue="redriven",topic="r",partition="0"}', values: 0 50 0x70}
+      - {series: 'odradek_queue_last_expiry_timestamp_seconds{instance="a",queue="codes",topic="codes",partition="0"}', values: 0 0 100x70}
+      - {series: 'odradek_queue_last_expiry_timestamp_seconds{instance="a",queue="amqp.delay",topic="amqp.delay",expiring="true"}', values: 0+60x72}
+    alert_rule_test:
+      - alertname: OdradekQueueMessagesFail
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: new}
+            exp_annotations:
+              summary: "Messages of queue new were rejected or used up their attempts."
+              runbook_url: docs/operate/alerts.md#odradekqueuemessagesfail
+      - {alertname: OdradekQueueMessagesFail, eval_time: 62m, exp_alerts: []}
+      - alertname: OdradekQueueMessagesExpire
+        eval_time: 61m
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: codes}
+            exp_annotations:
+              summary: "Messages of queue codes expired before a worker finished them."
+              runbook_url: docs/operate/alerts.md#odradekqueuemessagesexpire
+      - {alertname: OdradekQueueMessagesExpire, eval_time: 62m, exp_alerts: []}
+
+  - name: only a new record in a dead-letter topic of Odradek counts
+    interval: 1m
+    input_series:
+      - {series: 'odradek_cluster_unknown_shards{job="o",instance="a"}', values: 0x70}
+      - {series: 'kafka_topic_partition_current_offset{job="o",instance="a",topic="mails.dlq",partition="0"}', values: 0 0 3x68}
+      - {series: 'kafka_topic_partition_current_offset{job="o",instance="a",topic="old.dlq",partition="0"}', values: 7x70}
+      - {series: 'kafka_topic_partition_current_offset{job="o",instance="a",topic="mails",partition="0"}', values: 0+5x70}
+      - {series: 'kafka_topic_partition_current_offset{job="kafka",instance="k",topic="k.dlq",partition="0"}', values: 0+5x70}
+    alert_rule_test:
+      - alertname: OdradekDeadLetterTopicGrows
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: o, topic: mails.dlq}
+            exp_annotations:
+              summary: "Consumers have written dead letters to mails.dlq."
+              runbook_url: docs/operate/alerts.md#odradekdeadlettertopicgrows
+      - {alertname: OdradekDeadLetterTopicGrows, eval_time: 65m, exp_alerts: []}
+
+  - name: a transaction outlives its timeout
+    interval: 1m
+    input_series:
+      - {series: 'odradek_transaction_overdue_seconds{instance="a"}', values: 0+60x5}
+      - {series: 'odradek_transaction_overdue_seconds{instance="b"}', values: 0x5}
+    alert_rule_test:
+      - {alertname: OdradekTransactionHangs, eval_time: 1m, exp_alerts: []}
+      - alertname: OdradekTransactionHangs
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: "A transaction is unfinished 2m 0s after its timeout."
+              runbook_url: docs/operate/alerts.md#odradektransactionhangs

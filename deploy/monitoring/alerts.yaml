@@ -15,6 +15,20 @@ groups:
           summary: "{{ or $labels.instance \"Prometheus\" }} knows no active controller."
           runbook_url: docs/operate/alerts.md#odradeknocontroller
 
+      # Raft group 0 has the metadata, and the others are the coordinator shards.
+      - alert: OdradekShardWithoutLeader
+        expr: |
+          count without (group) (
+            max without (instance, pod) (odradek_raft_leader{group!="0"}) == -1
+            unless ignoring (group) max without (instance, pod) (odradek_raft_leader{group="0"}) == -1
+          )
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Coordinator shards without a leader: {{ $value }}."
+          runbook_url: docs/operate/alerts.md#odradekshardwithoutleader
+
       - alert: OdradekBrokerDown
         expr: max without (instance, pod) (odradek_broker_up) == 0
         for: 2m
@@ -90,12 +104,14 @@ groups:
           runbook_url: docs/operate/alerts.md#odradekdiskfailed
 
       - alert: OdradekDiskTakesNoWrites
-        expr: odradek_log_directory_writable == 0 and odradek_log_directory_online == 1
+        expr: |
+          (odradek_log_directory_writable == 0 and odradek_log_directory_online == 1)
+          or odradek_raft_log_writable == 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: The log directory {{ $labels.directory }} of {{ $labels.instance }} is full or hangs.
+          summary: The disk of {{ $labels.directory }} on {{ $labels.instance }} is full or hangs.
           runbook_url: docs/operate/alerts.md#odradekdisktakesnowrites
 
       - alert: OdradekDiskSpaceLow
@@ -140,6 +156,14 @@ groups:
           summary: A {{ $labels.type }} group has been rebalancing for {{ $value | humanizeDuration }}.
           runbook_url: docs/operate/alerts.md#odradekrebalancestuck
 
+      - alert: OdradekTransactionHangs
+        expr: max without (instance, pod) (odradek_transaction_overdue_seconds) > 60
+        labels:
+          severity: warning
+        annotations:
+          summary: A transaction is unfinished {{ $value | humanizeDuration }} after its timeout.
+          runbook_url: docs/operate/alerts.md#odradektransactionhangs
+
       - alert: OdradekQueueBacklog
         expr: max without (instance, pod, topic, partition) (odradek_queue_oldest_ready_seconds{expiring!="true"}) > 600
         for: 1m
@@ -148,6 +172,39 @@ groups:
         annotations:
           summary: A message of queue {{ $labels.queue }} has waited {{ $value | humanizeDuration }} for a worker.
           runbook_url: docs/operate/alerts.md#odradekqueuebacklog
+
+      # A time also shows what happened before a queue's first scrape, which the increase of a counter would miss.
+      - alert: OdradekQueueMessagesFail
+        expr: |
+          max without (instance, pod, topic, partition) (odradek_queue_last_failure_timestamp_seconds > 0)
+          > time() - 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: Messages of queue {{ $labels.queue }} were rejected or used up their attempts.
+          runbook_url: docs/operate/alerts.md#odradekqueuemessagesfail
+
+      - alert: OdradekQueueMessagesExpire
+        expr: |
+          max without (instance, pod, topic, partition) (odradek_queue_last_expiry_timestamp_seconds{expiring!="true"} > 0)
+          > time() - 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: Messages of queue {{ $labels.queue }} expired before a worker finished them.
+          runbook_url: docs/operate/alerts.md#odradekqueuemessagesexpire
+
+      # The patterns of the Python client write the dead letters of a consumer group to TOPIC.dlq.
+      - alert: OdradekDeadLetterTopicGrows
+        expr: |
+          sum without (instance, pod, partition) (
+            increase(kafka_topic_partition_current_offset{topic=~".+[.]dlq"}[1h]) and on (job) odradek_cluster_unknown_shards
+          ) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Consumers have written dead letters to {{ $labels.topic }}.
+          runbook_url: docs/operate/alerts.md#odradekdeadlettertopicgrows
 
       - alert: OdradekDeadLettersStuck
         expr: sum without (instance, pod, topic, partition, state) (odradek_queue_messages{state="dead_pending"}) > 0

@@ -6,8 +6,7 @@ import pytest
 import yaml
 from tests.support.places import ROOT
 
-from odradek.client.descriptions import ClusterNode, LogDir, QuorumVoter
-from odradek.client.doctor import diagnosis
+from odradek.client.descriptions import ClusterNode, LogDir, QuorumVoter, Transaction
 from odradek.client.doctor.diagnosis import diagnose, tls_failure
 from odradek.client.doctor.facts import Facts, GroupSample, LagFact, PartitionFact, StorageFact
 from odradek.client.errors import from_reason
@@ -23,7 +22,8 @@ SECTIONS = dict(zip(_PARTS[::2], _PARTS[1::2], strict=True))
 def queue(error="", **numbers):
     counts = QueueCounts(**dict.fromkeys(QueueCounts._fields, 0) | numbers)
     partition = QueuePartition("mails", 0, 0, counts, error, None)
-    return Facts(queues=(Queue("mails", {}, counts, (partition,), (), 5, 0, 0, 0, "dlq.mails", {}),))
+    mails = Queue("mails", {}, counts, (partition,), (), 5, 0, 0, 0, "dlq.mails", {})
+    return Facts(now_ms=3_601_000, queues=(mails,))
 
 
 def partition(leader, in_sync):
@@ -39,6 +39,7 @@ def voters(heard_ms):
 #: For each alert: facts with its condition, and similar ones without it.
 CONDITIONS = {
     "OdradekNoController": (Facts(voters=None), voters(0)),
+    "OdradekShardWithoutLeader": (Facts(leaderless_shards=(0,)), Facts()),
     "OdradekBrokerDown": tuple(
         Facts(controller_id=1, nodes=(ClusterNode(2, alive, "", 0, 0),)) for alive in (False, True)
     ),
@@ -63,7 +64,14 @@ CONDITIONS = {
         Facts(groups=(GroupSample("g", "reconciling", frozenset("m"), waited_ms=ms),))
         for ms in (120_000, 900)
     ),
+    "OdradekTransactionHangs": tuple(
+        Facts(now_ms=ms, transactions=(Transaction("x", "prepare_abort", 1, 0, 10_000, 0, 1, False),))
+        for ms in (70_001, 70_000)
+    ),
     "OdradekQueueBacklog": (queue(oldest_ready_age_ms=600_001), queue(oldest_ready_age_ms=600_000)),
+    "OdradekQueueMessagesFail": (queue(last_failure_ms=1001), queue(last_failure_ms=1000, dead=1)),
+    "OdradekQueueMessagesExpire": (queue(last_expiry_ms=1001), queue(last_expiry_ms=1000, expired=1)),
+    "OdradekDeadLetterTopicGrows": (Facts(growing_letter_topics=("t.dlq",)), Facts()),
     "OdradekDeadLettersStuck": (queue("no such topic", dead_pending=1), queue(dead_pending=1)),
     "OdradekQueueHoldsRetention": (queue(held_bytes=1), queue(ready=1)),
     "OdradekQueueLostMessages": (queue(lost=1), queue(discarded=1)),
@@ -76,8 +84,8 @@ def test_rules_tests_sections_and_findings_have_the_same_alerts():
     for fires in True, False:
         assert {check["alertname"] for check in checks if bool(check["exp_alerts"]) == fires} == set(RULES)
     assert list(SECTIONS) == list(RULES) == list(CONDITIONS)
-    with open(diagnosis.__file__, encoding="utf-8") as source:
-        assert set(re.findall(r'"(Odradek\w+)"', source.read())) == set(RULES)
+    source = "".join(path.read_text() for path in (ROOT / "client/odradek/client/doctor").glob("*.py"))
+    assert set(re.findall(r'"(Odradek\w+)"', source)) == set(RULES)
 
 
 @pytest.mark.parametrize("alert", RULES)

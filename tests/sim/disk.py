@@ -28,6 +28,7 @@ from odradek.storage.segment.segment import segment_name
 
 _CALLS_PER_EVICTION = 20
 """Memory is scarce: readers that are behind find their records evicted, sometimes again after a warming."""
+_HANG_S = 10**6
 _SYNCS = ("sync", "sync_dir", "sync_volume")
 _TAKES_ROOM = ("append", "create", "makedirs")
 
@@ -40,6 +41,7 @@ class DiskHealth:
     sync_max_us: int = 1_000
     syncs_fail: bool = False
     is_full: bool = False
+    has_inodes: bool = True
 
 
 @dataclass
@@ -102,6 +104,8 @@ class SimDisk(MemoryDisk):
             raise DiskSyncError(path, "simulated: the device reports an error")
         if self.health.is_full and operation in _TAKES_ROOM:
             raise DiskFullError(path, "simulated: no space left")
+        if not self.health.has_inodes and operation in ("create", "makedirs"):
+            raise DiskFullError(path, "simulated: no inode left")
 
     def sync_time_s(self) -> float:
         return self.random.randint(self.health.sync_min_us, self.health.sync_max_us) / 1e6
@@ -194,6 +198,17 @@ class DelayedFlusher(Flusher):
         self._round = SyncRound()
         self._due = None  # the timer for the beginning or the end of a round, and what it calls
         self._is_closed = False
+        self._hangs = False
+
+    def hang(self):
+        """No round that begins from now on ends before `resume`."""
+        self._hangs = True
+
+    def resume(self):
+        self._hangs = False
+        if self.is_syncing:
+            self._due[0].cancel()
+            self._after(0, self._due[1])
 
     def submit(self, log, end_offset, generation, target):
         assert not self._is_closed, "the flusher is used after close"
@@ -237,4 +252,4 @@ class DelayedFlusher(Flusher):
             self._wake()
 
         self.is_syncing = True
-        self._after(seconds, end)
+        self._after(_HANG_S if self._hangs else seconds, end)

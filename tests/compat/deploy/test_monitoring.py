@@ -148,6 +148,7 @@ def test_every_query_has_data_and_doctor_agrees_with_the_alerts(tmp_path):
         cluster.start()
         cluster.create_topic("orders", 6)
         cluster.create_topic("single", 3, replication=1)
+        cluster.create_topic("orders.dlq", 1)
         cluster.create_topic("strict", 1, configs={"min.insync.replicas": "3"})
         with Admin(door) as admin:
             admin.create_queue("mails", replication_factor=3)

@@ -41,15 +41,16 @@ class Effect(NamedTuple):
 
 
 class Stage:
-    """Node 1 gets all requests. With more than one broker, a further node is the controller."""
+    """Node 1 gets all requests. With more than one broker, a further node is the controller, unless
+    `has_controller` is False: then each broker is one."""
 
-    def __init__(self, settings=(), brokers=1):
+    def __init__(self, settings=(), brokers=1, *, has_controller=True):
         self.scheduler = Scheduler(Random(0))
         network = Network(self.scheduler, Random(0))
         settings = SETTINGS | {name: str(value) for name, value in dict(settings).items()}
         self.cluster = Cluster(self.scheduler, network, Random, brokers, settings, lateness_us=1)
         self.cluster.on_node_failure = lambda node, reason: self.scheduler.problems.append(repr(reason))
-        if brokers > 1:
+        if brokers > 1 and has_controller:
             self.cluster.add_controllers(1)
         self.node, self.other = self.cluster.brokers[0], self.cluster.brokers[-1]
         loop = HostLoop(self.scheduler, "client", random=Random(0))

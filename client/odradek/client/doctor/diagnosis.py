@@ -4,22 +4,25 @@ A finding is critical where something does not work now, a warning where it work
 should only know. Each says what is wrong and what to do.
 
 A finding names the alert of deploy/monitoring/alerts.yaml that has the same condition, if there is one. Advice has
-commands in backquotes, which the console offers to copy: a name that a client chose gets there only by `_command`."""
+commands in backquotes, which the console offers to copy: a name that a client chose gets there only by `command_for`.
+
+The rules about disks and queues are in `disk_rules` and `queue_rules`."""
 
 from __future__ import annotations
 
-import shlex
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain, pairwise
 from typing import TYPE_CHECKING, Final
 
-from odradek.client.doctor.facts import DoctorFinding, Facts, GroupSample, Severity
-from odradek.client.quantities import format_duration_ms, format_size
+from odradek.client.doctor.disk_rules import filling_disks, refusing_disks, slow_fsyncs
+from odradek.client.doctor.facts import DoctorFinding, Facts, GroupSample, Severity, command_for
+from odradek.client.doctor.queue_rules import NEWS_MS, queue_findings
+from odradek.client.quantities import format_duration_ms
 from odradek.client.wording import counted, few, printable
 from odradek.common.addresses import format_address, is_loopback, is_wildcard, split_address
 from odradek.common.slices import Steps, finish
-from odradek.proto.amqp.names import EXPIRY_ARGUMENTS, PREFIXES
+from odradek.proto.amqp.names import PREFIXES
 
 if TYPE_CHECKING:
     from odradek.client.descriptions import NodeStatus
@@ -28,21 +31,18 @@ SEVERITIES: Final[tuple[Severity, ...]] = ("critical", "warning", "note")
 
 #: A voter counts as down if the quorum leader has had no contact with it for longer than this.
 VOTER_SILENT_MS: Final = 5_000
-SLOW_FSYNC_MS: Final = 20.0
-VERY_SLOW_FSYNC_MS: Final = 100.0
 CLOCK_SKEW_MS: Final = 500
 CLOCK_SKEW_CRITICAL_MS: Final = 30_000
-LITTLE_SPACE: Final = 0.10
-NO_SPACE: Final = 0.03
 #: A group that rebalances this often while it is watched gets a warning.
 FLAPS: Final = 2
 #: So does one whose last five rebalances, all that a coordinator keeps, are this recent, and show as many returns.
 RECENT_MS: Final = 60_000
 #: So does one that waits this long for a member. A few heartbeat intervals are normal.
 LONG_WAIT_MS: Final = 30_000
-#: The age of a group's first unread record, and of a queue's oldest ready message, from which they are reported.
+#: The age of a group's first unread record from which it is reported.
 GROUP_BEHIND_MS: Final = 15 * 60_000
-QUEUE_BEHIND_MS: Final = 10 * 60_000
+#: A transaction gets a note when it is this old, and a warning when it has exceeded its timeout by as much.
+LONG_TRANSACTION_MS: Final = 60_000
 
 CERTIFICATE_ALERT: Final = "OdradekCertificateExpires"
 AFTER_LOSS: Final = (
@@ -65,8 +65,10 @@ def diagnose_in_steps(facts: Facts) -> Steps[list[DoctorFinding]]:
     again = "Run `odradek doctor` again when the node can be reached, as a user who may see this."
     found: dict[Severity, list[DoctorFinding]] = {severity: [] for severity in SEVERITIES}
     for finding in chain(
+        refusing_disks(facts),  # first, because they cause many of the others
         _nodes(facts),
         _quorum(facts),
+        _shards(facts),
         outdated_settings(facts.statuses, {one.node_id for one in facts.statuses if one.is_voter}),
         _listeners(facts),
         _partitions(facts),
@@ -75,9 +77,10 @@ def diagnose_in_steps(facts: Facts) -> Steps[list[DoctorFinding]]:
         _groups(facts),
         _lags(facts),
         _queues(facts),
-        _log_dirs(facts),
+        _transactions(facts),
+        filling_disks(facts),
         _storage(facts),
-        _fsync(facts),
+        slow_fsyncs(facts),
         _clocks(facts),
         _cores(facts),
         facts.security,
@@ -89,11 +92,10 @@ def diagnose_in_steps(facts: Facts) -> Steps[list[DoctorFinding]]:
     return list(chain(*found.values()))
 
 
-def _command(words: str, group_id: str) -> str:
-    """Return a command for a group in backquotes. An id that quoting cannot make safe there is left to the user."""
-    if "`" in group_id or "\\" in group_id or not group_id.isprintable():  # fish obeys backslashes in quotes
-        return f"`odradek {words} GROUP`"
-    return f"`odradek {words} {'-- ' if group_id.startswith('-') else ''}{shlex.quote(group_id)}`"
+def node_failures(facts: Facts) -> list[DoctorFinding]:
+    """Return the findings for which a running node refuses writes: its disks, and certificates that have expired."""
+    expired = (one for one in facts.security if one.check == "certificate" and one.severity == "critical")
+    return [*refusing_disks(facts), *expired]
 
 
 def tls_failure(subject: str, message: str) -> DoctorFinding:
@@ -184,6 +186,18 @@ def _quorum(facts: Facts) -> Iterator[DoctorFinding]:
             "note", "quorum", "metadata quorum",
             f"There are {count} voters, and no more of them may fail than of {count - 1}.",
             "Use an odd number of voters.",
+        )  # fmt: skip
+
+
+def _shards(facts: Facts) -> Iterator[DoctorFinding]:
+    if facts.leaderless_shards:
+        yield DoctorFinding(
+            "critical", "shard", few([f"shard {one}" for one in facts.leaderless_shards]),
+            f"No node leads {counted(len(facts.leaderless_shards), 'coordinator shard')}: the groups, queues and"
+            " transactions there cannot go on.",
+            "An election takes a few seconds. If this stays, start the voters that are down, and read the logs of the"
+            " others.",
+            "OdradekShardWithoutLeader",
         )  # fmt: skip
 
 
@@ -462,7 +476,7 @@ def _groups(facts: Facts) -> _Found:
             yield DoctorFinding(
                 "warning", "group", name,
                 f"Streams group {name} gets no tasks: topics are missing, or have the wrong number of partitions.",
-                f"{_command('group describe', group_id)} lists its source topics. The application's log names the"
+                f"{command_for('group describe', group_id)} lists its source topics. The application's log names the"
                 " cause.",
             )  # fmt: skip
     if facts.skipped_groups:
@@ -508,7 +522,7 @@ def _lags(facts: Facts) -> _Found:
                 f" {format_duration_ms(one.uncertain_behind_ms)} old. The node cannot tell whether its consumers"
                 f" {'hang' if is_running else 'stopped before them'}, or began at the end.",
                 "With auto.offset.reset=latest they need not read these records. Otherwise see why they commit"
-                f" nothing: {_command('group describe', one.group_id)} lists the partitions and their members.",
+                f" nothing: {command_for('group describe', one.group_id)} lists the partitions and their members.",
                 "OdradekGroupStalled",
             )  # fmt: skip
         if one.behind_ms < GROUP_BEHIND_MS:
@@ -518,9 +532,9 @@ def _lags(facts: Facts) -> _Found:
             "warning" if is_running else "note", "lag", name,
             f"Group {name} has a lag of {lag} in {one.topic}, and its first unread record is"
             f" {format_duration_ms(one.behind_ms)} old.",
-            f"{_command('group describe', one.group_id)} names the member of each partition: see whether it hangs,"
+            f"{command_for('group describe', one.group_id)} names the member of each partition: see whether it hangs,"
             " fails or is too slow." if is_running else
-            f"Start its consumers. If they are gone for good, {_command('group delete', one.group_id)} removes it.",
+            f"Start its consumers. If they are gone for good, {command_for('group delete', one.group_id)} removes it.",
             "OdradekGroupStalled",
         )  # fmt: skip
 
@@ -528,57 +542,38 @@ def _lags(facts: Facts) -> _Found:
 def _queues(facts: Facts) -> _Found:
     for queue in facts.queues:
         yield None
-        name, counts = printable(queue.name), queue.counts
-        is_expiring = queue.amqp and not EXPIRY_ARGUMENTS.isdisjoint(queue.amqp.arguments)
-        if counts.oldest_ready_age_ms > QUEUE_BEHIND_MS and (queue.workers or not is_expiring):
-            yield DoctorFinding(
-                "warning", "queue", name,
-                f"A message of queue {name} has waited {format_duration_ms(counts.oldest_ready_age_ms)} for a worker"
-                f" (ready: {counts.ready}, workers: {len(queue.workers)}).",
-                "Start more workers, or see why they are slow." if queue.workers else "Start its workers.",
-                "OdradekQueueBacklog",
-            )  # fmt: skip
-        if stuck := [one for one in queue.partitions if one.counts.dead_pending and one.dead_letter_error]:
-            yield DoctorFinding(
-                "warning", "queue", name,
-                f"Queue {name} cannot write its dead letters: {printable(stuck[0].dead_letter_error)}"
-                f" (waiting: {counts.dead_pending}).",
-                "Repair the queues behind its dead-letter exchange, and let the user who declared it write to them."
-                if queue.amqp else "Create or repair its dead-letter topic. The letters are then written.",
-                "OdradekDeadLettersStuck",
-            )  # fmt: skip
-        elif problem := max((one.dead_letter_error for one in queue.partitions), default=""):
-            yield DoctorFinding(
-                "warning", "queue", name, f"Queue {name} has a problem: {printable(problem)}.",
-                f"{_command('queue describe', queue.name)} lists all its problems.",
-            )  # fmt: skip
-        if held := sorted({one.topic for one in queue.partitions if one.counts.held_bytes}):
-            yield DoctorFinding(
-                "warning", "queue", name,
-                f"Queue {name} holds back the retention of {few(held)}: its unfinished or dead messages keep"
-                f" {format_size(counts.held_bytes)} that are older than retention.ms.",
-                "Let workers finish them, or purge or delete the queue. The topic's retention.bytes sets a limit.",
-                "OdradekQueueHoldsRetention",
-            )  # fmt: skip
-        if counts.lost:
-            yield DoctorFinding(
-                "note", "queue", name,
-                f"Unfinished messages or dead letters of queue {name} were deleted ({counts.lost} so far).",
-                "Leave retention.ms and retention.bytes of its topic at -1, and do not trim it." if queue.amqp else
-                "Raise retention.bytes of its topic and retention.ms of its dead-letter topic, or start more workers.",
-                "OdradekQueueLostMessages",
-            )  # fmt: skip
+        yield from queue_findings(queue, facts.now_ms)
+    for topic in facts.growing_letter_topics:
+        yield DoctorFinding(
+            "warning", "dead-letters", topic,
+            f"Consumers have written dead letters to topic {topic} within the last {format_duration_ms(NEWS_MS)}.",
+            f"Their headers have the reasons. Then {command_for('topic redrive', topic)} publishes them again.",
+            "OdradekDeadLetterTopicGrows",
+        )  # fmt: skip
+
+
+def _transactions(facts: Facts) -> _Found:
+    """Find transactions that hold up consumers. One that its coordinator will still abort in time is only a note."""
+    for one in facts.transactions:
+        yield None
+        name = printable(one.transactional_id)
+        age_ms = facts.now_ms - one.start_time_ms
+        problem = (
+            f"Transaction {name} has been unfinished for {format_duration_ms(age_ms)}, with a timeout of"
+            f" {format_duration_ms(one.timeout_ms)}: consumers with read_committed cannot read past it."
+        )
+        if age_ms - one.timeout_ms > LONG_TRANSACTION_MS:
+            describe = command_for("transaction describe", one.transactional_id, "ID")
+            advice = f"{describe} lists its partitions. It ends when all of them take writes."
+            yield DoctorFinding("warning", "transaction", name, problem, advice, "OdradekTransactionHangs")
+        elif age_ms > LONG_TRANSACTION_MS:
+            abort = command_for("transaction abort", one.transactional_id, "ID")
+            advice = f"If its producer is gone, {abort} ends it."
+            yield DoctorFinding("note", "transaction", name, problem, advice)
 
 
 def _storage(facts: Facts) -> Iterator[DoctorFinding]:
     for node in facts.storage:
-        for path, reason in node.unwritable.items():
-            yield DoctorFinding(
-                "critical", "disk", f"node {node.node_id} {path}",
-                f"The log directory {path} of node {node.node_id} takes no writes: {reason}.",
-                "Make room on its disk, or see why that hangs. The node needs no restart.",
-                "OdradekDiskTakesNoWrites",
-            )  # fmt: skip
         if node.uncompacted:
             yield DoctorFinding(
                 "warning", "compaction", f"node {node.node_id}",
@@ -595,41 +590,6 @@ def _storage(facts: Facts) -> Iterator[DoctorFinding]:
                 "In the node's environment, run `pip install --force-reinstall --only-binary :all: google-crc32c`, and"
                 " restart the node. If there is no wheel, use a Python and a platform that have one.",
             )  # fmt: skip
-
-
-def _log_dirs(facts: Facts) -> Iterator[DoctorFinding]:
-    for node_id, log_dir in facts.log_dirs:
-        subject = f"node {node_id} {log_dir.path}"
-        if log_dir.error:
-            yield DoctorFinding(
-                "critical", "disk", subject,
-                f"The log directory {log_dir.path} of node {node_id} is offline: {log_dir.error}.",
-                "Replace the disk or repair the file system, then restart the node.",
-                "OdradekDiskFailed",
-            )  # fmt: skip
-        elif log_dir.total_bytes > 0 and log_dir.usable_bytes < LITTLE_SPACE * log_dir.total_bytes:
-            yield DoctorFinding(
-                "critical" if log_dir.usable_bytes < NO_SPACE * log_dir.total_bytes else "warning", "disk", subject,
-                f"{format_size(log_dir.usable_bytes)} of {format_size(log_dir.total_bytes)} are left in"
-                f" {log_dir.path} of node {node_id}.",
-                "Lower retention.ms or retention.bytes of large topics (`odradek cluster logdirs`), move partitions"
-                " away, or add disk space.",
-                "OdradekDiskSpaceLow",
-            )  # fmt: skip
-
-
-def _fsync(facts: Facts) -> Iterator[DoctorFinding]:
-    if not facts.fsync_ms:
-        return
-    took = sorted(facts.fsync_ms)
-    median, slowest = took[len(took) // 2], took[-1]
-    if median >= SLOW_FSYNC_MS or slowest >= 10 * VERY_SLOW_FSYNC_MS:
-        yield DoctorFinding(
-            "critical" if median >= VERY_SLOW_FSYNC_MS else "warning", "fsync", facts.fsync_path,
-            f"The disk of {facts.fsync_path} takes {median:.1f} ms for an fsync (slowest {slowest:.0f} ms): every"
-            " record that is acknowledged waits for one.",
-            "Use a local SSD or NVMe disk, not a network or overlay file system, and keep other writers off it.",
-        )  # fmt: skip
 
 
 def _cores(facts: Facts) -> Iterator[DoctorFinding]:

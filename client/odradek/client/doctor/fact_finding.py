@@ -17,10 +17,11 @@ from typing import Final, TypeVar
 
 from odradek.client.admin import Admin
 from odradek.client.backup.settings import RESTORE_ID, is_migrating
-from odradek.client.descriptions import Cluster, ConfigResource, Group, LogDir, QuorumVoter
-from odradek.client.doctor.diagnosis import CERTIFICATE_ALERT, RECENT_MS
+from odradek.client.descriptions import Cluster, ConfigResource, Group, LogDir, QuorumProbe, QuorumVoter
+from odradek.client.doctor.diagnosis import CERTIFICATE_ALERT, RECENT_MS, VOTER_SILENT_MS
 from odradek.client.doctor.facts import DoctorFinding, Facts, GroupSample, LagFact, PartitionFact, StorageFact
 from odradek.client.doctor.placement import all_of, partition_facts
+from odradek.client.doctor.queue_rules import NEWS_MS
 from odradek.client.errors import (
     CallTimeoutError,
     NodeUnavailableError,
@@ -29,7 +30,9 @@ from odradek.client.errors import (
     UnknownTopicError,
 )
 from odradek.client.queue_descriptions import Queue
-from odradek.common.slices import collect, run
+from odradek.client.records import Position
+from odradek.common.slices import Steps, collect, run
+from odradek.v1.log_service_pb2 import ListOffsetsRequest
 
 T = TypeVar("T")
 
@@ -42,6 +45,12 @@ _HTTP_ACCESS: Final = "odradek.http.access"
 _HTTP_OF_0_3: Final = "release 0.3.0, whose HTTP listener may hand out records unless odradek.http.api=off"
 """That release has the API in a cluster of any age, and does not report who may use it."""
 _CALLS_AT_ONCE: Final = 16
+_PROBES: Final = 3
+"""The quorum is probed several times, because a coordinator shard is briefly leaderless when its leader changes."""
+_PROBE_PAUSE_S: Final = 0.25
+_LETTER_SUFFIX: Final = ".dlq"
+"""That of `patterns/dead_letters`."""
+_UNFINISHED: Final = ("ongoing", "prepare_commit", "prepare_abort")
 
 
 async def find_facts(admin: Admin, cluster: Cluster, watch_ms: int = 0, groups: Sequence[str] = ()) -> Facts:
@@ -50,12 +59,42 @@ async def find_facts(admin: Admin, cluster: Cluster, watch_ms: int = 0, groups: 
     await asyncio.gather(
         *(finder.of_broker(node.node_id) for node in cluster.nodes if node.alive),
         finder.of_voters(),
+        finder.of_shards(),
         finder.of_roles(),
         finder.of_topics(),
         finder.of_groups(watch_ms, groups),
         finder.of_queues(),
+        finder.of_transactions(),
     )
     return finder.facts()
+
+
+async def find_node_facts(admin: Admin, node_id: int, *, is_broker: bool) -> Facts:
+    """Collect only what `diagnosis.node_failures` needs, of one node. Raises OdradekError."""
+    security = await _security(admin, node_id)
+    storage = await _storage(admin, node_id)
+    log_dirs = await all_of(admin.list_log_dirs(node_id, omit_partitions=True)) if is_broker else []
+    return Facts(
+        log_dirs=tuple((node_id, one) for one in log_dirs),
+        storage=() if storage is None else (storage,),
+        security=tuple(security),
+    )
+
+
+async def probe_quorum(admin: Admin) -> QuorumProbe:
+    """Probe the voters, and again while all of them answer but a Raft group lacks its leader or has a voter behind."""
+    probe = await admin.probe_quorum()
+    for _ in range(_PROBES - 1):
+        if probe.unreachable_voters or _is_settled(probe):
+            break
+        await asyncio.sleep(_PROBE_PAUSE_S)
+        probe = await admin.probe_quorum()
+    return probe
+
+
+def _is_settled(probe: QuorumProbe) -> bool:
+    shards = (one.leader_id >= 0 and set(one.current_voters) == set(one.voters) for one in probe.shards)
+    return all(one.current for one in probe.quorum.voters) and all(shards)
 
 
 class _FactFinder:
@@ -64,7 +103,7 @@ class _FactFinder:
     def __init__(self, admin: Admin, cluster: Cluster) -> None:
         self._admin = admin
         self._cluster = cluster
-        self._facts = Facts(controller_id=cluster.controller_id, nodes=cluster.nodes)
+        self._facts = Facts(now_ms=cluster.time_ms, controller_id=cluster.controller_id, nodes=cluster.nodes)
         self._log_dirs: list[tuple[int, LogDir]] = []
         self._storage: list[StorageFact] = []
         self._security: dict[int, list[DoctorFinding]] = {}
@@ -116,8 +155,16 @@ class _FactFinder:
         voters = await self._asked("the quorum", _voters(self._admin), ())
         self._facts = replace(self._facts, voters=voters)
         brokers = {node.node_id for node in self._cluster.nodes if node.alive}
-        others = (one.node_id for one in voters or () if one.current and one.node_id not in brokers)
-        await asyncio.gather(*map(self._of_node, others))
+        # A voter whose disk takes no writes is not current, but the leader hears it.
+        heard = (one.node_id for one in voters or () if 0 <= one.last_heard_ms <= VOTER_SILENT_MS)
+        await asyncio.gather(*(self._of_node(one) for one in heard if one not in brokers))
+
+    async def of_shards(self) -> None:
+        with suppress(OdradekError):  # `of_voters` meets the same error, and the user is told of it
+            probe = await probe_quorum(self._admin)
+            if probe.quorum.leader_id >= 0:
+                leaderless = tuple(one.shard for one in probe.shards if one.leader_id < 0)
+                self._facts = replace(self._facts, leaderless_shards=leaderless)
 
     async def of_roles(self) -> None:
         statuses = await self._asked("the settings of the controllers", self._admin.list_nodes(), [])
@@ -126,7 +173,11 @@ class _FactFinder:
 
     async def of_topics(self) -> None:
         partitions, restoring = await self._asked("the partitions", _partitions(self._admin), ((), ()))
-        self._facts = replace(self._facts, partitions=partitions, restoring=restoring)
+        search = _with_new_letters(self._admin, partitions, self._cluster.time_ms - NEWS_MS)
+        growing = await self._asked("the dead-letter topics", search, ())
+        self._facts = replace(
+            self._facts, partitions=partitions, restoring=restoring, growing_letter_topics=growing
+        )
 
     async def of_groups(self, watch_ms: int, only: Sequence[str]) -> None:
         names = only or await self._asked("the groups", _group_names(self._admin), [])
@@ -143,6 +194,11 @@ class _FactFinder:
     async def of_queues(self) -> None:
         queues = await self._asked("the queues", _queues(self._admin), ())
         self._facts = replace(self._facts, queues=queues)
+
+    async def of_transactions(self) -> None:
+        listing = all_of(self._admin.list_transactions(_UNFINISHED))
+        transactions = await self._asked("the transactions", listing, [])
+        self._facts = replace(self._facts, transactions=tuple(transactions))
 
 
 async def _security(admin: Admin, node_id: int) -> list[DoctorFinding]:
@@ -173,7 +229,13 @@ async def _storage(admin: Admin, node_id: int) -> StorageFact | None:
     found = json.loads(await _report(admin, node_id, _STORAGE_PROBLEMS) or "{}")
     if not found:
         return None
-    return StorageFact(node_id, found["unwritable"], found["uncompacted"], found.get("crc") == "python")
+    return StorageFact(
+        node_id,
+        found["unwritable"],
+        found["uncompacted"],
+        has_slow_crc=found.get("crc") == "python",
+        unwritable_raft=found.get("unwritable_raft", {}),
+    )
 
 
 async def _lags(admin: Admin, samples: Iterable[GroupSample]) -> tuple[LagFact, ...]:
@@ -232,6 +294,29 @@ async def _partitions(admin: Admin) -> tuple[tuple[PartitionFact, ...], tuple[st
         topics = await _for_each([one.name for one in topics], admin.get_topic)
     return partitions, tuple(
         one.name for one in topics if RESTORE_ID in one.configs and not is_migrating(one.configs)
+    )
+
+
+async def _with_new_letters(
+    admin: Admin, partitions: Iterable[PartitionFact], since_ms: int
+) -> tuple[str, ...]:
+    """Return the dead-letter topics of consumer groups that have a record from `since_ms` on."""
+    request = ListOffsetsRequest(ask_leaders=True)
+    position = Position.at_time(max(since_ms, 0)).to_proto()
+
+    def add_partitions() -> Steps[None]:
+        for one in partitions:
+            if one.topic.endswith(_LETTER_SUFFIX) and one.leader_id >= 0:
+                request.partitions.add(topic=one.topic, partition=one.partition, position=position)
+            yield
+
+    await run(add_partitions())
+    if not request.partitions:
+        return ()
+    # `Admin.list_offsets` dials the leaders, which the console cannot do, and retries for a leader that is down.
+    answer = await admin._call(request)
+    return tuple(
+        sorted({one.topic for one in answer.partitions if not one.HasField("error") and one.offset >= 0})
     )
 
 

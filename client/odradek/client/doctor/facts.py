@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
 if TYPE_CHECKING:
-    from odradek.client.descriptions import ClusterNode, LogDir, NodeStatus, QuorumVoter
+    from odradek.client.descriptions import ClusterNode, LogDir, NodeStatus, QuorumVoter, Transaction
     from odradek.client.queue_descriptions import Queue
 
 Severity = Literal["critical", "warning", "note"]
@@ -28,6 +29,13 @@ class DoctorFinding:
     def manual(self) -> str:
         """The section of the manual about the finding's alert, or "" without one."""
         return self.alert and f"docs/operate/alerts.md#{self.alert.lower()}"
+
+
+def command_for(words: str, name: str, placeholder: str = "GROUP") -> str:
+    """Return a command in backquotes, for advice. A name that quoting cannot make safe there is left to the user."""
+    if "`" in name or "\\" in name or not name.isprintable():  # fish obeys backslashes in quotes
+        return f"`odradek {words} {placeholder}`"
+    return f"`odradek {words} {'-- ' if name.startswith('-') else ''}{shlex.quote(name)}`"
 
 
 @dataclass(frozen=True)
@@ -108,6 +116,8 @@ class StorageFact:
     uncompacted: Sequence[str]
     #: Whether google-crc32c runs without its C extension there.
     has_slow_crc: bool = False
+    #: Why the Raft log takes no writes, by its path.
+    unwritable_raft: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -125,6 +135,8 @@ class Facts:
 
     #: The server address that the command used. It shows whether the cluster is on this machine.
     server: str = "localhost:50051"
+    #: The time on the node that answered first.
+    now_ms: int = 0
     controller_id: int = -1
     nodes: tuple[ClusterNode, ...] = ()
     listeners: tuple[DialedListener, ...] = ()
@@ -133,6 +145,8 @@ class Facts:
     restoring: tuple[str, ...] = ()
     #: None: no leader of the quorum has answered.
     voters: tuple[QuorumVoter, ...] | None = ()
+    #: The coordinator shards that have no leader although the metadata quorum has one.
+    leaderless_shards: tuple[int, ...] = ()
     #: What brokers and controllers tell of their roles and settings.
     statuses: tuple[NodeStatus, ...] = ()
     #: The samples of all groups, oldest first.
@@ -142,6 +156,10 @@ class Facts:
     skipped_groups: tuple[str, ...] = ()
     lags: tuple[LagFact, ...] = ()
     queues: tuple[Queue, ...] = ()
+    #: The dead-letter topics of consumer groups that have a record of the last `queue_rules.NEWS_MS`.
+    growing_letter_topics: tuple[str, ...] = ()
+    #: The transactions that are open, or whose markers are not all written.
+    transactions: tuple[Transaction, ...] = ()
     #: Each with the id of its node.
     log_dirs: tuple[tuple[int, LogDir], ...] = ()
     storage: tuple[StorageFact, ...] = ()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from odradek.client.admin import Admin
@@ -18,15 +19,15 @@ from odradek.client.cli.cluster.stop_impact import (
 from odradek.client.cli.main import complain, open_admin, show
 from odradek.client.cli.output.rendering import properties
 from odradek.client.descriptions import Cluster, QuorumProbe
-from odradek.client.doctor.diagnosis import VOTER_SILENT_MS
-from odradek.client.doctor.facts import PartitionFact
+from odradek.client.doctor.diagnosis import VOTER_SILENT_MS, node_failures
+from odradek.client.doctor.fact_finding import find_node_facts, probe_quorum
+from odradek.client.doctor.facts import DoctorFinding, PartitionFact
 from odradek.client.doctor.placement import partition_facts
-from odradek.client.errors import AccessDeniedError, CallTimeoutError, NodeUnavailableError
+from odradek.client.errors import AccessDeniedError, CallTimeoutError, NodeUnavailableError, OdradekError
 from odradek.client.wording import few
 
 _QUORUM_TIMEOUT_S: Final = 10.0
-#: The quorum is probed several times, because a coordinator shard is briefly leaderless when its leader changes.
-_PROBES, _PROBE_PAUSE_S = 3, 0.25
+_NODE_TIMEOUT_S: Final = 6.0
 
 
 class _Voters(NamedTuple):
@@ -36,52 +37,111 @@ class _Voters(NamedTuple):
     down: set[int]
 
 
+@dataclass
+class ClusterHealth:
+    """What the command has found out about a cluster, and what follows from that."""
+
+    cluster: Cluster
+    groups: list[RaftGroupFact] = field(default_factory=list)
+    #: The nodes that do not answer, although they may not be fenced yet.
+    silent: set[int] = field(default_factory=set)
+    #: None if the user may not see all of them. `denial` then says why.
+    partitions: tuple[PartitionFact, ...] | None = None
+    denial: AccessDeniedError | None = None
+    #: By node id, why a running node refuses writes.
+    failures: dict[int, list[DoctorFinding]] = field(default_factory=dict)
+    #: Why the disks and certificates of a node that answers could not be checked.
+    unchecked: str = ""
+
+    @property
+    def nodes(self) -> list[int]:
+        brokers = {node.node_id for node in self.cluster.nodes}
+        return sorted(brokers.union(*(one.voters for one in self.groups)))
+
+    @property
+    def down(self) -> list[int]:
+        return sorted(self.silent | {node.node_id for node in self.cluster.nodes if not node.alive})
+
+    def impact(self, node_id: int) -> StopImpact:
+        same_host = next((one.same_host_ids for one in self.cluster.nodes if one.node_id == node_id), ())
+        return impact_of(node_id, self.down, self.groups, self.partitions or (), same_host, self.failures)
+
+    def report(self) -> dict[str, Any]:
+        """Return the fields that the command prints."""
+        down = self.down
+        lagging = lagging_voters(self.groups, down)
+        leaderless = [one.name for one in self.groups if not one.current]
+        counts = cluster_counts(self.cluster)
+        bad_partitions = [counts[name] for name in counts if name.endswith("_partitions")]
+        is_troubled = any([down, lagging, leaderless, self.failures, *bad_partitions])
+        spare = [node for node in self.nodes if not any(self.impact(node))]
+        is_known = self.partitions is not None
+        return {
+            "healthy": self.cluster.controller_id >= 0 and not is_troubled,
+            "nodes_down": down,
+            "nodes_refusing_writes": sorted(self.failures),
+            "controllers_lagging": lagging,
+            "quorums_without_leader": leaderless,
+            "any_node_may_stop": spare == self.nodes if is_known else None,
+            "nodes_that_may_stop": [node for node in spare if node not in down] if is_known else None,
+            **counts,
+        }
+
+
 async def health(options: argparse.Namespace) -> int:
-    voters, partitions = _Voters([], set()), None
     async with open_admin(options) as admin:
-        cluster = await admin.get_cluster()
-        try:
-            voters = await _voters(admin)
-            cluster = await admin.get_cluster()  # the voters may have elected a leader meanwhile
-            partitions = await _partitions(admin, cluster)
-        except AccessDeniedError as error:
-            if options.without is not None:
-                raise
-            # Still print the counts from GetCluster: they need no permission, and scripts rely on that.
-            unknown = "which nodes may stop" if voters.groups else "whether all controllers run"
-            complain(f"cannot tell {unknown}: {error.message or error.reason}")
-    groups = voters.groups
-    nodes = sorted({node.node_id for node in cluster.nodes}.union(*(one.voters for one in groups)))
-    down = sorted(voters.down | {node.node_id for node in cluster.nodes if not node.alive})
-    lagging, leaderless = lagging_voters(groups, down), [one.name for one in groups if not one.current]
-    counts = cluster_counts(cluster)
-    troubles = [down, lagging, leaderless, *(counts[name] for name in counts if name.endswith("_partitions"))]
-    same_host = {node.node_id: node.same_host_ids for node in cluster.nodes}
-
-    def impact(node: int) -> StopImpact:
-        return impact_of(node, down, groups, partitions or (), same_host.get(node, ()))
-
-    impacts = {node: impact(node) for node in nodes}
-    may_stop = [node for node in nodes if node not in down and not any(impacts[node])]
-    data: dict[str, Any] = {
-        "healthy": cluster.controller_id >= 0 and not any(troubles),
-        "nodes_down": down,
-        "controllers_lagging": lagging,
-        "quorums_without_leader": leaderless,
-        "any_node_may_stop": None if partitions is None else not any(map(any, impacts.values())),
-        "nodes_that_may_stop": None if partitions is None else may_stop,
-        **counts,
-    }
+        found = await check_health(admin)
+    if (denial := found.denial) is not None:
+        if options.without is not None:
+            raise denial
+        # Still print the counts from GetCluster: they need no permission, and scripts rely on that.
+        unknown = "which nodes may stop" if found.groups else "whether all controllers run"
+        complain(f"cannot tell {unknown}: {denial.message or denial.reason}")
+    if found.unchecked:
+        complain(f"cannot tell whether all nodes take writes: {found.unchecked}")
+    for node_id, failures in sorted(found.failures.items()):
+        for one in failures:
+            complain(f"node {node_id}: {one.problem}")
+    data = found.report()
     if options.without is None:
         show(options, data, [properties(data)])
         return exits.OK if data["healthy"] else exits.FAILED
     # While the metadata quorum has no leader, a controller-only node may be missing from the list.
-    if options.without not in nodes and METADATA not in leaderless:
-        known = ", ".join(map(str, nodes))
+    if options.without not in found.nodes and METADATA not in data["quorums_without_leader"]:
+        known = ", ".join(map(str, found.nodes))
         raise exits.CommandError(
             f"there is no node {options.without}: the nodes are {known}", exits.NOT_FOUND
         )
-    return _show_impact(options, data, impact(options.without))
+    return _show_impact(options, data, found.impact(options.without))
+
+
+async def check_health(admin: Admin) -> ClusterHealth:
+    """Ask the cluster for all that the user may see. Raises OdradekError if even GetCluster fails."""
+    found = ClusterHealth(await admin.get_cluster())
+    try:
+        found.groups, found.silent = await _voters(admin)
+        found.cluster = await admin.get_cluster()  # the voters may have elected a leader meanwhile
+        found.partitions = await _partitions(admin, found.cluster)
+    except AccessDeniedError as error:
+        found.denial = error
+    running = [node for node in found.nodes if node not in found.down]
+    await asyncio.gather(*(_check_node(admin, node, found) for node in running))
+    return found
+
+
+async def _check_node(admin: Admin, node_id: int, found: ClusterHealth) -> None:
+    is_broker = any(node.node_id == node_id for node in found.cluster.nodes)
+    try:
+        async with asyncio.timeout(_NODE_TIMEOUT_S):
+            facts = await find_node_facts(admin, node_id, is_broker=is_broker)
+    except (NodeUnavailableError, CallTimeoutError, TimeoutError):
+        if is_broker:  # a controller has just answered the probe, and its release may not serve these calls
+            found.silent.add(node_id)
+    except OdradekError as error:
+        found.unchecked = error.message or error.reason
+    else:
+        if failures := node_failures(facts):
+            found.failures[node_id] = failures
 
 
 def cluster_counts(cluster: Cluster) -> dict[str, Any]:
@@ -108,15 +168,9 @@ def _show_impact(options: argparse.Namespace, data: dict[str, Any], impact: Stop
 async def _voters(admin: Admin) -> _Voters:
     try:
         async with asyncio.timeout(_QUORUM_TIMEOUT_S):
-            found = _voters_of(await admin.probe_quorum())
-            for _ in range(_PROBES - 1):
-                if found.down or all(one.current and one.current == one.voters for one in found.groups):
-                    break
-                await asyncio.sleep(_PROBE_PAUSE_S)
-                found = _voters_of(await admin.probe_quorum())
+            return _voters_of(await probe_quorum(admin))
     except (NodeUnavailableError, CallTimeoutError, TimeoutError):
         return _Voters([RaftGroupFact(METADATA)], set())
-    return found
 
 
 def _voters_of(probe: QuorumProbe) -> _Voters:

@@ -32,21 +32,28 @@ def impact_of(
     groups: Iterable[RaftGroupFact],
     partitions: Iterable[PartitionFact],
     same_host: Collection[int] = (),
+    unwritable: Collection[int] = (),
 ) -> StopImpact:
     """Find the Raft groups that lose their majority if `node` stops, and its partitions that go offline or below
     min.insync.replicas. Replicas and voters that are still catching up do not count as available. The other processes
-    of its host, `same_host`, stop with it."""
+    of its host, `same_host`, stop with it.
+
+    The replicas on the `unwritable` nodes, whose disks are full or hang, cannot stand in for those of a node that takes
+    writes. They do for one that is unwritable too, so that full nodes can be stopped in turn to get larger disks. No
+    partition waits for such a node to catch up."""
     stopped = {node, *same_host}
     gone = {*stopped, *down}
+    takes_writes = stopped.isdisjoint(unwritable)
+    useless = set(unwritable) if takes_writes else set()
     impact = StopImpact(
         [one.name for one in groups if 2 * len(set(one.current) - gone) <= len(one.voters)], [], []
     )
     for one in partitions:
-        if not stopped.isdisjoint(one.replicas):
-            left = len(set(one.in_sync_replicas) - gone)
+        if not stopped.isdisjoint(one.replicas if takes_writes else one.in_sync_replicas):
+            left = set(one.in_sync_replicas) - gone
             if not left or one.leader_id < 0:
                 impact.offline_partitions.append(one.name)
-            elif left < (one.min_in_sync or 1):
+            elif len(left - useless) < (one.min_in_sync or 1):
                 impact.under_min_in_sync_partitions.append(one.name)
     return impact
 

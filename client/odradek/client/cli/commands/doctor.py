@@ -9,7 +9,7 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from odradek.client.cli import exits
+from odradek.client.cli import exits, main
 from odradek.client.cli.main import (
     CommandParser,
     completes,
@@ -30,6 +30,8 @@ if TYPE_CHECKING:
     from odradek.client.descriptions import Cluster, Listener
 
 DIAL_TIMEOUT_S: Final = 3.0
+CALL_TIMEOUT_MS: Final = 6_000
+"""Shorter than for other commands, because a call that waits for a disk that hangs never ends."""
 _FSYNCS: Final = 50
 _FSYNC_BYTES: Final = 4096
 
@@ -38,9 +40,10 @@ _EXAMPLES = """\
   odradek doctor --watch 30s -g billing                  watch one group for longer
   odradek doctor --data /var/lib/odradek -o json         also measure a disk of this machine
 
-The command checks nodes, controllers, advertised addresses, partitions, groups, queues, disks,
-clocks and security settings. It detects the same problems as the alert rules that Odradek supplies
-for the monitoring system Prometheus, and warns about topics that cannot survive the loss of a node.
+The command checks nodes, controllers, advertised addresses, partitions, groups, queues,
+transactions, disks, clocks and security settings. It detects the same problems as the alert rules
+that Odradek supplies for the monitoring system Prometheus, and warns about topics that cannot
+survive the loss of a node.
 
 At most 200 groups are examined, starting with groups that are rebalancing or have the most lag. Use
 --group to choose others.
@@ -73,7 +76,7 @@ async def _doctor(options: argparse.Namespace) -> int:
     from odradek.client.errors import AuthenticationError
 
     try:
-        async with open_admin(options) as admin:
+        async with open_admin(options, CALL_TIMEOUT_MS - main.CALL_TIMEOUT_MS) as admin:
             facts = await _collect(admin, servers, options.watch, options.group)
     except AuthenticationError as error:
         if error.reason != "TLS_FAILED":
@@ -124,8 +127,15 @@ def _print(options: argparse.Namespace, facts: Facts, findings: list[DoctorFindi
     looked_at = [f"{what.replace('_', ' ')} {count}" for what, count in _looked_at(facts).items() if count]
     if facts.fsync_ms:
         looked_at[-1] += f" (median {sorted(facts.fsync_ms)[len(facts.fsync_ms) // 2]:.2f} ms)"
-    bad = sum(one.severity != "note" for one in findings)
-    say(f"{f'Problems: {bad}' if bad else 'No problems'}. Looked at: {', '.join(looked_at) or 'TLS'}.")
+    say(f"{_verdict(findings)}. Looked at: {', '.join(looked_at) or 'TLS'}.")
+
+
+def _verdict(findings: list[DoctorFinding]) -> str:
+    if bad := sum(one.severity != "note" for one in findings):
+        return f"Problems: {bad}"
+    if any(one.check == "unknown" for one in findings):
+        return "Not everything could be checked"
+    return "No problems"
 
 
 def _looked_at(facts: Facts) -> dict[str, int]:

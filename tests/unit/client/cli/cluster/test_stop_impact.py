@@ -39,3 +39,17 @@ def test_the_partitions_that_need_a_node():
 def test_the_processes_of_a_host_stop_together():
     partitions = [PartitionFact("single", 0, 1004, (1004,), (1004,), 1)]
     assert impact_of(4, [], [WELL], partitions, same_host=[1004]) == StopImpact([], ["single/0"], [])
+
+
+@pytest.mark.parametrize(
+    ("unwritable", "refusing"), [([5], ["t/0"]), ([5, 6], ["t/0"]), ([4], []), ([4, 5, 6], [])]
+)
+def test_a_full_node_stands_in_only_for_another_full_one(unwritable, refusing):
+    partitions = [PartitionFact("t", 0, 4, (4, 5, 6), (4, 5, 6), 2)]
+    assert impact_of(4, [], [WELL], partitions, unwritable=unwritable) == StopImpact([], [], refusing)
+
+
+def test_no_partition_waits_for_a_full_node_to_catch_up():
+    partitions = [PartitionFact("t", 0, 5, (4, 5, 6), (5,), 2)]
+    assert impact_of(4, [], [WELL], partitions) == StopImpact([], [], ["t/0"])
+    assert impact_of(4, [], [WELL], partitions, unwritable=[4]) == StopImpact([], [], [])

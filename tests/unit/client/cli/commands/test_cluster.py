@@ -5,6 +5,7 @@ import yaml
 
 from odradek.client.cli import exits
 from odradek.common.version import VERSION
+from odradek.storage.log.log_dir import LogDirectory
 from odradek.testing import BrokerThread
 
 
@@ -83,12 +84,20 @@ def test_tasks_on_a_single_node(odradek, command, code, said):
     assert outcome.code == code and said in outcome.out + outcome.err
 
 
+def test_health_says_why_a_node_refuses_writes(odradek, monkeypatch):
+    monkeypatch.setattr(LogDirectory, "unwritable_reason", lambda *_: "its disk hangs")
+    health = odradek("cluster", "health", "-o", "json")
+    assert health.code == exits.FAILED and "of node 1 takes no writes: its disk hangs" in health.err
+    assert json.loads(health.out)["nodes_refusing_writes"] == [1]
+
+
 def test_health_without_permissions_promises_nothing(alone, monkeypatch):
     settings = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
     with BrokerThread(settings=settings, grpc=True) as broker:
         monkeypatch.setenv("ODRADEK_SERVER", broker.grpc_servers)
         health = alone("cluster", "health", "-o", "json")
         assert health.code == exits.OK and "cannot tell whether all controllers run" in health.err
+        assert "cannot tell whether all nodes take writes" in health.err
         assert json.loads(health.out)["nodes_that_may_stop"] is None
         assert alone("cluster", "health", "--without", "1").code == exits.DENIED
         assert alone("cluster", "brokers").out.split()[-1] == VERSION

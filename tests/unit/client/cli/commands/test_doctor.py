@@ -57,6 +57,7 @@ def test_it_says_whether_the_node_has_the_compiled_core(odradek, monkeypatch):
 def test_what_it_is_told_to_look_at_is_not_there(odradek, tmp_path):
     outcome = odradek("doctor", "--watch", "0", "-g", "d-ghost", "-o", "json")
     assert "Could not look at the groups" in outcome.out
+    assert "No problems" not in odradek("doctor", "--watch", "0", "-g", "d-ghost").out
     assert odradek("doctor", "--watch", "0", "--data", str(tmp_path / "none")).code == exits.FAILED
 
 
@@ -110,7 +111,7 @@ def test_it_finds_what_the_alerts_about_consumers_and_logs_find(alone, monkeypat
     monkeypatch.setattr(Compaction, "run", fail)
     monkeypatch.setattr("odradek.node.log_dirs.cleaner._RETRY_MS", 1)
     monkeypatch.setattr("odradek.client.doctor.diagnosis.GROUP_BEHIND_MS", 1)
-    monkeypatch.setattr("odradek.client.doctor.diagnosis.QUEUE_BEHIND_MS", 1)
+    monkeypatch.setattr("odradek.client.doctor.queue_rules.QUEUE_BEHIND_MS", 1)
     settings = {"log.cleaner.backoff.ms": 20}
     with BrokerThread(settings=settings, grpc=True) as broker, broker.producer() as producer:
         monkeypatch.setenv("ODRADEK_SERVER", broker.grpc_servers)
@@ -124,7 +125,8 @@ def test_it_finds_what_the_alerts_about_consumers_and_logs_find(alone, monkeypat
         producer.flush()
         with broker.queue_consumer("mails", credit=1) as consumer:
             consumer.reject(next(consumer), "no")
-        expected = {f"Odradek{name}" for name in ("GroupStalled", "QueueBacklog", "DeadLettersStuck")}
+        names = "GroupStalled", "QueueBacklog", "QueueMessagesFail", "DeadLettersStuck"
+        expected = {f"Odradek{name}" for name in names}
         wait_until(lambda: alerts() == expected | {"OdradekCompactionFails"}, 30, lambda: str(alerts()))
         is_damaged = False
         wait_until(lambda: alerts() == expected, 30, lambda: str(alerts()))

@@ -1,0 +1,63 @@
+"""The rules of `diagnosis` about disks. `odradek cluster health` applies `refusing_disks` too."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from odradek.client.doctor.facts import DoctorFinding, Facts
+from odradek.client.quantities import format_size
+
+SLOW_FSYNC_MS: Final = 20.0
+VERY_SLOW_FSYNC_MS: Final = 100.0
+LITTLE_SPACE: Final = 0.10
+NO_SPACE: Final = 0.03
+
+
+def refusing_disks(facts: Facts) -> Iterator[DoctorFinding]:
+    """Find the log directories and Raft logs that take no writes, because their disk is full, hangs or has failed."""
+    for node_id, log_dir in facts.log_dirs:
+        if log_dir.error:
+            yield DoctorFinding(
+                "critical", "disk", f"node {node_id} {log_dir.path}",
+                f"The log directory {log_dir.path} of node {node_id} is offline: {log_dir.error}.",
+                "Replace the disk or repair the file system, then restart the node.",
+                "OdradekDiskFailed",
+            )  # fmt: skip
+    for node in facts.storage:
+        for what, reasons in ("log directory", node.unwritable), ("Raft log", node.unwritable_raft):
+            for path, reason in reasons.items():
+                yield DoctorFinding(
+                    "critical", "disk", f"node {node.node_id} {path}",
+                    f"The {what} {path} of node {node.node_id} takes no writes: {reason}.",
+                    "Make room on its disk, or see why that hangs. The node needs no restart.",
+                    "OdradekDiskTakesNoWrites",
+                )  # fmt: skip
+
+
+def filling_disks(facts: Facts) -> Iterator[DoctorFinding]:
+    for node_id, log_dir in facts.log_dirs:
+        if log_dir.total_bytes > 0 and log_dir.usable_bytes < LITTLE_SPACE * log_dir.total_bytes:
+            yield DoctorFinding(
+                "critical" if log_dir.usable_bytes < NO_SPACE * log_dir.total_bytes else "warning",
+                "disk", f"node {node_id} {log_dir.path}",
+                f"{format_size(log_dir.usable_bytes)} of {format_size(log_dir.total_bytes)} are left in"
+                f" {log_dir.path} of node {node_id}.",
+                "Lower retention.ms or retention.bytes of large topics (`odradek cluster logdirs`), move partitions"
+                " away, or add disk space.",
+                "OdradekDiskSpaceLow",
+            )  # fmt: skip
+
+
+def slow_fsyncs(facts: Facts) -> Iterator[DoctorFinding]:
+    if not facts.fsync_ms:
+        return
+    took = sorted(facts.fsync_ms)
+    median, slowest = took[len(took) // 2], took[-1]
+    if median >= SLOW_FSYNC_MS or slowest >= 10 * VERY_SLOW_FSYNC_MS:
+        yield DoctorFinding(
+            "critical" if median >= VERY_SLOW_FSYNC_MS else "warning", "fsync", facts.fsync_path,
+            f"The disk of {facts.fsync_path} takes {median:.1f} ms for an fsync (slowest {slowest:.0f} ms): every"
+            " record that is acknowledged waits for one.",
+            "Use a local SSD or NVMe disk, not a network or overlay file system, and keep other writers off it.",
+        )  # fmt: skip

@@ -1,0 +1,134 @@
+"""The rules of `diagnosis` about queues: messages that wait, fail, expire or are lost."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+from odradek.client.doctor.facts import DoctorFinding, command_for
+from odradek.client.quantities import format_duration_ms, format_size
+from odradek.client.wording import counted, few, printable
+from odradek.proto.amqp.names import EXPIRY_ARGUMENTS, PLANNED_EXPIRY_ARGUMENTS
+
+if TYPE_CHECKING:
+    from odradek.client.queue_descriptions import Queue
+
+#: The age of a queue's oldest ready message from which it is reported.
+QUEUE_BEHIND_MS: Final = 10 * 60_000
+#: A message that has failed, expired or been lost is a warning for this long.
+NEWS_MS: Final = 60 * 60_000
+
+
+def queue_findings(queue: Queue, now_ms: int) -> Iterator[DoctorFinding]:
+    """Apply all rules to one queue. `now_ms` is the time on the cluster."""
+    yield from _backlog(queue)
+    yield from _deaths(queue, now_ms)
+    yield from _stuck_letters(queue)
+    yield from _retention(queue, now_ms)
+
+
+def _is_news(time_ms: int, now_ms: int) -> bool:
+    return time_ms > 0 and now_ms - time_ms < NEWS_MS
+
+
+def _ago(time_ms: int, now_ms: int) -> str:
+    return f"{format_duration_ms(max(now_ms - time_ms, 0))} ago"
+
+
+def _backlog(queue: Queue) -> Iterator[DoctorFinding]:
+    name = printable(queue.name)
+    counts = queue.counts
+    is_expiring = queue.amqp and not EXPIRY_ARGUMENTS.isdisjoint(queue.amqp.arguments)
+    if counts.oldest_ready_age_ms > QUEUE_BEHIND_MS and (queue.workers or not is_expiring):
+        yield DoctorFinding(
+            "warning", "queue", name,
+            f"A message of queue {name} has waited {format_duration_ms(counts.oldest_ready_age_ms)} for a worker"
+            f" (ready: {counts.ready}, workers: {len(queue.workers)}).",
+            "Start more workers, or see why they are slow." if queue.workers else "Start its workers.",
+            "OdradekQueueBacklog",
+        )  # fmt: skip
+
+
+def _deaths(queue: Queue, now_ms: int) -> Iterator[DoctorFinding]:
+    """Find messages that have failed or expired lately. A node before 0.5.0 reports no times, so it gets the note."""
+    name = printable(queue.name)
+    counts = queue.counts
+    has_failed = _is_news(counts.last_failure_ms, now_ms)
+    has_expired = _is_news(counts.last_expiry_ms, now_ms)
+    if has_failed:
+        yield DoctorFinding(
+            "warning", "queue", name,
+            f"Messages of queue {name} have failed for good, the last {_ago(counts.last_failure_ms, now_ms)}."
+            f" {_whereabouts(queue)}",
+            _advice_on_letters(queue) if queue.dead_letter_topic else "The logs of its workers say why.",
+            "OdradekQueueMessagesFail",
+        )  # fmt: skip
+    if has_expired:
+        is_planned = queue.amqp and not PLANNED_EXPIRY_ARGUMENTS.isdisjoint(queue.amqp.arguments)
+        advice = "Start more workers, or give the messages a longer time to live."
+        yield DoctorFinding(
+            "note" if is_planned else "warning", "queue", name,
+            f"Messages of queue {name} have expired before a worker finished them, the last"
+            f" {_ago(counts.last_expiry_ms, now_ms)} ({counts.expired} so far). {_whereabouts(queue)}",
+            f"Fine if the queue is meant to delay or drop messages. {advice}" if is_planned else advice,
+            "" if is_planned else "OdradekQueueMessagesExpire",
+        )  # fmt: skip
+    if counts.dead and not (has_failed or has_expired):
+        problem = f"Queue {name} has {counted(counts.dead, 'dead letter')}."
+        yield DoctorFinding("note", "queue", name, problem, _advice_on_letters(queue))
+
+
+def _whereabouts(queue: Queue) -> str:
+    """Say what has become of the messages that the queue gave up on."""
+    if letters := queue.counts.dead + queue.counts.dead_pending:
+        return f"The queue has {counted(letters, 'dead letter')}."
+    if queue.amqp and "x-dead-letter-exchange" in queue.amqp.arguments:
+        return "They went to its dead-letter exchange."
+    return "They were dropped without a dead letter."
+
+
+def _advice_on_letters(queue: Queue) -> str:
+    return (
+        f"{command_for('queue peek --dead', queue.name)} shows the reasons. Then retry the dead letters with"
+        f" {command_for('queue redrive', queue.name)}, or drop them with"
+        f" {command_for('queue purge --dead', queue.name)}."
+    )
+
+
+def _stuck_letters(queue: Queue) -> Iterator[DoctorFinding]:
+    name = printable(queue.name)
+    if stuck := [one for one in queue.partitions if one.counts.dead_pending and one.dead_letter_error]:
+        yield DoctorFinding(
+            "warning", "queue", name,
+            f"Queue {name} cannot write its dead letters: {printable(stuck[0].dead_letter_error)}"
+            f" (waiting: {queue.counts.dead_pending}).",
+            "Repair the queues behind its dead-letter exchange, and let the user who declared it write to them."
+            if queue.amqp else "Create or repair its dead-letter topic. The letters are then written.",
+            "OdradekDeadLettersStuck",
+        )  # fmt: skip
+    elif problem := max((one.dead_letter_error for one in queue.partitions), default=""):
+        yield DoctorFinding(
+            "warning", "queue", name, f"Queue {name} has a problem: {printable(problem)}.",
+            f"{command_for('queue describe', queue.name)} lists all its problems.",
+        )  # fmt: skip
+
+
+def _retention(queue: Queue, now_ms: int) -> Iterator[DoctorFinding]:
+    name = printable(queue.name)
+    counts = queue.counts
+    if held := sorted({one.topic for one in queue.partitions if one.counts.held_bytes}):
+        yield DoctorFinding(
+            "warning", "queue", name,
+            f"Queue {name} holds back the retention of {few(held)}: its unfinished or dead messages keep"
+            f" {format_size(counts.held_bytes)} that are older than retention.ms.",
+            "Let workers finish them, or purge or delete the queue. The topic's retention.bytes sets a limit.",
+            "OdradekQueueHoldsRetention",
+        )  # fmt: skip
+    if counts.lost:
+        yield DoctorFinding(
+            "warning" if _is_news(counts.last_loss_ms, now_ms) else "note", "queue", name,
+            f"Unfinished messages or dead letters of queue {name} were deleted ({counts.lost} so far).",
+            "Leave retention.ms and retention.bytes of its topic at -1, and do not trim it." if queue.amqp else
+            "Raise retention.bytes of its topic and retention.ms of its dead-letter topic, or start more workers.",
+            "OdradekQueueLostMessages",
+        )  # fmt: skip
