@@ -9,6 +9,7 @@ all but a few files are closed, and a sync waits for one, because the disk is no
 
 from __future__ import annotations
 
+import ctypes
 import errno
 import fcntl
 import os
@@ -77,13 +78,13 @@ def _sync_path(path: str, flags: int, sync: Callable[[int], None]) -> None:
 class OsFile:
     """An open file of an `OsDisk`, which implements `port.File`. It tracks `size` itself, as the only writer."""
 
-    __slots__ = ("_disk", "_fd", "_nowait", "_pins", "_used", "closed", "path", "size")
+    __slots__ = ("_disk", "_fd", "_pins", "_probe", "_used", "closed", "path", "size")
 
     def __init__(self, disk: OsDisk, path: str, fd: int, size: int) -> None:
         self._disk = disk
         self._fd = fd
         self._pins = 0
-        self._nowait = True  # False once the file system refuses RWF_NOWAIT reads
+        self._probe: page_cache.Probe | None = None
         self._used = True
         self.closed = False
         self.path = path
@@ -145,10 +146,11 @@ class OsFile:
     def is_cached(self, offset: int, length: int) -> bool:
         fd = self._fd if self._fd >= 0 else self._disk.reopen(self)
         try:
-            return not self._nowait or page_cache.is_cached(fd, offset, length)
-        except (OSError, NotImplementedError):
-            self._nowait = False  # if the disk is at fault, the read reports it
-            return True
+            if self._probe is None:
+                self._probe = self._disk.probe_for(fd, self.path)
+            return self._probe(fd, offset, length)
+        except OSError:
+            return True  # if the disk is at fault, the read reports it
 
     def send(self, socket: int, offset: int, length: int) -> int:
         fd = self._fd if self._fd >= 0 else self._disk.reopen(self)
@@ -298,6 +300,7 @@ class OsDisk:
         self.open_files = 0
         self.lock_descriptors = threading.Lock()
         self._order: deque[OsFile] = deque()
+        self._probes: dict[int, page_cache.Probe] = {}  # by device number
         self.reserves = Reserves()
 
     def open(self, path: str, *, create: bool = False) -> OsFile:
@@ -355,6 +358,13 @@ class OsDisk:
                 return file.read()
         except OSError as error:
             raise _translate(path, error) from error
+
+    def probe_for(self, fd: int, path: str) -> page_cache.Probe:
+        """Return the probe of the page cache for an open file's file system. Raises OSError."""
+        device = os.fstat(fd).st_dev
+        if device not in self._probes:
+            self._probes[device] = page_cache.choose_probe(fd, path)
+        return self._probes[device]
 
     def warm(self, path: str, offset: int, length: int) -> None:
         try:
@@ -436,8 +446,6 @@ class OsDisk:
         """Call Linux's syncfs(2), which reports failed writebacks since 5.8. Returns False on other systems."""
         if sys.platform != "linux":
             return False
-        import ctypes  # imported here, because a clean start does not need it
-
         syncfs = getattr(ctypes.CDLL(None, use_errno=True), "syncfs", None)
         if syncfs is None:
             return False

@@ -219,7 +219,7 @@ def ring_or_thread(loop: asyncio.AbstractEventLoop) -> FlusherFactory:
         try:
             return RingFlusher(name, loop, on_failure)
         except (OSError, NotImplementedError) as refusal:
-            log.debug("no io_uring (%s): %s is synced by a thread", refusal, name)
+            log.info("%s is synced by threads, because io_uring is not available: %s", name, refusal)
             return ThreadFlusher(name, post, on_failure)
 
     return make

@@ -1,7 +1,12 @@
 """Reads that do not wait for the disk, and the warming that follows a miss."""
 
+import ctypes
 import errno
+import logging
+import mmap
 import os
+import subprocess
+import sys
 from queue import SimpleQueue
 from unittest.mock import Mock
 
@@ -13,7 +18,7 @@ from odradek.storage.disk.os_disk import OsDisk
 from odradek.storage.disk.port import NotCachedError
 from odradek.storage.manager.log_dirs import LogDirs
 
-DATA = bytes(range(256)) * 40_000
+DATA = bytes(range(256)) * 160_000  # far more than the kernel reads ahead
 
 
 def written(disk, folder, data=DATA):
@@ -28,11 +33,11 @@ def evict(disk, path):
     if isinstance(disk, MemoryDisk):
         disk.evict()
         return
+    if sys.platform != "linux":
+        pytest.skip("only Linux tells what is in its page cache")
+    if subprocess.check_output(["stat", "-f", "-c", "%T", path]).strip() in (b"tmpfs", b"zfs"):
+        pytest.skip("this file system does not evict files from the page cache")
     with open(path, "rb") as file:
-        try:
-            page_cache.is_cached(file.fileno(), 0, 1)
-        except (OSError, NotImplementedError) as refusal:
-            pytest.skip(f"this file system has no RWF_NOWAIT: {refusal}")
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
@@ -60,13 +65,62 @@ def test_an_evicted_range_is_a_miss_until_it_is_warmed(kind, tmp_path):
     dirs.close()
 
 
-def test_a_short_read_is_a_miss_and_a_refusal_is_remembered(tmp_path, monkeypatch):
-    file = written(OsDisk(), tmp_path, bytes(4096) + b"data")
-    answers = [0, 1, 0, BlockingIOError(), OSError(errno.EOPNOTSUPP, "not supported")]
-    monkeypatch.setattr(page_cache, "_NOWAIT", 8)
-    monkeypatch.setattr(os, "preadv", Mock(side_effect=answers))
-    for _ in range(3):
-        with pytest.raises(NotCachedError):
-            file.pread_cached(4094, 4)
-    assert file.pread_cached(4096, 4) == file.pread_cached(4096, 4) == b"data"
+@pytest.fixture
+def libc(monkeypatch):
+    """The C library, in which a test may replace functions."""
+    if sys.platform != "linux":
+        pytest.skip("only Linux tells what is in its page cache")
+    library = ctypes.CDLL(None, use_errno=True)
+    monkeypatch.setattr(page_cache, "_libc", library)
+    return library
+
+
+def failing(number):
+    def call(*arguments):
+        ctypes.set_errno(number)
+        return -1
+
+    return Mock(side_effect=call)
+
+
+@pytest.mark.parametrize("refuses_flag", [False, True])
+def test_an_evicted_part_is_a_miss_whatever_python_and_the_file_system_offer(
+    refuses_flag, libc, tmp_path, monkeypatch
+):
+    """conda-forge's Python has no RWF_NOWAIT, and overlayfs refuses it."""
+    file = written(OsDisk(), tmp_path)
+    evict(None, file.path)
+    monkeypatch.delattr(os, "RWF_NOWAIT", raising=False)
+    monkeypatch.setattr(os, "preadv", Mock(side_effect=NotImplementedError))
+    if refuses_flag:
+        libc.preadv2 = failing(errno.EOPNOTSUPP)
+    page_cache.fill(file.path, 0, 5000)
+    assert file.is_cached(7, 4993)
+    assert not file.is_cached(7, len(DATA) - 7)
+    page_cache.fill(file.path, 0, len(DATA))
+    assert file.is_cached(7, len(DATA) - 7)
     file.close()
+
+
+def test_a_short_read_is_a_miss_and_an_error_is_left_to_the_read(libc, tmp_path):
+    file = written(OsDisk(), tmp_path, bytes(mmap.PAGESIZE) + b"data")
+    libc.preadv2 = Mock(return_value=1)
+    assert file.is_cached(mmap.PAGESIZE - 2, 4)
+    for preadv2 in Mock(side_effect=[0]), Mock(side_effect=[1, 0]), failing(errno.EAGAIN):
+        libc.preadv2 = preadv2
+        assert not file.is_cached(mmap.PAGESIZE - 2, 4)
+    libc.preadv2 = failing(errno.EIO)
+    assert file.pread_cached(mmap.PAGESIZE, 4) == b"data"
+    file.close()
+
+
+def test_a_file_system_without_page_cache_is_read_at_once_and_logged_once(libc, tmp_path, caplog):
+    caplog.set_level(logging.INFO)
+    libc.preadv2 = failing(errno.EOPNOTSUPP)
+    libc.mincore = Mock(return_value=0)  # no page is resident, even after a read
+    disk = OsDisk()
+    for folder in "a", "b":
+        file = written(disk, tmp_path / folder, b"data")
+        assert file.pread_cached(0, 4) == b"data"
+        file.close()
+    assert caplog.text.count("does not tell what is in its page cache") == 1

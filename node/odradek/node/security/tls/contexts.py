@@ -6,11 +6,12 @@ CAs it trusts. The default suites of TLS 1.2 use ECDHE and no SHA-1.
 
 from __future__ import annotations
 
+import ctypes
 import logging
-import os
 import re
 import secrets
 import ssl
+import sys
 import tempfile
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -43,6 +44,7 @@ _WEAK: Final = {
     68: "it, or an issuer in its chain, is signed with SHA-1 or MD5, and needs SHA-256",
 }
 """Explanations for a peer's weak certificate, by OpenSSL's verification code."""
+_MFD_CLOEXEC: Final = 1
 
 log = logging.getLogger(__name__)
 
@@ -240,9 +242,16 @@ def _set_identity(context: ssl.SSLContext, identity: TlsIdentity) -> None:
     password = secrets.token_hex().encode()
     encryption = serialization.BestAvailableEncryption(password)
     data = identity.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption) + pem_of(identity.chain)
-    in_memory = hasattr(os, "memfd_create")
-    with open(os.memfd_create("key"), "wb") if in_memory else tempfile.NamedTemporaryFile() as file:
+    descriptor = _create_memory_file()
+    in_memory = descriptor >= 0
+    with open(descriptor, "wb") if in_memory else tempfile.NamedTemporaryFile() as file:
         file.write(data)
         file.flush()
         path = f"/proc/self/fd/{file.fileno()}" if in_memory else file.name
         context.load_cert_chain(path, password=password)
+
+
+def _create_memory_file() -> int:
+    """Returns the descriptor of a new file in memory, or -1. conda-forge's Python lacks `os.memfd_create`."""
+    create = getattr(ctypes.CDLL(None), "memfd_create", None) if sys.platform == "linux" else None
+    return -1 if create is None else int(create(b"key", _MFD_CLOEXEC))

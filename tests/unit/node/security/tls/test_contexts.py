@@ -1,4 +1,7 @@
+import os
 import ssl
+import sys
+import tempfile
 from contextlib import suppress
 
 import pytest
@@ -28,6 +31,13 @@ def handshake(server_context, client_context, host="localhost"):
         with suppress(ssl.SSLWantReadError):
             side.do_handshake()
     return server
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has files in memory")
+def test_a_key_needs_no_temporary_folder_although_python_lacks_memfd_create(ca, monkeypatch):
+    monkeypatch.delattr(os, "memfd_create", raising=False)
+    monkeypatch.setattr(tempfile, "tempdir", "/no/such/folder")
+    assert handshake(loaded(ca, {}).server_context, ca.client_context()).version() == "TLSv1.3"
 
 
 @pytest.mark.parametrize(
