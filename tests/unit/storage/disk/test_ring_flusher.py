@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import logging
 import os
 
 import pytest
@@ -186,7 +187,9 @@ async def test_a_listener_that_raises_stops_neither_the_next_round_nor_the_end(t
     assert ring._ring.event < 0
 
 
-async def test_without_io_uring_a_thread_does_it(monkeypatch):
+async def test_without_io_uring_a_thread_does_it(monkeypatch, caplog):
+    caplog.set_level(logging.INFO)
+
     class Refused:
         def __init__(self):
             raise OSError(errno.EPERM, "a sandbox says no")
@@ -195,6 +198,7 @@ async def test_without_io_uring_a_thread_does_it(monkeypatch):
     made = ring_or_thread(asyncio.get_running_loop())("data", lambda call: None, lambda error: None)
     assert isinstance(made, ThreadFlusher)
     made.close()
+    assert "is synced by threads, because io_uring is not available" in caplog.text
 
 
 @needs_ring
