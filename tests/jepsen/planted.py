@@ -99,7 +99,10 @@ def recovery_cuts_the_last_batch(patch: Patches) -> None:
     scan_checked = damage.scan_checked
 
     def all_but_the_last(*arguments: Any) -> Iterator[Any]:
-        yield [header for headers in scan_checked(*arguments) for header in headers][:-1]
+        chunks = list(filter(None, scan_checked(*arguments)))
+        yield from chunks[:-1]
+        if chunks and len(chunks[-1].headers) > 1:
+            yield chunks[-1].first_batches(len(chunks[-1].headers) - 1)
 
     patch.setattr(recovery, "scan_checked", all_but_the_last)
 

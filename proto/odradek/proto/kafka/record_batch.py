@@ -153,6 +153,13 @@ class BatchHeader(NamedTuple):
         return self.producer_id >= 0
 
 
+HeaderFields = tuple[int, ...]
+"""The fields of a `BatchHeader` as a plain tuple, which is twice as fast to parse and to unpack."""
+
+unpack_header: Final[Callable[[Buffer, int], HeaderFields]] = _HEADER.unpack_from
+"""Parses the header at a position, for a loop over many batches. The caller makes sure that it is whole."""
+
+
 class EndTxnMarker(NamedTuple):
     """The record of a control batch that ends a transaction on this partition."""
 

@@ -28,7 +28,9 @@ offset (`PartitionLog.repair`), and fetches them again.
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection, Iterator, Sequence
+import struct
+import sys
+from collections.abc import Collection, Generator, Iterator, Sequence
 from itertools import chain, pairwise
 from typing import Final
 
@@ -36,20 +38,23 @@ import google_crc32c
 
 from odradek.common.slices import Steps
 from odradek.proto.kafka.record_batch import (
+    HEADER_SIZE,
     LOG_OVERHEAD,
     MAGIC,
+    MIN_BATCH_LENGTH,
     OFFSET_OF_ATTRIBUTES,
     BatchHeader,
 )
 from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.segment.batch_positions import PREFIX_SIZE, measure
-from odradek.storage.segment.segment import Segment
+from odradek.storage.segment.segment import Chunk, Segment
 
 log = logging.getLogger(__name__)
 
 _SCAN_BYTES: Final = 1 << 20
-_FIRST_BYTES: Final = 64 * 1024
-"""More than a chunk of `Segment.scan_chunks`, so that only its last batch can need further reads."""
+_SKIPPED_BYTES: Final = 64 * 1024
+_CHECKED_FIELDS: Final = struct.Struct(">qi4xbI2xi")
+"""A batch's base offset, length, magic, CRC and last offset delta."""
 EXAMINED_BATCHES_MAX: Final = 128
 EXAMINED_BYTES_MAX: Final = 256 * 1024
 """The most bytes that one corruption check reads. No follower appends more at once, so a rejected batch is inside."""
@@ -98,7 +103,7 @@ def find_bit_rot(log_dir: LogDirectory, segments: Sequence[Segment], recovery_po
             segment.load()
             position = segment.offsets.position_before(position)
         log_dir.unchecked_bytes -= segment.size - position
-        end = yield from end_of_whole_batches(segment, position)
+        end = yield from end_of_whole_batches(segment, position, limit)
         # If no batch begins at an indexed position, the index may be wrong, which proves no damage.
         if end < limit and (end > segment.base_offset or not position):
             found = end
@@ -128,7 +133,8 @@ def examine(segment: Segment, offset: int) -> tuple[list[tuple[int, BatchHeader]
     intact: list[tuple[int, BatchHeader]] = []
     epochs: list[int] = []
     last = end
-    for header in chain.from_iterable(scan_checked(segment, position)):
+    chunks = filter(None, scan_checked(segment, position))
+    for header in map(BatchHeader._make, chain.from_iterable(chunk.headers for chunk in chunks)):
         epochs.append(header.partition_leader_epoch)
         # Epochs that fall and stay low are valid: a cluster that lost its metadata may have restarted them.
         if len(epochs) > 2 and epochs[-3] <= epochs[-1] and not epochs[-3] <= epochs[-2] <= epochs[-1]:
@@ -152,39 +158,95 @@ def _is_indexed(segment: Segment, position: int) -> bool:
     )
 
 
-def end_of_whole_batches(segment: Segment, position: int) -> Steps[int]:
-    """Return the offset at which the run of intact batches that begins at `position` ends."""
+def end_of_whole_batches(segment: Segment, position: int, limit: int = sys.maxsize) -> Steps[int]:
+    """Return the offset at which the run of intact batches that begins at `position` ends.
+
+    The scan stops early once it has passed the offset `limit`.
+    """
     end = segment.base_offset
-    for headers in scan_checked(segment, position):
-        if headers:
-            end = headers[-1].last_offset + 1
+    position = yield from _skip_intact(segment, position, limit)
+    for chunk in scan_checked(segment, position):
+        if chunk is not None:
+            end = chunk.end_offset
+        if end > limit:
+            break
         yield
     return end
 
 
-def scan_checked(segment: Segment, position: int, synced_offset: int = 0) -> Iterator[list[BatchHeader]]:
-    """Yield the headers from `position` on, some at a time, up to the first batch that is incomplete or corrupt.
+def _skip_intact(segment: Segment, position: int, limit: int) -> Steps[int]:
+    """Pass over intact batches up to the offset `limit`, and return the position of the last one, or else `position`.
 
-    A wrong CRC below `synced_offset` does not end the scan: in synced bytes it is bit rot, not a torn tail. An empty
-    list lets the caller pause inside a large batch.
+    It keeps no headers, and so is twice as fast as `scan_checked`. That goes on from there, and decides in any doubt.
+    """
+    unpack = _CHECKED_FIELDS.unpack_from
+    crc32c = google_crc32c.value
+    last = position
+    expected = segment.base_offset
+    while expected <= limit and len(data := segment.open().pread(position, _SKIPPED_BYTES)) >= HEADER_SIZE:
+        if 0 < position == last:  # nothing says at which offset the first batch must begin
+            expected = unpack(data)[0]
+        at = size = 0
+        read_bytes = len(data)
+        last_header = read_bytes - HEADER_SIZE
+        while at <= last_header:
+            offset, length, magic, crc, delta = unpack(data, at)
+            stop = at + length + LOG_OVERHEAD
+            if offset != expected or magic != MAGIC or delta < 0 or length < MIN_BATCH_LENGTH:
+                break
+            if stop > read_bytes or crc32c(data[at + OFFSET_OF_ATTRIBUTES : stop]) != crc:
+                break
+            expected = offset + delta + 1
+            size = stop - at
+            at = stop
+        if not at:
+            break
+        position += at
+        last = position - size
+        yield
+    return last
+
+
+def scan_checked(segment: Segment, position: int, synced_offset: int = 0) -> Iterator[Chunk | None]:
+    """Yield the batches from `position` on, some at a time, up to the first one that is incomplete or corrupt.
+
+    A wrong CRC below `synced_offset` does not end the scan: in synced bytes it is bit rot, not a torn tail. None lets
+    the caller pause inside a large batch.
     """
     segment.open()  # reopened for each read, because other readers may close the file during a pause
-    for start, headers in segment.scan_chunks(position):
-        data, end = b"", 0
-        if headers[-1].last_offset >= synced_offset:
-            size = sum([header.batch_length + LOG_OVERHEAD for header in headers])
-            data = segment.open().pread(start, min(size, _FIRST_BYTES))
-        for number, header in enumerate(headers):
-            at, end = end, end + header.batch_length + LOG_OVERHEAD
-            is_intact = header.magic == MAGIC
-            if is_intact and header.base_offset + header.last_offset_delta >= synced_offset:
-                crc, done = google_crc32c.value(data[at + OFFSET_OF_ATTRIBUTES : end]), len(data)
-                while done < end:
-                    piece = segment.open().pread(start + done, min(_SCAN_BYTES, end - done))
-                    crc, done = google_crc32c.extend(crc, piece), done + _SCAN_BYTES
-                    yield []
-                is_intact = crc == header.crc
-            if not is_intact:
-                yield headers[:number]
-                return
-        yield headers
+    for chunk in segment.scan_chunks(position):
+        count = yield from _count_intact(segment, chunk, synced_offset)
+        if count < len(chunk.headers):
+            if count:
+                yield chunk.first_batches(count)
+            return
+        yield chunk
+
+
+def _count_intact(segment: Segment, chunk: Chunk, synced_offset: int) -> Generator[None, None, int]:
+    """Return how many batches of a chunk precede its first corrupt one."""
+    crc32c = google_crc32c.value
+    data = chunk.data
+    read_bytes = len(data)
+    count = end = 0
+    for offset, length, _, magic, stored_crc, _, delta, _, _, _, _, _, _ in chunk.headers:
+        start = end + OFFSET_OF_ATTRIBUTES
+        end += length + LOG_OVERHEAD
+        if magic != MAGIC:
+            break
+        if offset + delta >= synced_offset:
+            crc = crc32c(data[start:end])
+            if end > read_bytes:
+                crc = yield from _extend_crc(segment, crc, chunk.start + read_bytes, chunk.stop)
+            if crc != stored_crc:
+                break
+        count += 1
+    return count
+
+
+def _extend_crc(segment: Segment, crc: int, start: int, stop: int) -> Generator[None, None, int]:
+    for position in range(start, stop, _SCAN_BYTES):
+        crc = google_crc32c.extend(crc, segment.open().pread(position, min(_SCAN_BYTES, stop - position)))
+        if stop - start > _SCAN_BYTES:
+            yield
+    return crc

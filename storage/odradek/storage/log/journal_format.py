@@ -33,6 +33,9 @@ MARKER_BYTES: Final = 8
 ENTRY: Final = Struct("<16sqIIH")
 _FRAME: Final = Struct("<QQI")
 _CRC_BYTES: Final = 4
+_ENTRY_BYTES: Final = ENTRY.size
+_unpack_entry: Final = ENTRY.unpack_from
+_new_tuple: Final = tuple.__new__  # half the cost of a named tuple's constructor
 
 
 class Write(NamedTuple):
@@ -117,14 +120,17 @@ def _frames(marker: bytes, content: bytes) -> Iterator[tuple[int, int, bytes]]:
 
 def _read_entries(frame: int, entries: bytes, logs: dict[str, JournaledLog]) -> None:
     end = 0
-    while end < len(entries):
-        topic_id, base_offset, position, size, name_size = ENTRY.unpack_from(entries, end)
-        start = end + ENTRY.size + name_size
-        name, end = entries[start - name_size : start].decode(), start + size
+    stop = len(entries)
+    while end < stop:
+        topic_id, base_offset, position, size, name_size = _unpack_entry(entries, end)
+        name_start = end + _ENTRY_BYTES
+        start = name_start + name_size
+        end = start + size
+        name = entries[name_start:start].decode()
         log = logs.get(name)
         if size:
             if log is None or log.topic_id != topic_id:
                 log = logs[name] = JournaledLog(topic_id, [])
-            log.writes.append(Write(frame, base_offset, position, entries[start:end]))
+            log.writes.append(_new_tuple(Write, (frame, base_offset, position, entries[start:end])))
         elif log is not None:
             log.writes[:] = [write for write in log.writes if write.frame > base_offset]

@@ -12,10 +12,11 @@ A corrupt frame keeps the directory offline, because the lost frame may have rev
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 from itertools import groupby
 from operator import attrgetter
+from typing import Final
 
 from odradek.storage.disk.failed_sync import has_failed_sync
 from odradek.storage.disk.flusher import sync_each
@@ -32,6 +33,8 @@ from odradek.storage.log.journal_format import TAG_PREFIX, JournaledLog, Write, 
 from odradek.storage.segment.segment import segment_name
 
 logger = logging.getLogger(__name__)
+
+_RUN_BYTES: Final = 64 * 1024
 
 
 def replay(disk: Disk, path: str, files: Sequence[str]) -> None:
@@ -69,7 +72,7 @@ def _restore_log(disk: Disk, path: str, name: str, log: JournaledLog) -> int:
     with suppress(MissingFileError):
         found = decode_partition_metadata(disk.read(metadata))
     # Only a log's first append can precede the sync of its folder. An older folder was taken away by an operator.
-    first = next((data for _, base, position, data in writes if base == position == 0), None)
+    first = next((write.data for write in writes if not write.position and not write.base_offset), None)
     is_new = first is not None
     if found is not None and found != topic_id:
         if first is None:
@@ -109,14 +112,9 @@ def _restore_segment(disk: Disk, path: str, writes: list[Write]) -> int:
     An entry past the end of the file follows a large append that was never synced, so it was not acknowledged. Or the
     file is damaged, which `recovery` finds out.
     """
-    runs: list[tuple[int, bytearray]] = []
-    for _, _, position, written in writes:
-        if not runs or runs[-1][0] + len(runs[-1][1]) != position:
-            runs.append((position, bytearray()))
-        runs[-1][1].extend(written)
     restored = 0
     with closing(disk.open(path, create=not writes[0].position)) as file:
-        for position, data in runs:
+        for position, data in _runs_of(writes):
             if position > file.size:
                 break
             found = file.pread(position, len(data))
@@ -125,3 +123,17 @@ def _restore_segment(disk: Disk, path: str, writes: list[Write]) -> int:
             if rest := data[len(found) :]:
                 file.append((rest,))
     return restored
+
+
+def _runs_of(writes: list[Write]) -> Iterator[tuple[int, bytes]]:
+    """Join adjacent writes, and yield position and bytes of each such run, in pieces that stay in the CPU's cache."""
+    start = end = writes[0].position
+    parts: list[bytes] = []
+    for write in writes:
+        if write.position != end or end - start >= _RUN_BYTES:
+            yield start, b"".join(parts)
+            start = end = write.position
+            parts = []
+        parts.append(write.data)
+        end += len(write.data)
+    yield start, b"".join(parts)

@@ -103,9 +103,10 @@ class LastStop:
 
 @dataclass(slots=True)
 class LogGrowth:
-    """What a directory's logs have appended since their indexes were last written. It makes checkpoints due."""
+    """What a directory's logs have appended since the node started. It makes checkpoints due."""
 
     names: dict[str, None] = field(default_factory=dict)
+    """The logs of which the last checkpoint does not cover the end."""
     appended_bytes: int = 0
     checkpointed_bytes: int = 0
     """How many of the appended bytes the recovery point checkpoint covers."""

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import logging
 import sys
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.proto.kafka.record_batch import (
     CONTROL,
-    LOG_OVERHEAD,
     BatchHeader,
     EndTxnMarker,
     InvalidBatchError,
@@ -20,12 +20,17 @@ from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.port import MissingFileError
 from odradek.storage.limits import StorageLimits
 from odradek.storage.log.log_dir import LogDirectory
+from odradek.storage.producers.producer_batches import ProducerBatches, producer_id_of
 from odradek.storage.producers.producer_entry import NO_COORDINATOR_EPOCH, decode_trailer
 from odradek.storage.producers.producer_state import ProducerState
 from odradek.storage.producers.txn_index import TxnIndex
 from odradek.storage.segment.segment import Segment, segment_name
 
 log = logging.getLogger(__name__)
+
+_UPDATES_PER_STEP: Final = 128
+_NEAR_BYTES: Final = 8 * 1024
+"""The bytes before a snapshot that are searched first for the last batches of its producers."""
 
 Replayed = tuple[ProducerState, TxnIndex]
 
@@ -37,10 +42,12 @@ def load_producers(
     snapshots: Sequence[int],
     log_start_offset: int,
     end: int = sys.maxsize,
+    scanned: ProducerBatches | None = None,
 ) -> Steps[Replayed]:
     """Return the producer state and the transaction index after the batches below `end`. Raises DiskError.
 
-    `snapshots` are the offsets of the snapshot files, ascending, and none lies past the end.
+    `snapshots` are the offsets of the snapshot files, ascending. `scanned` has the batches from its start to the
+    log end, which are then not read again. No snapshot lies past that start, or past the end.
     """
     producers, aborts = ProducerState(), TxnIndex(log_dir.disk, path)
     replay_from = 0  # a producer stays known when the log start passes its batches
@@ -54,51 +61,77 @@ def load_producers(
             replay_from = offset
             aborts = TxnIndex(log_dir.disk, path, decode_trailer(data).index_summary)
             aborts.replace(0, segments[0].base_offset)
-            if len(producers):
-                producers.refill(
-                    (yield from _headers_before(segments, offset, log_start_offset, log_dir.limits))
-                )
+            yield from _refill(producers, segments, offset, log_start_offset, log_dir.limits)
             break
         log.warning("%s: %s; the producer state is rebuilt from the batches", file, damage.reason)
+    replay_end = end if scanned is None else scanned.start
     for segment in segments:
-        if segment.next_offset > replay_from and segment.size:
-            position = 0 if segment.base_offset >= replay_from else segment.locate(replay_from)
-            for start, headers in segment.scan_chunks(position):
-                at = start
-                for header in headers:
-                    if header.producer_id >= 0 and replay_from <= header.last_offset < end:
-                        marker = _read_marker(segment, at, header) if header.attributes & CONTROL else None
-                        if (ended := producers.update(header, marker)) is not None and ended.is_aborted:
-                            aborts.add(segment.base_offset, ended)
-                        if marker is not None:  # each needs a read of its own
-                            yield
-                    at += header.batch_length + LOG_OVERHEAD
-                if headers[-1].last_offset >= end:
-                    break
-                yield
+        if max(segment.base_offset, replay_from) < min(segment.next_offset, replay_end) and segment.size:
+            yield from _replay(segment, replay_from, replay_end, producers, aborts)
+    if scanned is not None:
+        yield from _apply(scanned, producers, aborts)
     producers.advance_log_start_offset(log_start_offset)
     return producers, aborts
 
 
+def _replay(
+    segment: Segment, start: int, end: int, producers: ProducerState, aborts: TxnIndex
+) -> Steps[None]:
+    """Apply the batches of a segment that end between two offsets. Raises DiskError."""
+    batches = ProducerBatches(segment, start, end)
+    for chunk in segment.scan_chunks(0 if segment.base_offset >= start else segment.locate(start)):
+        batches.add(chunk)
+        if chunk.end_offset >= end:
+            break
+        # Apply at the segment's end too, so that the scan finds what is appended during those pauses.
+        if batches.is_full or chunk.stop >= segment.size:
+            yield from _apply(batches, producers, aborts)
+            batches = ProducerBatches(segment, start, end)
+        yield
+    yield from _apply(batches, producers, aborts)
+
+
+def _apply(batches: ProducerBatches, producers: ProducerState, aborts: TxnIndex) -> Steps[None]:
+    segment = batches.segment
+    for number, header in enumerate(batches.in_order(), 1):
+        marker = None
+        if header.attributes & CONTROL:
+            marker = _read_marker(segment, batches.marker_positions[header.base_offset], header)
+        ended = producers.update(header, marker)
+        if ended is not None and ended.is_aborted:
+            aborts.add(segment.base_offset, ended)
+        if marker is not None or not number % _UPDATES_PER_STEP:  # each marker needs a read of its own
+            yield
+
+
+def _refill(
+    producers: ProducerState,
+    segments: Sequence[Segment],
+    end: int,
+    log_start_offset: int,
+    limits: StorageLimits,
+) -> Steps[None]:
+    """Restore the producers' last batches from before the snapshot at `end`. Most are found near it."""
+    earlier = [segment for segment in segments if segment.base_offset < end][-limits.replay_segments :]
+    for budget in sorted({min(_NEAR_BYTES, limits.replay_bytes), limits.replay_bytes}):
+        if wanted := producers.ids_to_refill():
+            headers = yield from _headers_before(earlier, end, budget, wanted)
+            producers.refill([header for header in headers if header.base_offset >= log_start_offset])
+
+
 def _headers_before(
-    segments: Sequence[Segment], end: int, log_start_offset: int, limits: StorageLimits
+    segments: Sequence[Segment], end: int, budget: int, producer_ids: Collection[int]
 ) -> Steps[list[BatchHeader]]:
-    """Return the last batch headers below `end`, oldest first, as far back as `limits` allow. Raises DiskError."""
+    """Return these producers' batch headers in the last `budget` bytes below `end`, oldest first. Raises DiskError."""
     found: list[BatchHeader] = []
-    budget = limits.replay_bytes
-    earlier = [segment for segment in segments if segment.base_offset < end]
-    for segment in reversed(earlier[-limits.replay_segments :]):
+    for segment in reversed(segments):
         stop = segment.size if segment.next_offset <= end else segment.locate(end)
-        start = segment.offsets.position_before(max(0, stop - budget))
-        headers = []
-        for at, chunk in segment.scan_chunks(start):
-            if at >= stop:
+        headers: list[BatchHeader] = []
+        for chunk in segment.scan_chunks(segment.offsets.position_before(max(0, stop - budget))):
+            if chunk.start >= stop:
                 break
-            headers += [
-                one
-                for one in chunk
-                if one.producer_id >= 0 and one.base_offset >= log_start_offset and one.last_offset < end
-            ]
+            theirs = [BatchHeader._make(one) for one in chunk.headers if producer_id_of(one) in producer_ids]
+            headers += [header for header in theirs if header.last_offset < end]
             yield
         found = headers + found
         budget -= stop

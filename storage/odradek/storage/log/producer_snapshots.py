@@ -26,7 +26,7 @@ from odradek.storage.segment.segment import CorruptSegmentError, segment_name
 log = logging.getLogger(__name__)
 
 SNAPSHOT_BYTES: Final = 4 * 1024 * 1024
-"""Appended bytes after which a checkpoint writes a producer snapshot. This bounds what recovery has to replay."""
+"""Appended bytes after which a checkpoint writes a producer snapshot, however many other logs need one too."""
 
 
 class StoredProducers:

@@ -20,14 +20,16 @@ from __future__ import annotations
 
 import logging
 import re
+import sys
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from contextlib import suppress
+from operator import itemgetter
 from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, collect
-from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader, parse_header
+from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader, HeaderFields, parse_header
 from odradek.storage.disk.flusher import PathSync
 from odradek.storage.disk.port import Disk, DiskFullError, MissingFileError, replace_file
 from odradek.storage.log.checkpoints import (
@@ -49,9 +51,10 @@ from odradek.storage.log.leader_epoch_cache import CorruptCheckpoint, LeaderEpoc
 from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.log.producer_replay import load_producers
 from odradek.storage.log.purge_point import PURGE_POINT, PurgePoint, read_purge_point
+from odradek.storage.producers.producer_batches import ProducerBatches
 from odradek.storage.producers.producer_state import ProducerState
 from odradek.storage.producers.txn_index import TxnIndex
-from odradek.storage.segment.segment import CorruptSegmentError, Segment, segment_name
+from odradek.storage.segment.segment import Chunk, CorruptSegmentError, Segment, segment_name
 from odradek.storage.segment.segments import Segments
 
 log = logging.getLogger(__name__)
@@ -59,6 +62,7 @@ log = logging.getLogger(__name__)
 SEGMENT_FILES: Final = (".log", ".index", ".timeindex", ".txnindex")
 SWAP_MARK: Final = ".swap"
 _LEFTOVERS: Final = (".deleted", ".cleaned", ".tmp")
+_leader_epoch_of: Final = itemgetter(BatchHeader._fields.index("partition_leader_epoch"))
 
 
 class LoadedLog(NamedTuple):
@@ -221,11 +225,11 @@ def _complete_swap(log_dir: LogDirectory, path: str, mark: str, files: list[str]
     return disk.listdir(path)
 
 
-def _epoch_borders(headers: list[BatchHeader]) -> list[BatchHeader]:
+def _epoch_borders(headers: list[HeaderFields]) -> list[BatchHeader]:
     """Return the headers, but only two at each end if all have one leader epoch: the others tell nothing new."""
-    if len(headers) > 4 and len({header.partition_leader_epoch for header in headers}) == 1:
-        return headers[:2] + headers[-2:]
-    return headers
+    if len(headers) > 4 and len(set(map(_leader_epoch_of, headers))) == 1:
+        headers = headers[:2] + headers[-2:]
+    return list(map(BatchHeader._make, headers))
 
 
 class _Loader:
@@ -260,6 +264,10 @@ class _Loader:
         self._gaps: Collection[int] = ()
         self._epochs = LeaderEpochCache()
         self._segments: list[Segment] = []
+        self._scanned_from = sys.maxsize
+        """The offset of the first batch that recovery has scanned."""
+        self._producer_batches: ProducerBatches | None = None
+        """What the producer state needs of the newest scanned batches, which spares a second scan."""
 
     def load(self, log_start_offset: int) -> Steps[LoadedLog]:
         bases = self._listing.bases
@@ -276,16 +284,12 @@ class _Loader:
         end = self._segments[-1].next_offset
         start = min(log_start_offset, end)
         self._epochs.truncate_from_end(end)
-        if (
-            file is None
-            or self._epochs_are_stale
-            or self._epochs.epoch_for(max(start, bases[0])) < 0
-            or not (yield from self._epochs_fit(end))
-        ):
+        if not (yield from self._are_epochs_right(file, start, end)):
             yield from self._rebuild_epochs(file)
         snapshots = self._usable_snapshots(end)
+        scanned = None if self._damages else self._producer_batches
         producers, aborts = yield from load_producers(
-            self._log_dir, self._path, self._segments, snapshots, start
+            self._log_dir, self._path, self._segments, snapshots, start, scanned=scanned
         )
         if (active := self._segments[-1].base_offset) in self._listing.txn_indexes:
             aborts.trim(active)
@@ -432,12 +436,13 @@ class _Loader:
         start = position
         # A wrong CRC below the recovery point ends the scan only in a repair, which fetches the rest again.
         synced_offset = 0 if self._is_repairing else self._recovery_point
-        for headers in scan_checked(segment, position, synced_offset):
+        for chunk in scan_checked(segment, position, synced_offset):
             yield
-            if not headers:
+            if chunk is None:
                 continue
+            headers = chunk.headers
             if position == start:
-                first = headers[0]
+                first = BatchHeader._make(headers[0])
                 if start and not segment.offsets.has_entry(first.last_offset, start):
                     break
                 # The file is replaced without a sync; a power cut may have brought back an older one, which
@@ -445,10 +450,12 @@ class _Loader:
                 self._epochs_are_stale |= (
                     self._epochs.epoch_for(first.base_offset) != first.partition_leader_epoch
                 )
-            segment.index_batches(position, headers, self._interval)
+                self._scanned_from = min(self._scanned_from, first.base_offset)
+            self._collect_producer_batches(segment, chunk)
+            segment.index_chunk(chunk, self._interval)
             for header in _epoch_borders(headers):
                 self._assign_epoch(header)
-            position += sum([header.size for header in headers])
+            position = chunk.stop
         return position
 
     def _drop_after(self, number: int) -> Steps[None]:
@@ -477,6 +484,15 @@ class _Loader:
         self._epochs = found
         return data
 
+    def _are_epochs_right(self, file: bytes | None, start: int, end: int) -> Steps[bool]:
+        """Whether the epochs of the checkpoint `file`, with those that the scan has added, fit the log."""
+        first = self._segments[0].base_offset
+        if file is None:  # as in a log that has had no checkpoint yet
+            return self._scanned_from == first and not self._damages
+        if self._epochs_are_stale or self._epochs.epoch_for(max(start, first)) < 0:
+            return False
+        return (yield from self._epochs_fit(end))
+
     def _assign_epoch(self, header: BatchHeader) -> None:
         if header.partition_leader_epoch > self._epochs.latest_epoch:
             self._epochs.assign(header.partition_leader_epoch, header.base_offset)
@@ -496,8 +512,8 @@ class _Loader:
                 segment.unload()
                 yield
                 continue
-            for _, headers in segment.scan_chunks(0):
-                for header in _epoch_borders(headers):
+            for chunk in segment.scan_chunks(0):
+                for header in _epoch_borders(chunk.headers):
                     known = stored.epoch_for(header.base_offset), stored.epoch_for(header.last_offset)
                     if header.partition_leader_epoch not in known:
                         differing += 1
@@ -550,6 +566,14 @@ class _Loader:
         return parse_header(found).partition_leader_epoch if len(found) == HEADER_SIZE else -1
 
     # producers
+
+    def _collect_producer_batches(self, segment: Segment, chunk: Chunk) -> None:
+        batches = self._producer_batches
+        if batches is None or batches.segment is not segment or batches.is_full:
+            first = BatchHeader._make(chunk.headers[0])
+            start = max([first.base_offset, *self._listing.snapshots[-1:]])
+            batches = self._producer_batches = ProducerBatches(segment, start)
+        batches.add(chunk)
 
     def _usable_snapshots(self, end: int) -> list[int]:
         snapshots = list(self._listing.snapshots)

@@ -18,13 +18,19 @@ def is_quick_to_recover(log: PartitionLog) -> bool:
     return log.local is not None and log.producers.unsaved_bytes <= QUICK_BYTES
 
 
-def checkpoint(log: PartitionLog) -> None:
-    """Write the epoch file, the active segment's indexes and, if due, a producer snapshot. Raises DiskError."""
+def is_settled(log: PartitionLog) -> bool:
+    """Whether only an append can move the log's recovery point or high watermark."""
+    end = log.offsets.log_end
+    return log.flushed_offset >= end and not 0 <= log.high_watermark < end
+
+
+def checkpoint(log: PartitionLog, *, with_snapshot: bool = False) -> None:
+    """Write the epoch file, the active indexes and, if wanted or due, a producer snapshot. Raises DiskError."""
     local = log.local
     if local is not None:
         log.epochs.save(local)
         local.active.write_indexes()
-        if log.producers.is_due:
+        if with_snapshot or log.producers.is_due:
             log.producers.save()
 
 

@@ -24,10 +24,10 @@ from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
 from odradek.storage.segment.segment import segment_name
 
-CHECKPOINT_BYTES: Final = 64 * 1024 * 1024
-"""Appended bytes after which a checkpoint also writes indexes. This bounds what a start after `kill -9` scans."""
 MANY_LOGS: Final = 64
 """Above this many changed logs, checkpoints and shutdown skip the indexes and snapshots of those quick to recover."""
+EARLY_SNAPSHOTS_MAX: Final = 256
+"""The most producer snapshots that a checkpoint writes before they are due. Each costs its log two fsyncs."""
 _REMOVALS_PER_CALL: Final = 64
 _VISIT_INTERVAL_MS: Final = 1000
 _FULL_INTERVAL_MS: Final = 5000
@@ -150,28 +150,32 @@ class LogSchedule:
         if growth.appended_bytes > growth.checkpointed_bytes and now_ms >= growth.checkpoint_due_ms:
             growth.checkpoint_due_ms = latest_ms
             log_dir.journal.checkpoint()
-            yield from self.save_recovery_points(
-                log_dir, with_indexes=growth.appended_bytes >= CHECKPOINT_BYTES
-            )
+            yield from self.save_recovery_points(log_dir)
 
-    def save_recovery_points(self, log_dir: LogDirectory, *, with_indexes: bool = True) -> MaintenanceSteps:
-        """Checkpoint the recovery points and high watermarks of the logs that have grown. Raises DiskError."""
+    def save_recovery_points(self, log_dir: LogDirectory) -> MaintenanceSteps:
+        """Checkpoint the recovery points and high watermarks of the logs that have grown. Raises DiskError.
+
+        It also writes their indexes and producer snapshots, so that recovery need not rebuild these from the batches.
+        """
         growth = log_dir.growth
         changed = list(growth.names)
         changed_bytes = growth.appended_bytes
+        snapshots = 0
         for name in changed:
-            if name in growth.names and (log := self._find(name)) is not None:
+            log = self._find(name) if name in growth.names else None
+            if log is not None and not log.is_truncating and log.loading is None:
                 saving.record_offsets(log, log.flushed_offset)
-                if with_indexes:
-                    if len(changed) <= MANY_LOGS or not saving.is_quick_to_recover(log):
-                        saving.checkpoint(log)
+                if not saving.is_quick_to_recover(log):
+                    saving.checkpoint(log, with_snapshot=snapshots < EARLY_SNAPSHOTS_MAX)
+                    snapshots += 1
+                elif len(changed) <= MANY_LOGS:
+                    saving.checkpoint(log)
+                if saving.is_settled(log):
                     growth.names.pop(name, None)
             yield None
         yield from log_dir.recovery_points.write()
         yield from log_dir.high_watermarks.write()
-        growth.checkpointed_bytes = 0 if with_indexes else changed_bytes
-        if with_indexes:
-            growth.appended_bytes -= changed_bytes
+        growth.checkpointed_bytes = changed_bytes
 
     def _maintain_logs(self, now_ms: int) -> Steps[None]:
         due = self._due

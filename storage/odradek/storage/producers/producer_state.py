@@ -394,6 +394,10 @@ class ProducerState:
             self._open[entry.txn_first_offset] = entry.producer_id
         return None
 
+    def ids_to_refill(self) -> set[int]:
+        """Return the ids of the producers to which `refill` may add batches."""
+        return {one.producer_id for one in self._entries.values() if 0 < len(one.batches) < BATCHES_RETAINED}
+
     def refill(self, headers: Sequence[BatchHeader]) -> None:
         """Restore each producer's last five batches from the log's newest `headers`, since a snapshot stores only one.
 

@@ -14,14 +14,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from odradek.proto.kafka.record_batch import (
     HEADER_SIZE,
     LOG_OVERHEAD,
     NO_TIMESTAMP,
     BatchHeader,
+    HeaderFields,
     parse_header,
+    unpack_header,
 )
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.port import (
@@ -46,7 +48,7 @@ from odradek.storage.segment.time_index import TimeIndex
 MAX_RELATIVE_OFFSET: Final = 0x7FFFFFFF
 _MAX_HINTS: Final = 8
 _SCAN_BYTES: Final = 1 << 20
-_CHUNK_BYTES: Final = 16 * 1024
+_CHUNK_BYTES: Final = 32 * 1024
 """A scan of headers reads so much at a time, which is under a millisecond of work for its callers."""
 _FRESH_BYTES: Final = 64 * 1024
 """So many bytes at the segment's end are assumed to be in the page cache, which saves a costlier system call."""
@@ -72,6 +74,24 @@ def segment_name(base_offset: int) -> str:
 
 class CorruptSegmentError(DiskError):
     """A segment has no valid batch at a position where its index or the batch before says that one begins."""
+
+
+class Chunk(NamedTuple):
+    """Consecutive batches that a scan has found with one read. `start` and `stop` are positions in the file."""
+
+    start: int
+    stop: int
+    headers: list[HeaderFields]
+    end_offset: int
+    """The offset after the last batch."""
+    data: bytes
+    """The bytes that were read from `start` on. They may end inside the last batch."""
+
+    def first_batches(self, count: int) -> Chunk:
+        headers = self.headers[:count]
+        size = sum(BatchHeader._make(header).size for header in headers)
+        end_offset = BatchHeader._make(headers[-1]).last_offset + 1
+        return Chunk(self.start, self.start + size, headers, end_offset, self.data)
 
 
 class Segment:
@@ -243,8 +263,8 @@ class Segment:
         self.reset_indexes()
         self._max_timestamp = NO_TIMESTAMP
         end = self.next_offset
-        for position, header in self.scan(0):
-            self.index_batches(position, (header,), index_interval_bytes)
+        for chunk in self.scan_chunks(0):
+            self.index_chunk(chunk, index_interval_bytes)
         self.next_offset = end  # kept even if the last batches are damaged
         self.finish_indexes()
         self._tail.clear()
@@ -265,7 +285,7 @@ class Segment:
     def start_recovery(self, recovery_point: int) -> int:
         """Drop the index entries past the recovery point, and return the position where recovery begins to check.
 
-        That is the batch of the last entry that is kept. `index_batches` adds all later ones. Raises DiskError.
+        That is the batch of the last entry that is kept. `index_chunk` adds all later ones. Raises DiskError.
         """
         offsets, times = self._read_indexes(self.open().size)
         self._tail.clear()
@@ -344,27 +364,40 @@ class Segment:
         self.next_offset = end_offset
         return position
 
-    def index_batches(self, position: int, headers: Sequence[BatchHeader], interval: int) -> None:
-        """Add the batches that are in the file from `position` on to the indexes, and advance the end offset."""
+    def index_batches(
+        self, position: int, headers: Sequence[HeaderFields], interval: int, tail_from: int = 0
+    ) -> None:
+        """Add the batches that are in the file from `position` on to the indexes, and advance the end offset.
+
+        A scan that began with an empty tail may leave the batches before the position `tail_from` out of it.
+        """
         since_entry = self._since_entry
-        for header in headers:
-            size = header.batch_length + LOG_OVERHEAD
-            newest_ms, last_offset = header.max_timestamp, header.base_offset + header.last_offset_delta
+        tail = self._tail
+        if not position and (first := BatchHeader._make(headers[0])).size > HEADER_SIZE:
+            self.first_timestamp = first.written_ms
+        for offset, length, _, _, _, _, delta, _, newest_ms, _, _, _, _ in headers:
+            size = length + LOG_OVERHEAD
             if newest_ms > self._max_timestamp and size > HEADER_SIZE:  # an empty batch has no record to find
                 self._max_timestamp = newest_ms
-                self.max_timestamp_offset = last_offset
-            if not position and size > HEADER_SIZE:
-                self.first_timestamp = header.written_ms
+                self.max_timestamp_offset = offset + delta
             if since_entry > interval:
-                self.offsets.append(last_offset, position)
+                self.offsets.append(offset + delta, position)
                 self.times.maybe_append(self.max_timestamp, self.max_timestamp_offset)
                 since_entry = 0
                 self.is_just_indexed = True
             since_entry += size
-            self._tail.add(header.base_offset, position)
+            if position >= tail_from:
+                tail.offsets.append(offset)
+                tail.positions.append(position)
             position += size
+        if len(tail.offsets) > MAX_BATCHES:
+            tail.trim()
         self._since_entry = since_entry
-        self.next_offset = last_offset + 1
+        self.next_offset = offset + delta + 1
+
+    def index_chunk(self, chunk: Chunk, interval: int) -> None:
+        """Like `index_batches`, for a scan that began with an empty tail. Only the newest batches enter that."""
+        self.index_batches(chunk.start, chunk.headers, interval, self.size - _FRESH_BYTES)
 
     def finish_indexes(self) -> None:
         """Add a last entry to the time index, with the largest timestamp of the whole segment."""
@@ -419,39 +452,39 @@ class Segment:
 
     def scan(self, position: int) -> Iterator[tuple[int, BatchHeader]]:
         """Yield position and header of each batch from `position` on, up to the first incomplete or misplaced one."""
-        for at, headers in self.scan_chunks(position):
-            for header in headers:
+        for chunk in self.scan_chunks(position):
+            at = chunk.start
+            for header in map(BatchHeader._make, chunk.headers):
                 yield at, header
                 at += header.size
 
-    def scan_chunks(self, position: int) -> Iterator[tuple[int, list[BatchHeader]]]:
-        """Like `scan`, but yield the headers of each read together, after the position of the first."""
+    def scan_chunks(self, position: int) -> Iterator[Chunk]:
+        """Like `scan`, but yield the batches of each read together. Recovery spends most of its time here."""
         few = min(WALK_BYTES, _CHUNK_BYTES)  # the bytes to read at first, and after a large batch
         wanted = few
         lowest = self.base_offset  # the range in which the next batch must begin
         highest = self.base_offset + (MAX_RELATIVE_OFFSET if position else 0)
         while (left := self.size - position) >= HEADER_SIZE:  # the segment may grow while the caller pauses
-            chunk = self.open().pread(position, min(wanted, left))
+            data = self.open().pread(position, min(wanted, left))
             headers = []
             at = 0
-            last = len(chunk) - HEADER_SIZE
+            last = len(data) - HEADER_SIZE
             while at <= last:
-                header = parse_header(chunk, at)
-                offset = header.base_offset
-                size = header.batch_length + LOG_OVERHEAD
-                delta = header.last_offset_delta
-                is_whole = HEADER_SIZE <= size <= left - at
-                is_in_order = delta >= 0 and lowest <= offset <= highest
-                if not (is_whole and is_in_order):
+                header = unpack_header(data, at)
+                offset, length, _, _, _, _, delta, _, _, _, _, _, _ = header
+                size = length + LOG_OVERHEAD
+                if size < HEADER_SIZE or size > left - at:
+                    break
+                if delta < 0 or offset < lowest or offset > highest:
                     break
                 lowest = highest = offset + delta + 1  # also in a compacted log: see `gaps`
                 headers.append(header)
                 at += size
             if not headers:
                 return
-            yield position, headers
+            yield Chunk(position, position + at, headers, lowest, data)
             position += at
-            wanted = few if size > _CHUNK_BYTES // 2 else _CHUNK_BYTES
+            wanted = few if size > _CHUNK_BYTES // 4 else _CHUNK_BYTES
 
     def locate(self, offset: int, pread: Read | None = None) -> int:
         """Return the position of the batch that holds `offset`, else of the next one, else `size`. Raises DiskError."""

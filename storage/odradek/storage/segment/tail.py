@@ -24,11 +24,16 @@ class Tail:
         self.positions = array("I")
 
     def add(self, base_offset: int, position: int) -> None:
-        offsets = self.offsets
-        if len(offsets) >= MAX_BATCHES:
-            del offsets[: -MAX_BATCHES // 2], self.positions[: -MAX_BATCHES // 2]
-        offsets.append(base_offset)
+        self.offsets.append(base_offset)
         self.positions.append(position)
+        if len(self.offsets) > MAX_BATCHES:
+            self.trim()
+
+    def trim(self) -> None:
+        """Forget the older batches of a full index."""
+        kept = MAX_BATCHES // 2 + 1
+        del self.offsets[:-kept]
+        del self.positions[:-kept]
 
     def covers(self, offset: int) -> bool:
         """Whether `offset` is at or after the oldest batch in this index."""

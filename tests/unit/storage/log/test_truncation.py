@@ -34,7 +34,7 @@ def test_the_log_is_whole_at_each_pause(action, offset, then):
         storage = Storage(journal_bytes=1 << 20)
         log = filled(storage, 14)
         if pause % 2:
-            slices.finish(storage.dirs.schedule.save_recovery_points(log.log_dir, with_indexes=False))
+            slices.finish(storage.dirs.schedule.save_recovery_points(log.log_dir))
         steps = action(log, offset)
         is_over = len(list(islice(steps, pause // 2))) < pause // 2
         if then == "maintenance":
@@ -66,7 +66,7 @@ def test_the_log_is_whole_at_each_pause(action, offset, then):
 def test_the_producers_are_replayed_in_steps_while_the_log_is_unchanged():
     log = filled(Storage(), 200, LogConfig())
     ends = [(log.log_end_offset, log.producer(7).last_offset) for _ in truncate(log, 198)]
-    assert ends.count((200, 199)) >= 198 and set(ends) == {(200, 199), (198, 197)}
+    assert ends.count((200, 199)) >= 197 and set(ends) == {(200, 199), (198, 197)}
 
 
 async def run_all(storage, works):

@@ -114,7 +114,7 @@ def test_a_rebuild_pauses_and_keeps_the_aborts_that_come_meanwhile(storage, conf
         if pauses % 5 == 0:
             first = produce(log, [(b"k", b"v")], 9, in_txn=True)
             aborted.append((9, first, end_txn(log, 9, commit=False)))
-    assert pauses > 240 and aborted_transactions(log, 0, 1000) == [txn[:2] for txn in aborted]
+    assert pauses > 160 and aborted_transactions(log, 0, 1000) == [txn[:2] for txn in aborted]
     assert sum(map(len, _index_files(storage).values())) == 34 * len(aborted)
 
 
@@ -124,7 +124,7 @@ def test_a_rebuild_is_given_up_when_the_log_is_cut(storage):
     log = _lose_index(storage, LogConfig())
     assert aborted_transactions(log, 0, 1000) is None
     work = log.producers.rebuild_index()
-    assert len(list(islice(work, 200))) == 200
+    assert len(list(islice(work, 80))) == 80
     truncate(log, 40)
     assert not list(work)
     _check(log, [txn for txn in aborted if txn[2] < 40])
