@@ -7,8 +7,19 @@ from contextlib import suppress
 from itertools import chain
 from typing import Final
 
+from google_crc32c import value as crc32c
+
 from odradek.proto.kafka.compression import CompressionError, decompress_steps
-from odradek.proto.kafka.record_batch import CODEC_MASK, DEFAULT_DECOMPRESSION_LIMIT, HEADER_SIZE, BatchHeader
+from odradek.proto.kafka.record_batch import (
+    CODEC_MASK,
+    DEFAULT_DECOMPRESSION_LIMIT,
+    HEADER_SIZE,
+    LOG_OVERHEAD,
+    OFFSET_OF_ATTRIBUTES,
+    TRANSACTIONAL,
+    BatchHeader,
+    unpack_header,
+)
 from odradek.proto.kafka.records import Header, RecordError, read_runs
 from odradek.proto.kafka.schema import Buffer
 from odradek.proto.queue_headers import (
@@ -27,6 +38,30 @@ PLAIN: Final[Traits] = (DEFAULT_LANE, 0, 0, b"")
 """The traits of a record without queue headers, of a marker, and of an offset that compaction has emptied."""
 
 _NO_HEADERS: Final = QueueHeaders()
+_NOT_PLAIN: Final = CODEC_MASK | TRANSACTIONAL
+
+
+def plain_prefix(batches: bytes, offset: int, end_offset: int) -> tuple[int, BatchHeader] | None:
+    """Find the first batches that hold only PLAIN messages from `offset` to at most `end_offset`, and are intact.
+
+    Returns their size and the last one's header. This is many times faster than `stretches_of` for small batches.
+    """
+    if may_have_queue_headers(batches):
+        return None
+    last = None
+    at = 0
+    while at + HEADER_SIZE <= len(batches):
+        header = unpack_header(batches, at)
+        base_offset, length, _, _, crc, attributes, delta, _, _, _, _, _, count = header
+        stop = at + LOG_OVERHEAD + length
+        if attributes & _NOT_PLAIN or count <= 0 or base_offset != offset or offset + delta >= end_offset:
+            break
+        if stop > len(batches) or crc32c(batches[at + OFFSET_OF_ATTRIBUTES : stop]) != crc:
+            break
+        last = header
+        at = stop
+        offset += delta + 1
+    return None if last is None else (at, BatchHeader._make(last))
 
 
 def stretches_of(batch: memoryview, header: BatchHeader) -> Iterable[tuple[int, Traits] | None]:

@@ -28,11 +28,13 @@ from odradek.storage.disk.port import DiskFullError
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.region import Region
 from odradek.storage.queue.due_order import DueOrder
-from odradek.storage.queue.entries import Traits, stretches_of
+from odradek.storage.queue.entries import PLAIN, Traits, plain_prefix, stretches_of
 from odradek.storage.queue.run import LAST_PLACE, NO_PRODUCER, IndexRun, place_of
 from odradek.storage.queue.run_file import SUFFIX, path_of, read_run_file, write_run
 
 _READ_BYTES: Final = 128 * 1024
+_BULK_BYTES: Final = 4096
+"""A longer read is first searched for plain batches that can be added together."""
 _MAX_LOG_BYTES: Final = 64 << 20
 """The bytes of log that finish a run. A start reads at most about this much to build the unfinished run again."""
 _MAX_ROUTES: Final = 16384
@@ -81,7 +83,11 @@ class Runs:
             if run and run.base < local.active.base_offset and run.base < local.segments.base_of(self.end):
                 yield from self.finish_growing()
             batches, target = self.read_batches(self.end, _READ_BYTES), min([target, *self.files[-1:]])
-            return batches if isinstance(batches, ErrorCode) else (yield from self._index(batches, target))
+            if isinstance(batches, ErrorCode):
+                return batches
+            if _BULK_BYTES < len(batches) <= _READ_BYTES and self._add_plain(bytes(batches), target):
+                return ErrorCode.NONE
+            return (yield from self._index(batches, target))
         return ErrorCode.NONE
 
     # files
@@ -212,6 +218,25 @@ class Runs:
                         work = 0
                         yield
         return ErrorCode.NONE
+
+    def _add_plain(self, batches: bytes, target: int) -> bool:
+        """Add the plain batches at the start of a read at once, and return whether there were any.
+
+        It leaves to `_index` the batch that finishes a run.
+        """
+        run = self.growing
+        if run is not None and (run.route_count + 1 >= _MAX_ROUTES or self._log_bytes > _MAX_LOG_BYTES):
+            return False
+        full = (self.end if run is None else run.base) + self.local.log_dir.limits.queue_run_offsets
+        found = plain_prefix(batches, self.end, min(target, full - 1, self.end + _MAX_ADDED))
+        if found is None:
+            return False
+        size, last = found
+        run = run or self._begin_run()
+        self._add(run, last.last_offset + 1 - self.end, PLAIN)
+        self._log_bytes += size
+        run.last_batch = _identity(last)
+        return True
 
     def _begin_run(self) -> IndexRun:
         self.growing, self._log_bytes = IndexRun(self.end), 0

@@ -89,6 +89,33 @@ def test_one_step_indexes_new_committed_batches_and_catch_up_ends_what_it_began(
     assert filled(storage, 0).queue.has_expiries
 
 
+def test_plain_batches_are_indexed_together_with_the_same_result(decoded):
+    storage = Storage(queue_run_offsets=250)
+    log = filled(storage, 0)
+    for offset in range(100):
+        add(log, URGENT if offset == 20 else {})
+    lanes = lanes_of(log)
+    assert lanes[20] == 224
+    decoded.clear()
+    for _ in range(400):
+        add(log, {})
+    log.offsets.high_watermark = 240
+    assert not finish(log.queue.catch_up()) and log.queue.end_offset == 240
+    assert decoded == []
+    log.offsets.high_watermark = 500
+    assert lanes_of(log) == lanes + lanes[:1] * 400
+    assert [run.end for run in log.queue.runs] == [250, 500]
+
+
+def test_a_corrupt_batch_among_plain_ones_stops_the_index():
+    storage = Storage()
+    log = filled(storage, 0)
+    for _ in range(100):
+        add(log, {})
+    storage.memory.flip_bit(log.local.active.log_path, log.size_bytes // 100 * 91 - 2)
+    assert finish(log.queue.catch_up()) == ErrorCode.CORRUPT_MESSAGE and log.queue.end_offset == 90
+
+
 def test_a_start_builds_only_the_unfinished_run_and_torn_ones_again(storage, decoded):
     log = filled(storage, 14)
     storage.memory.flip_bit(files(storage, log)[1], 150)
