@@ -67,6 +67,28 @@ def _restart(stage):
     return [stage.cluster.start()]
 
 
+def _cpu_of_start_after_kill(stage, topic, records):
+    stage.cluster.kill_all()
+    stage.cluster.start(timeout_s=PATIENCE_S)
+    stage.expect_records(topic, records)
+    return stage.cpu_seconds()
+
+
+def _recover_small_batches(stage):
+    """The CPU seconds that 300,000 batches of one record, in 100 partitions, add to a start after `kill -9`."""
+    partitions = 100
+    topic = stage.new_topic(partitions)
+    empty_s = _cpu_of_start_after_kill(stage, topic, 0)
+    requests = stage.scaled(3000)
+    batch = wire.record_batch([_VALUE])
+    with stage.server.connect(PATIENCE_S) as connection:
+        for _ in range(requests):
+            assert not any(one.error for one in wire.produce(connection, {topic: range(partitions)}, batch))
+    filled_s = _cpu_of_start_after_kill(stage, topic, requests * partitions)
+    stage.delete(topic)
+    return [max(0.01, filled_s - empty_s)]  # CPU time comes in ticks of 10 ms
+
+
 def _idle_connections(stage):
     """The growth of the resident set for 5,000 connections, each after an ApiVersions and a Metadata request. Kafka's
     heap already has room for them."""
@@ -243,6 +265,13 @@ START = [
         Runs.COLD,
     ),
     Load("start-again", _restart, [Line("Start after a clean stop", "s")], [KAFKA], Runs.ONCE),
+    Load(
+        "start-recover",
+        _recover_small_batches,
+        [Line("CPU time to recover 300,000 small batches after `kill -9`", "s", bound=1)],
+        [],
+        Runs.ONCE,
+    ),
     Load(
         "start-connections",
         _idle_connections,
