@@ -25,7 +25,7 @@ from odradek.node.cluster.lost_brokers import LostBrokers
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.effective_configs import EffectiveConfigs
-from odradek.node.controller.features import DATA_VERSION, GROUPS_LEVEL
+from odradek.node.controller.features import DATA_VERSION, DERIVED_EPOCHS_LEVEL, GROUPS_LEVEL
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.runtime import CoordinatorRuntime
@@ -193,6 +193,7 @@ class Node:
             lambda name: self.internal_topics.topic(name) if name in INTERNAL_TOPIC_IDS else None,
             self.access.may_describe,
             lambda: self.image.features.get(DATA_VERSION, 0) >= GROUPS_LEVEL,
+            lambda: self.image.features.get(DATA_VERSION, 0) >= DERIVED_EPOCHS_LEVEL,
         )
         self.coordinators = CoordinatorRuntime(
             config.node_id,

@@ -372,6 +372,24 @@ async def test_the_fast_path_answers_as_the_handler_and_leaves_all_news_to_it(st
         assert error_of((await ask(beat(CONSUMER, 5)))[1]) == "GROUP_AUTHORIZATION_FAILED"
 
 
+async def test_the_fast_path_gives_an_unchanged_member_an_epoch_that_survives_a_restart(start, monkeypatch):
+    monkeypatch.setattr(KafkaFaults, "route", lambda _, route: route)
+    kafka = await start({"group.consumer.assignment.interval.ms": "0"})
+
+    async def epoch_after(*requests):
+        with closing(await KafkaStream.open(kafka.broker.bootstrap_servers)) as stream:
+            for _, fields in requests:
+                response = await stream.ask(build(ConsumerGroupHeartbeatRequest, fields))
+        return error_of(response), response.member_epoch
+
+    assert await epoch_after(*(join(CONSUMER, member_id=one) for one in "mno")) == ("NONE", 4)
+    with monkeypatch.context() as only_fast:
+        only_fast.delattr(GroupShard, "consumer_heartbeat")
+        assert await epoch_after(beat(CONSUMER, 2), beat(CONSUMER, 4)) == ("NONE", 4)
+    await kafka.broker.restart()
+    assert await epoch_after(beat(CONSUMER, 4)) == ("NONE", 4)
+
+
 async def test_a_member_gets_its_epoch_only_when_that_is_on_disk(kafka, monkeypatch):
     api, fields = join(CONSUMER)
     assert not (await kafka.ask(api, **fields | {"group_id": "other"})).error_code
