@@ -22,7 +22,6 @@ from odradek.node.config.mistakes import refuse_mistake
 from odradek.node.controller.elections import TopicRules
 from odradek.node.controller.features import ARRIVAL_LEVEL, DATA_VERSION, SHARE_LEVEL
 from odradek.node.controller.resource_definitions import check_match, client_metrics_definitions
-from odradek.node.controller.topics import TopicDefaults
 from odradek.node.metadata.image import (
     CORDON,
     RESTORE_ID,
@@ -126,11 +125,7 @@ class EffectiveConfigs:
             return replace(config, awaits_arrival_format=True)
         return config
 
-    # -- defaults and validation for the controller
-
-    def topic_defaults(self, image: MetadataImage) -> TopicDefaults:
-        node = self.node(image)
-        return TopicDefaults(node.num_partitions, node.default_replication_factor)
+    # -- rules and validation for the controller
 
     def topic_rules(self, image: MetadataImage, topic: str) -> TopicRules:
         config = self.log_config(image, topic)
