@@ -39,6 +39,7 @@ OWN_APIS = {
     10012: "ReportTraffic",
     10013: "ChangeAmqp",
     10014: "AwaitMetadata",
+    10015: "CloseConnections",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 
@@ -120,6 +121,20 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
             "tag": 10_003,
         },
         {"name": "HasHttp", "type": "bool", "versions": "0+", "taggedVersions": "0+", "tag": 10_004},
+        {
+            "name": "DefaultReplicationFactor",
+            "type": "int32",
+            "versions": "0+",
+            "taggedVersions": "0+",
+            "tag": 10_005,
+        },
+        {
+            "name": "SetsMinInsyncReplicas",
+            "type": "bool",
+            "versions": "0+",
+            "taggedVersions": "0+",
+            "tag": 10_006,
+        },
     ],
     "BrokerRegistrationResponse": [
         {

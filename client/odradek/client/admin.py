@@ -26,6 +26,7 @@ from odradek.client.descriptions import (
     Group,
     GroupOffset,
     LogDir,
+    NodeDisconnection,
     NodeStatus,
     Partition,
     PartitionOutcome,
@@ -666,6 +667,12 @@ class Admin:
     async def delete_user(self, name: str) -> None:
         """Delete a user's stored password. The user's ACLs and quotas stay."""
         await self._call_once(security_pb.DeleteUserRequest(name=name))
+
+    async def disconnect_user(self, name: str) -> list[NodeDisconnection]:
+        """Close a user's connections on all nodes, and return what each node did. A node with a `problem` may still
+        have some. Clients whose credentials are still valid connect again, so first change the password."""
+        response = await self._call_once(security_pb.DisconnectUserRequest(name=name))
+        return [value_of(NodeDisconnection, node) for node in response.nodes]
 
     async def create_token(
         self, *, owner: str = "", renewers: Iterable[str] = (), max_lifetime_ms: int = 0

@@ -513,6 +513,16 @@ class User(NamedTuple):
     mechanisms: tuple[str, ...]
 
 
+class NodeDisconnection(NamedTuple):
+    """What one node did for `disconnect_user`."""
+
+    node_id: int
+    #: How many connections, streams and console sessions the node closed.
+    closed: int
+    #: Why the user may still be connected to this node, or "" if the node has closed all connections.
+    problem: str
+
+
 class DelegationToken(NamedTuple):
     """A temporary credential. A client authenticates as the token's owner by using `token_id` as its user name."""
 

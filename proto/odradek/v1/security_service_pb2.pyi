@@ -103,6 +103,28 @@ class DeleteUserResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class DisconnectUserRequest(_message.Message):
+    __slots__ = ("name",)
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    def __init__(self, name: _Optional[str] = ...) -> None: ...
+
+class DisconnectUserResponse(_message.Message):
+    __slots__ = ("nodes",)
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    nodes: _containers.RepeatedCompositeFieldContainer[NodeDisconnection]
+    def __init__(self, nodes: _Optional[_Iterable[_Union[NodeDisconnection, _Mapping]]] = ...) -> None: ...
+
+class NodeDisconnection(_message.Message):
+    __slots__ = ("node_id", "closed", "problem")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    CLOSED_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    node_id: int
+    closed: int
+    problem: str
+    def __init__(self, node_id: _Optional[int] = ..., closed: _Optional[int] = ..., problem: _Optional[str] = ...) -> None: ...
+
 class DelegationToken(_message.Message):
     __slots__ = ("token_id", "owner", "renewers", "expiry_time_ms", "max_time_ms")
     TOKEN_ID_FIELD_NUMBER: _ClassVar[int]

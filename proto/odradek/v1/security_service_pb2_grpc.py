@@ -38,6 +38,11 @@ class SecurityServiceStub:
                 request_serializer=odradek_dot_v1_dot_security__service__pb2.DeleteUserRequest.SerializeToString,
                 response_deserializer=odradek_dot_v1_dot_security__service__pb2.DeleteUserResponse.FromString,
                 _registered_method=True)
+        self.DisconnectUser = channel.unary_unary(
+                '/odradek.v1.SecurityService/DisconnectUser',
+                request_serializer=odradek_dot_v1_dot_security__service__pb2.DisconnectUserRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_security__service__pb2.DisconnectUserResponse.FromString,
+                _registered_method=True)
         self.CreateToken = channel.unary_unary(
                 '/odradek.v1.SecurityService/CreateToken',
                 request_serializer=odradek_dot_v1_dot_security__service__pb2.CreateTokenRequest.SerializeToString,
@@ -113,6 +118,15 @@ class SecurityServiceServicer:
 
     def DeleteUser(self, request, context):
         """Deletes a user's SCRAM password, but keeps the user's ACLs and quotas. Fails with NOT_FOUND for an unknown user.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DisconnectUser(self, request, context):
+        """Closes a user's connections on all nodes: those of Kafka and AMQP clients, gRPC streams, console sessions, and
+        connections between nodes. Clients whose credentials are still valid connect again, so first change the password.
+        The call needs Alter on the cluster. It succeeds even if some nodes fail: check `problem` of each.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -205,6 +219,11 @@ def add_SecurityServiceServicer_to_server(servicer, server):
                     servicer.DeleteUser,
                     request_deserializer=odradek_dot_v1_dot_security__service__pb2.DeleteUserRequest.FromString,
                     response_serializer=odradek_dot_v1_dot_security__service__pb2.DeleteUserResponse.SerializeToString,
+            ),
+            'DisconnectUser': grpc.unary_unary_rpc_method_handler(
+                    servicer.DisconnectUser,
+                    request_deserializer=odradek_dot_v1_dot_security__service__pb2.DisconnectUserRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_security__service__pb2.DisconnectUserResponse.SerializeToString,
             ),
             'CreateToken': grpc.unary_unary_rpc_method_handler(
                     servicer.CreateToken,
@@ -340,6 +359,33 @@ class SecurityService:
             '/odradek.v1.SecurityService/DeleteUser',
             odradek_dot_v1_dot_security__service__pb2.DeleteUserRequest.SerializeToString,
             odradek_dot_v1_dot_security__service__pb2.DeleteUserResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DisconnectUser(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.SecurityService/DisconnectUser',
+            odradek_dot_v1_dot_security__service__pb2.DisconnectUserRequest.SerializeToString,
+            odradek_dot_v1_dot_security__service__pb2.DisconnectUserResponse.FromString,
             options,
             channel_credentials,
             insecure,

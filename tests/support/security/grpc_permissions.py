@@ -143,6 +143,7 @@ ROWS = [
     ("ListUsers", "DESCRIBE CLUSTER", {}),
     ("SetUser", "ALTER CLUSTER", {"name": "bob", "password": "secret"}),
     ("DeleteUser", "ALTER CLUSTER", {"name": "bob"}),
+    ("DisconnectUser", "ALTER CLUSTER", {"name": "bob"}),
     ("CreateToken", "", {}),
     ("CreateToken", "CREATE_TOKENS USER User:bob", {"owner": "User:bob"}),
     ("ListTokens", "", {}),

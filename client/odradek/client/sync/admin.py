@@ -75,6 +75,7 @@ class Admin(BlockingClient[admin.Admin]):
     list_users = blocking(admin.Admin.list_users)
     set_user = blocking(admin.Admin.set_user)
     delete_user = blocking(admin.Admin.delete_user)
+    disconnect_user = blocking(admin.Admin.disconnect_user)
     create_token = blocking(admin.Admin.create_token)
     list_tokens = blocking(admin.Admin.list_tokens)
     renew_token = blocking(admin.Admin.renew_token)

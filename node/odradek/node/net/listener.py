@@ -109,6 +109,10 @@ class SocketListener(ConnectionOwner):
         await self._server.start_serving()
 
     @property
+    def connections(self) -> list[Admitted]:
+        return list(self._connections)
+
+    @property
     def connection_count(self) -> int:
         return len(self._connections)
 

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import logging
 from functools import partial
-from typing import NoReturn
+from typing import TYPE_CHECKING, NoReturn, cast
 
 from odradek.common.addresses import format_address
 from odradek.node.config.listeners import AMQP_LISTENER, cannot_listen
 from odradek.node.net.limits import connection_limits
 from odradek.node.net.listener import Admitted, SocketListener
 from odradek.node.node import Node
+from odradek.node.security.authentication.open_logins import CLOSED_BY_OPERATOR
 from odradek.node.security.tls import transport as tls
+
+if TYPE_CHECKING:
+    from odradek.node.api.amqp.connection import AmqpConnection
 
 log = logging.getLogger(__name__)
 
@@ -32,6 +36,14 @@ class AmqpListener(SocketListener):
             self.wrap = partial(tls.serve, node.certificates, AMQP_LISTENER)
         if security.uses_sasl:
             node.authenticator.prepare(AMQP_LISTENER)
+        node.authenticator.open_logins.add(self._close_logins)
+
+    def _close_logins(self, principal: str) -> int:
+        connections = cast("list[AmqpConnection]", self.connections)
+        found = [connection for connection in connections if connection.is_logged_in_as(principal)]
+        for connection in found:
+            connection.force_close(CLOSED_BY_OPERATOR)
+        return len(found)
 
     def new_connection(self) -> Admitted:
         from odradek.node.api.amqp.connection import AmqpConnection

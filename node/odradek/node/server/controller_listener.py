@@ -49,6 +49,9 @@ class ControllerListeners:
         self._connections = connections
         self._refusals = RateLimitedLog(log)
         self.listeners: list[SocketListener] = []
+        self._of_raft: dict[asyncio.Transport, str] = {}
+        """The sockets that Raft has taken over from the listeners, with the principal of each."""
+        node.authenticator.open_logins.add(self._close_logins)
 
     async def open(self, routes: Mapping[int, Route]) -> None:
         """Bind the controller listeners, and serve the Kafka APIs that controllers answer. Raises ConfigError."""
@@ -83,6 +86,16 @@ class ControllerListeners:
             listener.stop_accepting()
             listener.abort_connections()
 
+    def _close_logins(self, principal: str) -> int:
+        self._forget_closed()
+        found = [transport for transport, its in self._of_raft.items() if its == principal]
+        for transport in found:
+            transport.abort()
+        return len(found)
+
+    def _forget_closed(self) -> None:
+        self._of_raft = {one: its for one, its in self._of_raft.items() if not one.is_closing()}
+
     def _accept_http2(self, listener: str, connection: KafkaConnection, transport: asyncio.Transport) -> None:
         if self._refusal(context_of(listener, connection, None), connection):
             transport.abort()
@@ -106,6 +119,8 @@ class ControllerListeners:
         if not refusal:
             connection.write(reply.buffers)
             if (transport := connection.detach()) is not None:
+                self._forget_closed()
+                self._of_raft[transport] = connection.principal
                 accept = self._connections.accept if request.uses_frames else self._connections.accept_grpc
                 accept(transport, _source(connection))
         return reply

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
+from typing import cast
 
 from odradek.node.api.kafka.login import SaslGate
 from odradek.node.api.kafka.session import KafkaSession
@@ -34,6 +35,7 @@ def kafka_listener(node: Node, name: str, routes: Mapping[int, Route]) -> Socket
         listener = SocketListener(
             name, limits, open_session, node.memory, node.quotas.admit, node.connections
         )
+    node.authenticator.open_logins.add(partial(_close_logins, listener))
     listener.signpost = partial(_signpost, node, name)
     if node.config.process is not None:
         listener.inherited = node.config.process.sockets.get(name)
@@ -43,6 +45,15 @@ def kafka_listener(node: Node, name: str, routes: Mapping[int, Route]) -> Socket
     if security.uses_sasl:
         node.authenticator.prepare(name)
     return listener
+
+
+def _close_logins(listener: SocketListener, principal: str) -> int:
+    connections = cast("list[KafkaConnection]", listener.connections)
+    found = [connection for connection in connections if connection.principal == principal]
+    for connection in found:
+        connection.close()  # at once, unlike `abort`, this drops the requests that wait
+        connection.abort()
+    return len(found)
 
 
 def _signpost(node: Node, listener: str) -> bytes:

@@ -1,4 +1,4 @@
-"""`odradek user`: list, set, delete SCRAM users."""
+"""`odradek user`: list, set, delete SCRAM users, and close a user's connections."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from odradek.client.cli.main import (
     target_of,
 )
 from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
+from odradek.client.wording import counted
 from odradek.common import text_files
 from odradek.common.windows import is_terminal
 
@@ -31,6 +32,10 @@ _FEW_USERS: Final = 5
 _DETAILS: Final = {
     "set": """\
 The password works with both authentication mechanisms, SCRAM-SHA-256 and SCRAM-SHA-512.""",
+    "disconnect": """\
+The command closes connections of Kafka and AMQP clients, gRPC streams, console sessions, and
+connections between nodes. Clients whose credentials are still valid connect again, so first change
+the password. The command names each node that has not confirmed, and then exits with 5.""",
     "delete": """\
 If you delete a super user (a user with every permission), the command warns when at most five super
 users with a password remain. Deleting your own user could lock everyone out. In a script, that
@@ -51,6 +56,8 @@ def fill(parser: CommandParser) -> None:
     delete = verbs.add("delete", _delete, "delete users; their ACLs and quotas stay")
     delete.add_argument("names", nargs="+", metavar="NAME", help="names of users")
     add_yes(delete)
+    disconnect = verbs.add("disconnect", _disconnect, "close a user's connections on all nodes")
+    disconnect.add_argument("name", metavar="NAME", help="the user's name")
 
 
 async def _list(options: argparse.Namespace) -> int:
@@ -69,6 +76,18 @@ async def _set(options: argparse.Namespace) -> int:
         await admin.set_user(options.name, _new_password(options.name))
     say(f"{options.name}: password set")
     return exits.OK
+
+
+async def _disconnect(options: argparse.Namespace) -> int:
+    name = name_checks.without_type(options.name)
+    async with open_admin(options) as admin:
+        nodes = await admin.disconnect_user(name)
+    failed = [node for node in nodes if node.problem]
+    closed = counted(sum(node.closed for node in nodes), "connection")
+    say(f"{name}: closed {closed}; {len(nodes) - len(failed)} of {counted(len(nodes), 'node')} confirmed")
+    for node in failed:
+        complain(f"{name} may still be connected to node {node.node_id}: {node.problem}")
+    return exits.PARTLY if failed else exits.OK
 
 
 def _new_password(name: str) -> str:

@@ -258,6 +258,9 @@ class AmqpConnection(ClientLink):
 
     # -- the end
 
+    def is_logged_in_as(self, principal: str) -> bool:
+        return self._login.principal == principal and not self._is_ending
+
     def force_close(self, reason: str) -> None:
         self.is_sent_away = True
         self._send_close(unavailable(reason), b"")

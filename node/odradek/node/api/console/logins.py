@@ -31,6 +31,10 @@ class HttpLogins:
         self._is_joined = is_joined
         self._sessions = BrowserSessions()
         self._uses_sasl = node.config.security_of(HTTP_LISTENER).uses_sasl
+        node.authenticator.open_logins.add(self._end_sessions)
+
+    def _end_sessions(self, principal: str) -> int:
+        return self._sessions.end_all_of(principal, self._node.elapsed_ms())
 
     async def admit(self, request: Request, access: HttpAccess | None = None) -> RequestContext:
         """Return the context for the calls of a request's client, by default to the console. Raises StatusError."""

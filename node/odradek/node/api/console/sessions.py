@@ -49,6 +49,14 @@ class BrowserSessions:
     def end(self, session: str) -> None:
         self._logins.pop(_key(session), None)
 
+    def end_all_of(self, principal: str, now_ms: int) -> int:
+        """End a principal's sessions, and return how many there were."""
+        self._expire(now_ms)
+        keys = [key for key, login in self._logins.items() if login.principal == principal]
+        for key in keys:
+            del self._logins[key]
+        return len(keys)
+
     def _expire(self, now_ms: int) -> None:
         while self._logins and self._logins[oldest := next(iter(self._logins))].ends_ms <= now_ms:
             del self._logins[oldest]

@@ -28,6 +28,7 @@ from odradek.node.cluster.addresses import GRPC_LISTENER
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.memory_limit import MemoryClaim
+from odradek.node.security.authentication.open_logins import CLOSED_BY_OPERATOR
 from odradek.proto.call_metadata import CLUSTER_ID_KEY, LEADER_ID_KEY
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -63,6 +64,7 @@ class GrpcServer:
         self._health = health.aio.HealthServicer()
         self._is_stopping = False
         self._calls: set[asyncio.Task[Any]] = set()
+        self._streams: dict[_Stream, None] = {}
         self.host = ""
         self.port = 0
 
@@ -105,6 +107,7 @@ class GrpcServer:
             raise OSError("the address is in use, or is not one of this machine")
         self._server, self.host, self.port = server, host, bound
         self._memory = MessageMemory(self._node.memory, bound)
+        self._node.authenticator.open_logins.add(self._close_logins)
 
     async def start(self) -> None:
         assert self._server is not None, "bind comes first"
@@ -155,7 +158,14 @@ class GrpcServer:
         call = None
         try:
             call = await self._call(context)
-            return await _Stream(self._memory, self._security, method, call, context).serve()
+            stream = _Stream(self._memory, self._security, method, call, context)
+            if method.type is MethodType.UNARY:  # it is short, and the next call has its own login
+                return await stream.serve()
+            self._streams[stream] = None
+            try:
+                return await stream.serve()
+            finally:
+                del self._streams[stream]
         except StatusError as refusal:
             await _abort(task, context, refusal)
         except asyncio.CancelledError:
@@ -173,6 +183,13 @@ class GrpcServer:
                 task.add_done_callback(lambda _: call.claim.release())
             elif call is not None:
                 call.claim.release()
+
+    def _close_logins(self, principal: str) -> int:
+        found = [stream for stream in self._streams if stream.is_open_for(principal)]
+        for stream in found:
+            # UNAVAILABLE makes a client connect again, which succeeds if its credentials are still valid.
+            stream.end_login(refused(ErrorCode.BROKER_NOT_AVAILABLE, CLOSED_BY_OPERATOR))
+        return len(found)
 
     async def _call(self, context: Any) -> GrpcCall:
         metadata = dict(context.invocation_metadata() or ())
@@ -244,22 +261,31 @@ class _Stream:
             data = await serve_unary(self._call, self._method, self._sole_request)
             self._memory.hold(self._call, data, self._call.claim)
             return data
-        if not self._security.needs_login:
-            return await self._serve()
-        watching = asyncio.get_running_loop().create_task(self._watch_login())
+        watching = asyncio.create_task(self._watch_login()) if self._security.needs_login else None
         try:
             if self._method.type is MethodType.BIDIRECTIONAL:
                 return await self._unless_refused(self._serve)
             return await self._serve()
         finally:
-            watching.cancel()
+            if watching is not None:
+                watching.cancel()
+
+    def is_open_for(self, principal: str) -> bool:
+        return self._call.context.principal == principal and self._refusal is None
 
     async def _watch_login(self) -> None:
         try:
-            self._refusal = await self._security.until_refused(self._context)
+            refusal = await self._security.until_refused(self._context)
         except Exception:  # no caller awaits this task, and a stream must not go on unchecked
             log.exception("the login of a %s stream cannot be checked", self._method.name)
-            self._refusal = refused(ErrorCode.UNKNOWN_SERVER_ERROR, FAULT)
+            refusal = refused(ErrorCode.UNKNOWN_SERVER_ERROR, FAULT)
+        self.end_login(refusal)
+
+    def end_login(self, refusal: StatusError) -> None:
+        """End the stream with this error, unless it is ending with another."""
+        if self._refusal is not None:
+            return
+        self._refusal = refusal
         self._call.is_login_over = True
         if self._interruptible is not None:
             self._interruptible.reschedule(0)

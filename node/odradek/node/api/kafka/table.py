@@ -177,5 +177,6 @@ TABLE: Final = (
     Api(Key.RESTORE_METADATA, 0, 0, backup.restore_metadata, CONTROLLER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.CHANGE_AMQP, 0, 0, amqp.change, CONTROLLER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.AWAIT_METADATA, 0, 0, amqp.await_metadata, BROKER, CLUSTER, Op.CLUSTER_ACTION),
+    Api(Key.CLOSE_CONNECTIONS, 0, 0, users.close_connections, BROKER, CLUSTER, Op.CLUSTER_ACTION),
 )
 # fmt: on

@@ -25,6 +25,7 @@ from odradek.node.controller.controller import Controller
 from odradek.node.security.audit import Audit
 from odradek.node.security.authentication import oauth, sasl, scram
 from odradek.node.security.authentication.mechanisms import ListenerMechanisms
+from odradek.node.security.authentication.open_logins import OpenLogins
 from odradek.node.security.authentication.sasl import (
     OAUTHBEARER,
     PLAIN,
@@ -74,6 +75,7 @@ class Authenticator:
         self._audit = audit
         self.users = ScramUsers(self._config, controller, data_format)
         self.tokens = DelegationTokens(self._config, controller, wall_ms)
+        self.open_logins = OpenLogins()
         self.listeners: dict[str, ListenerMechanisms] = {}
         self.successes: Counter[tuple[str, str]] = Counter()
         self.failures: Counter[tuple[str, str]] = Counter()
@@ -104,6 +106,7 @@ class Authenticator:
 
     def stop(self) -> None:
         self.users.stop()
+        self.open_logins.stop()
         for work in *self._tasks, *self._stretching.values():
             work.cancel()
 

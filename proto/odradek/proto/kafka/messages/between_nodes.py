@@ -165,6 +165,20 @@ class RetireNodeResponse(Message, key=10010, versions="0", flexible="0+"):
     error_message: str | None = string("0+", nullable="0+", default=None)
 
 
+class CloseConnectionsRequest(Message, key=10015, versions="0", flexible="0+"):
+    """Makes a node close the connections of a principal. A request with the same `order_id` only gets the answer."""
+
+    principal: str = string("0+")
+    order_id: bytes = uuid("0+")
+
+
+class CloseConnectionsResponse(Message, key=10015, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+    closed: int = int32("0+")
+    is_current: bool = boolean("0+")
+    """Whether the node had all committed metadata, and so the latest passwords, when it closed them."""
+
+
 class ShareRange(Struct):
     """Records that a share group has taken from the log and not finished. They are stored in the coordinator shards."""
 

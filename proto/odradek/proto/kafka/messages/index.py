@@ -115,6 +115,7 @@ class ApiKey(IntEnum):
     REPORT_TRAFFIC = 10012
     CHANGE_AMQP = 10013
     AWAIT_METADATA = 10014
+    CLOSE_CONNECTIONS = 10015
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -225,4 +226,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10012: ("ReportTraffic", "between_nodes", 0, 0, 0, False),
     10013: ("ChangeAmqp", "between_nodes", 0, 0, 0, False),
     10014: ("AwaitMetadata", "between_nodes", 0, 0, 0, False),
+    10015: ("CloseConnections", "between_nodes", 0, 0, 0, False),
 }

@@ -18,6 +18,7 @@ from odradek.node.api.grpc.server import GrpcServer
 from odradek.node.config import load_config
 from odradek.node.quotas.buckets import Quotas
 from odradek.node.runtime.memory_limit import MemoryLimit
+from odradek.node.security.authentication.open_logins import OpenLogins
 from odradek.proto.kafka.errors import ErrorCode
 
 SERVICE = "odradek.v1.TopicService"
@@ -34,7 +35,11 @@ class Served:
         self.memory = MemoryLimit(1_000_000)
         config = load_config(data="unused", assignments=["socket.request.max.bytes=300000"]).config
         node = SimpleNamespace(
-            config=config, call_ports=None, memory=self.memory, quotas=Quotas(None, None, None)
+            config=config,
+            authenticator=SimpleNamespace(open_logins=OpenLogins()),
+            call_ports=None,
+            memory=self.memory,
+            quotas=Quotas(None, None, None),
         )
         self.server = GrpcServer(node, [Servicer(SERVICE, methods)], lambda: ("a-host", 50051))
 

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from odradek.common.slices import run
+from odradek.node.api.grpc.admin import disconnecting
 from odradek.node.api.grpc.arguments import non_empty, one_of, required, short_id
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
@@ -86,6 +87,9 @@ async def delete_user(call: GrpcCall, request: pb.DeleteUserRequest) -> pb.Delet
     if not has_existed:
         raise refused(ErrorCode.RESOURCE_NOT_FOUND, f"there is no user {name}", name=name)
     return pb.DeleteUserResponse()
+
+
+disconnect_user = disconnecting.disconnect_user
 
 
 async def create_token(call: GrpcCall, request: pb.CreateTokenRequest) -> pb.CreateTokenResponse:

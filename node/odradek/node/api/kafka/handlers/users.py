@@ -1,4 +1,4 @@
-"""Handles the APIs for SCRAM credentials, and rejects SASL requests outside of a login (`api/kafka/login`).
+"""Handles SCRAM credentials and CloseConnections, and rejects SASL requests outside of a login (`api/kafka/login`).
 
 Source: KIP-554; the errors of Kafka 4.4.0's ScramControlManager and ScramImage.
 """
@@ -20,6 +20,7 @@ from odradek.node.security.authentication import scram
 from odradek.node.security.authentication.scram_users import stored
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import CloseConnectionsRequest, CloseConnectionsResponse
 from odradek.proto.kafka.messages.scram import (
     AlterUserScramCredentialsRequest,
     AlterUserScramCredentialsResponse,
@@ -31,6 +32,17 @@ from odradek.proto.kafka.schema import Message
 _Deletion = AlterUserScramCredentialsRequest.ScramCredentialDeletion
 _Upsertion = AlterUserScramCredentialsRequest.ScramCredentialUpsertion
 _BY_NUMBER: Final = {mechanism.number: mechanism for mechanism in scram.MECHANISMS.values()}
+
+
+async def close_connections(
+    node: Node, context: RequestContext, request: CloseConnectionsRequest, version: int
+) -> CloseConnectionsResponse:
+    """Close a principal's connections to this node, once it has the passwords that were set before the request.
+
+    A node that cannot get them closes the connections anyway, and again when a repeated request finds it current."""
+    is_current = await node.router.catch_up()
+    closed = node.authenticator.open_logins.close_once((request.order_id, is_current), request.principal)
+    return CloseConnectionsResponse(closed=closed, is_current=is_current)
 
 
 def reject_sasl(node: Node, context: RequestContext, request: Message, version: int) -> Any:
