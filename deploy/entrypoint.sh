@@ -99,10 +99,11 @@ done
 began_without_defaults() {
     named=$(data_folder "$of_own" "$of_options")
     usual=$(data_folder "$of_mounted" "")
+    in_arguments=$(last_value 'log\.dirs?' "$of_own$of_options")
     for folder in "${named:-data}" "${named:-/tmp/kafka-logs}"; do
         if [ ! -f "$folder/meta.properties" ]; then continue; fi
-        # A start without arguments uses this folder too.
-        if [ "$folder" -ef "${usual:-$volume}" ]; then continue; fi
+        # A start without arguments uses this folder too, and has probably made it.
+        if [ -z "$in_arguments" ] && [ "$folder" -ef "${usual:-$volume}" ]; then continue; fi
         # Releases from 0.5.0 on write this property.
         if [ -n "$named" ] && grep -q '^odradek\.created\.by=' "$folder/meta.properties"; then continue; fi
         return 0

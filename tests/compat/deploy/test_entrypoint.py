@@ -123,6 +123,13 @@ def test_a_node_that_began_without_the_defaults_stays_so(tmp_path: Path, options
     assert "--config" in told(tmp_path)[0]
 
 
+def test_earlier_data_gets_the_defaults_if_a_variable_names_its_folder_but_not_if_an_option_does(tmp_path):
+    store_node(tmp_path / "x")
+    listeners = "KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9092"
+    assert listeners in told(tmp_path, "start", "--force-voters", KAFKA_LOG_DIRS="x")
+    assert listeners not in told(tmp_path, "start", "--data=x", KAFKA_LOG_DIRS="x")
+
+
 @pytest.mark.parametrize(
     ("mounted", "options", "properties"),
     [("node.id=7", "--data data", f"{CREATED_BY}=0.5.0"), ("log.dirs=./data/", "--log-level debug", "")],
