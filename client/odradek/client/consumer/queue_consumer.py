@@ -84,6 +84,11 @@ class _ReceiveStream(ReconnectingStream):
             error
         )
 
+    def _on_cluster_replaced(self) -> None:
+        super()._on_cluster_replaced()
+        assert isinstance(self._state, QueueConsumerState)
+        self._state.is_cluster_new = True
+
     async def _learn_addresses(self, first: pb.ReceiveResponse) -> None:
         await self._find(first.joined.topics)
 

@@ -73,6 +73,7 @@ class QueueConsumerState:
         self.joined: pb.Joined | None = None
         """What the current stream has last said of the queue."""
         self.is_cluster_new = False
+        """The cluster was replaced, and no stream has joined the queue in the new one."""
         self._sent_credit = 0
         self._confirmed_credit = 0
         self._worker_key = secrets.token_bytes(16)
@@ -210,11 +211,6 @@ class QueueConsumerState:
         self.joined = None
         self._lose([number for number, lock in self._locks.items() if not lock.receipt])
         return False
-
-    def on_cluster_replaced(self) -> None:
-        """Give up all messages: the new cluster has other messages at their offsets."""
-        self._lose(list(self._locks))
-        self.is_cluster_new = True
 
     def _lose(self, numbers: list[int]) -> None:
         """Give up these messages between two streams, and queue the settlements that the next one does not repeat."""

@@ -32,7 +32,6 @@ from odradek.v1 import record_service_pb2 as pb
 ACKNOWLEDGE_DELAY_MS: Final = 100
 """How long acknowledgements are collected before they are sent in one request."""
 _NO_GENERATION: Final = -1
-_NO_TOPIC_ID: Final = b"\xff" * 16
 _DELETED: Final = "UNKNOWN_TOPIC_OR_PARTITION"
 
 EventKind: TypeAlias = Literal["assigned", "revoked"]
@@ -273,10 +272,6 @@ class ConsumerState:
         for progress in self._partitions.values():
             progress.has_dropped = False
         return False
-
-    def on_cluster_replaced(self) -> None:
-        """Treat all topics as created anew, whatever their ids in the new cluster."""
-        self._topic_ids = dict.fromkeys(self._topic_ids, _NO_TOPIC_ID)
 
     def on_response(self, response: pb.ConsumeResponse) -> None:
         """Apply one response of the Consume stream."""

@@ -167,8 +167,7 @@ class ReconnectingStream(ABC):
         except OdradekError as error:
             return error
         if self._connection.is_replaced(self._cluster_id):
-            self._failures = 0
-            self._state.on_cluster_replaced()
+            self._on_cluster_replaced()
         self._cluster_id = self._connection.cluster_id
         writer: asyncio.Task[None] | None = None
         try:
@@ -195,6 +194,10 @@ class ReconnectingStream(ABC):
             if writer is not None:
                 writer.cancel()
             stream.cancel()
+
+    def _on_cluster_replaced(self) -> None:
+        """Retry as a new consumer would. Positions and receipts name topic ids, so none holds in the new cluster."""
+        self._failures = 0
 
     def _on_answered(self, address: str, first: Any) -> None:
         self._is_answered = self._was_answered = True

@@ -233,6 +233,10 @@ def outdated_settings(nodes: Collection[NodeStatus], voters: set[int]) -> Iterat
 
 
 _WHY_NOT_DIALED: Final = {
+    "other cluster": (
+        "from here that is a node of another cluster",
+        "Advertise the port under which this node is published.",
+    ),
     "unresolved": (
         "its name cannot be resolved from here",
         "Advertise a name or an address that clients can resolve, or give clients that name (DNS, /etc/hosts).",
@@ -291,10 +295,15 @@ def _listeners(facts: Facts) -> Iterator[DoctorFinding]:
             why, advice = _WHY_NOT_DIALED.get(
                 one.failure, (one.failure, "Check whether this address is right.")
             )
+            effect = (
+                "depend on another node to forward their calls"
+                if one.name == "GRPC"
+                else "connect and then fail"
+            )
             yield DoctorFinding(
                 "critical", "listener", subject,
                 f"Node {one.node_id} advertises {address}, and {why}. Clients use this address after"
-                " their first connection, so they connect and then fail.",
+                f" their first connection, so they {effect}.",
                 f"{advice} The setting is {setting}.",
             )  # fmt: skip
         elif is_loopback(one.host) and not is_local:

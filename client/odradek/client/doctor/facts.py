@@ -41,7 +41,7 @@ def command_for(words: str, name: str, placeholder: str = "GROUP") -> str:
 @dataclass(frozen=True)
 class DialedListener:
     """An advertised listener, and the result of connecting to it from this machine. `failure` is None on success, else
-    "unresolved", "refused", "timeout" or another text."""
+    "unresolved", "refused", "timeout", "other cluster" or another text."""
 
     node_id: int
     name: str

@@ -159,8 +159,15 @@ async def _collect(admin: Admin, servers: str, watch_ms: int, groups: list[str])
 
     cluster = await admin.get_cluster()
     refusals: list[DoctorFinding] = []
-    facts, listeners, clocks = await asyncio.gather(
-        find_facts(admin, cluster, watch_ms, groups), _dial_all(cluster), _clocks(admin, cluster, refusals)
+    misleading: set[int] = set()
+    facts, dialed, clocks = await asyncio.gather(
+        find_facts(admin, cluster, watch_ms, groups),
+        _dial_all(cluster),
+        _clocks(admin, cluster, refusals, misleading),
+    )
+    listeners = tuple(
+        replace(one, failure="other cluster") if one.name == "GRPC" and one.node_id in misleading else one
+        for one in dialed
     )
     security = (*refusals, *facts.security)
     return replace(
@@ -197,8 +204,11 @@ async def dial(host: str, port: int) -> str | None:
     return None
 
 
-async def _clocks(admin: Admin, cluster: Cluster, refusals: list[DoctorFinding]) -> tuple[ClockFact, ...]:
-    """Measure the clock offset of each live node. Nodes with which TLS fails are appended to `refusals`."""
+async def _clocks(
+    admin: Admin, cluster: Cluster, refusals: list[DoctorFinding], misleading: set[int]
+) -> tuple[ClockFact, ...]:
+    """Measure the clock offset of each live node. Nodes with which TLS fails are appended to `refusals`, and
+    those whose address leads to another cluster are added to `misleading`."""
     from odradek.client.errors import OdradekError
 
     found = []
@@ -218,6 +228,8 @@ async def _clocks(admin: Admin, cluster: Cluster, refusals: list[DoctorFinding])
         except (OdradekError, TimeoutError) as error:
             if isinstance(error, OdradekError) and error.reason == "TLS_FAILED":
                 refusals.append(tls_failure(f"node {node.node_id} GRPC", error.message))
+            if isinstance(error, OdradekError) and error.reason == "INCONSISTENT_CLUSTER_ID":
+                misleading.add(node.node_id)
             # `_dial_all` reports a node that cannot be reached.
             continue
         if answer.time_ms:

@@ -146,3 +146,9 @@ def test_a_node_whose_crc_library_lacks_its_extension(alone, tmp_path, monkeypat
         assert alone("produce", "slow", "-k", "k", "--tombstone", "-s", address).code == exits.OK
         text = alone("doctor", "--watch", "0", "-s", address).out
     assert "WARNING  node 1\n  Node 1 computes checksums in pure Python" in text
+
+
+def test_an_advertised_address_that_leads_to_another_cluster(alone, server):
+    with BrokerThread(settings={"odradek.grpc.advertised.listener": server}, grpc=True) as broker:
+        done = alone("doctor", "-s", broker.grpc_servers, "--watch", "0s")
+    assert f"advertises {server}, and from here that is a node of another cluster" in done.out
