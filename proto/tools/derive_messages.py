@@ -40,6 +40,7 @@ OWN_APIS = {
     10013: "ChangeAmqp",
     10014: "AwaitMetadata",
     10015: "CloseConnections",
+    10016: "AppendRestored",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 

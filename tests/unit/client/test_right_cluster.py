@@ -27,6 +27,7 @@ from odradek.client.errors import from_rpc
 from odradek.client.patterns import Cluster as PatternCluster
 from odradek.client.patterns import WorkQueue, running
 from odradek.client.schemas.registry import RegistryClient
+from odradek.node.cli import main
 from odradek.testing import Broker
 from odradek.v1 import log_service_pb2 as pb
 
@@ -90,6 +91,23 @@ async def test_one_address_is_enough(deaf, caplog):
             assert (await calls.send_to_leader("t", index, request)).partitions[0].record_batches
         assert await other.records("t") == []
     assert "no answer" not in caplog.text
+
+
+async def test_a_backup_is_made_and_restored_through_one_address(deaf, tmp_path):
+    async def backup(verb):
+        assert await asyncio.to_thread(main, ["backup", verb, str(tmp_path), "-s", address]) == 0
+
+    async with behind_one_address([deaf] * 2) as (address, cluster), Admin(address) as admin:
+        await admin.create_topic("t", assignments=[[1], [2]])
+        await cluster.current()
+        async with Producer(address) as producer:
+            await asyncio.gather(*(producer.publish("t", b"%d" % one, partition=one) for one in range(2)))
+        await backup("create")
+        await admin.delete_topic("t")
+        await backup("restore")
+        assert {one.leader for one in cluster.nodes[1].image.topic("t").partitions} == {1, 2}
+        async with Consumer(address, topics=["t"]) as consumer:
+            assert {(await anext(consumer)).value for _ in range(2)} == {b"0", b"1"}
 
 
 class Wipeable:

@@ -584,3 +584,19 @@ class AwaitMetadataRequest(Message, key=10014, versions="0", flexible="0+"):
 
 class AwaitMetadataResponse(Message, key=10014, versions="0", flexible="0+"):
     error_code: int = int16("0+")
+
+
+class AppendRestoredRequest(Message, key=10016, versions="0", flexible="0+"):
+    """Asks a partition's leader to append the batches of a backup. Not for a node before 0.5.0."""
+
+    topic: str = string("0+")
+    partition: int = int32("0+")
+    restore_id: str = string("0+")
+    batches: bytes = octets("0+")
+    timeout_ms: int = int32("0+")
+
+
+class AppendRestoredResponse(Message, key=10016, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+    error_message: str | None = string("0+", nullable="0+", default=None)
+    log_end_offset: int = int64("0+")

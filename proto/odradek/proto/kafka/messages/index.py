@@ -116,6 +116,7 @@ class ApiKey(IntEnum):
     CHANGE_AMQP = 10013
     AWAIT_METADATA = 10014
     CLOSE_CONNECTIONS = 10015
+    APPEND_RESTORED = 10016
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -227,4 +228,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10013: ("ChangeAmqp", "between_nodes", 0, 0, 0, False),
     10014: ("AwaitMetadata", "between_nodes", 0, 0, 0, False),
     10015: ("CloseConnections", "between_nodes", 0, 0, 0, False),
+    10016: ("AppendRestored", "between_nodes", 0, 0, 0, False),
 }

@@ -6,7 +6,6 @@ node then acts with its own permissions: no topic or group is left out of a snap
 
 from __future__ import annotations
 
-import asyncio
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any
@@ -21,7 +20,6 @@ from odradek.node.api.grpc.refusal import check, invalid, refused
 from odradek.node.controller.configs import ConfigOperation
 from odradek.node.controller.features import AMQP_LEVEL, SCHEMAS_LEVEL
 from odradek.node.controller.operations import ControllerError
-from odradek.node.dataplane.restore import RestoredAppend
 from odradek.node.gateway.admin.leader_offsets import Listed, list_offsets
 from odradek.node.gateway.consume.subscription import LATEST
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord
@@ -34,6 +32,7 @@ from odradek.node.share.settings import share_settings
 from odradek.proto.kafka.codec import DecodeError, decode_exactly, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
+    AppendRestoredRequest,
     RestoreMetadataRequest,
     RestoreShareGroupRequest,
     SharePartitionUpdate,
@@ -78,19 +77,19 @@ async def reserve_producer_ids(
 
 
 async def restore_records(call: GrpcCall, request: pb.RestoreRecordsRequest) -> pb.RestoreRecordsResponse:
-    _as_node(call, "RestoreRecords")
+    own = _as_node(call, "RestoreRecords")
     if request.topic == SCHEMAS_TOPIC:
         await _require_level(call, SCHEMAS_LEVEL)
-    append = RestoredAppend(call.node.produce, call.node.replicas)
-    batches = bytearray(request.record_batches)
-    await run(append.run(request.topic, request.partition, request.restore_id, batches))
-    try:
-        async with asyncio.timeout_at(call.give_up_s):
-            result = await append.wait()
-    except TimeoutError:
-        raise refused(ErrorCode.REQUEST_TIMED_OUT) from None
-    check(result.error, result.error_message, topic=request.topic, partition=str(request.partition))
-    return pb.RestoreRecordsResponse(log_end_offset=result.last_offset + 1)
+    asked = AppendRestoredRequest(
+        topic=request.topic,
+        partition=request.partition,
+        restore_id=request.restore_id,
+        batches=request.record_batches,
+        timeout_ms=max(0, int((call.give_up_s - call.now_s()) * 1000)),
+    )
+    response = await (own.forward_to_leader if call.is_for_other_leader else own.handle_locally)(asked)
+    check(response.error_code, response.error_message, topic=request.topic, partition=str(request.partition))
+    return pb.RestoreRecordsResponse(log_end_offset=response.log_end_offset)
 
 
 async def restore_group(call: GrpcCall, request: pb.RestoreGroupRequest) -> pb.RestoreGroupResponse:

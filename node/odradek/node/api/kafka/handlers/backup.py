@@ -1,4 +1,4 @@
-"""Handles the requests that a node sends to coordinators and to the controller for gRPC's BackupService."""
+"""Handles the requests that a node sends to leaders, coordinators and the controller for gRPC's BackupService."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from odradek.node.controller.features import AMQP_LEVEL
 from odradek.node.controller.operations import ControllerError
 from odradek.node.controller.producer_ids import allocate_block
 from odradek.node.coordinator.runtime import Shard
+from odradek.node.dataplane.restore import RestoredAppend
 from odradek.node.groups.group import SHARE
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.share.state import ShareStates
@@ -29,6 +30,8 @@ from odradek.node.transactions.states import TxnState
 from odradek.proto.kafka.codec import DecodeError, decode_exactly
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
+    AppendRestoredRequest,
+    AppendRestoredResponse,
     ExportShardRequest,
     ExportShardResponse,
     RestoreMetadataRequest,
@@ -40,6 +43,22 @@ from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID
 
 _MARKERS_S: Final = 10.0
 _POLL_S: Final = 0.005
+
+
+async def append_restored(
+    node: Node, context: RequestContext, request: AppendRestoredRequest, version: int
+) -> AppendRestoredResponse:
+    append = RestoredAppend(node.produce, node.replicas)
+    deadline = after(request.timeout_ms / 1000)
+    await run(append.run(request.topic, request.partition, request.restore_id, bytearray(request.batches)))
+    try:
+        async with asyncio.timeout_at(deadline):
+            result = await append.wait()
+    except TimeoutError:
+        return AppendRestoredResponse(error_code=ErrorCode.REQUEST_TIMED_OUT)
+    return AppendRestoredResponse(
+        error_code=result.error, error_message=result.error_message, log_end_offset=result.last_offset + 1
+    )
 
 
 async def export_shard(
