@@ -34,3 +34,25 @@ jobs:
       # The tests of containers, disks and networks need root.
       - if: env.EVERYTHING == 'true'
         run: sudo -E env "PATH=$PATH" PYTHON=python3.11 sh -c 'scripts/test-tools all && make test-all'
+
+  # The client, the command and the test broker, as a user installs them.
+  portable:
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [windows-latest, macos-latest]
+        python: ["3.11", "3.13"]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: ${{ matrix.python }}
+      - run: >-
+          python -m pip install -c constraints.txt ".[protobuf]"
+          confluent-kafka hypothesis pika pytest pytest-asyncio pytest-timeout
+      - run: odradek --version
+      - run: python -m pytest tests/portable --ignore=tests/portable/test_imitated.py

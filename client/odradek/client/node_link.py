@@ -22,6 +22,7 @@ from odradek.client.errors import AuthenticationError, OdradekError, from_rpc, u
 from odradek.client.proxies import proxy_advice
 from odradek.client.rpc import Rpc, rpc_of
 from odradek.client.security import Security
+from odradek.common.windows import let_grpc_outlive_this_loop
 from odradek.proto.call_metadata import CLUSTER_ID_KEY
 from odradek.v1.cluster_service_pb2 import GetClusterRequest, GetClusterResponse
 
@@ -75,6 +76,7 @@ class _Channel:
 
     def __init__(self, security: Security, address: str, authority: str | None) -> None:
         forking.before_channel()
+        let_grpc_outlive_this_loop()
         self.grpc = security.open_channel(address, options_for(address), authority)
         forking.on_channel_opened(self.grpc)
         self.calls = 0

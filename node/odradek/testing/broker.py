@@ -18,7 +18,7 @@ from odradek.client.errors import from_reason
 from odradek.client.queue_options import duration_ms
 from odradek.client.records import ConsumerRecord, K, V
 from odradek.common.addresses import split_address
-from odradek.common.windows import IS_WINDOWS
+from odradek.common.windows import IS_WINDOWS, let_grpc_outlive_this_loop
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.ignored import note_on_unknown
 from odradek.node.config.listeners import AMQP_LISTENER, HTTP_LISTENER
@@ -129,6 +129,7 @@ class Broker:
         """Start the broker, and wait until clients can connect. Raises ValueError if a port or `data` is in use."""
         if self._server is not None:
             raise RuntimeError("the broker is already running")
+        let_grpc_outlive_this_loop()
         ports = self._ports()
         interceptor = _FaultInterceptor(self.faults, lambda topic_id: node.topic_name(topic_id))
         node: AdvancedServer = AdvancedServer(self._config(), ports, interceptor)

@@ -46,6 +46,31 @@ def is_terminal(descriptor: int) -> bool:
     return bool(_library("kernel32").GetConsoleMode(_handle(descriptor), ctypes.byref(mode)))
 
 
+def let_grpc_outlive_this_loop() -> None:
+    """Make the running event loop drop the results of gRPC calls that arrive after it has closed.
+
+    On Windows, one thread hands the results of grpc.aio to all loops of the process. It dies if one of them is closed,
+    and then every call hangs. A suite of tests has a loop for each test."""
+    if not IS_WINDOWS:
+        return
+    import asyncio
+
+    loop = asyncio.get_running_loop()
+    if not isinstance(loop, asyncio.BaseEventLoop) or "call_soon_threadsafe" in vars(loop):
+        return
+    schedule = loop.call_soon_threadsafe
+
+    def call_soon_threadsafe(callback: Any, *arguments: Any, context: Any = None) -> Any:
+        try:
+            return schedule(callback, *arguments, context=context)
+        except RuntimeError:
+            if loop.is_closed() and getattr(callback, "__module__", "") == "grpc._cython.cygrpc":
+                return None
+            raise
+
+    vars(loop)["call_soon_threadsafe"] = call_soon_threadsafe
+
+
 def is_pipe_closed(descriptor: int) -> bool:
     """Ask the writing end of a pipe whether the reader has closed it. False if Windows does not tell."""
     import ctypes

@@ -19,6 +19,7 @@ from odradek.client.cli import exits
 from odradek.client.cli.connecting import credentials
 from odradek.client.cli.output import stdout
 from odradek.common.addresses import split_address
+from odradek.common.windows import IS_WINDOWS
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -444,8 +445,11 @@ def _why_closed(server: str) -> str:
 
     if may_use_proxy(server):
         return ""  # only the proxy can tell
+    host, port = split_address(server)
+    if IS_WINDOWS and host == "localhost" and not _why_closed(f"127.0.0.1:{port}"):
+        return ""  # Windows tries ::1 first, and takes 2 s to find a port closed
     try:
-        socket.create_connection(split_address(server), CONNECT_TIMEOUT_S).close()
+        socket.create_connection((host, port), CONNECT_TIMEOUT_S).close()
     except (OSError, UnicodeError) as error:
         return str(getattr(error, "strerror", None) or error) + proxy_advice(server)
     return ""

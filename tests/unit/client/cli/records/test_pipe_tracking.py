@@ -14,11 +14,11 @@ class Pipe:
         self.out = os.fdopen(writer, "wb")
         self.output = TrackedOutput(self.out)
 
-    def rest(self):
-        async def collect():
-            return [record async for records in self.output.rest() for record in records]
+    async def collect(self):
+        return [record async for records in self.output.rest() for record in records]
 
-        return asyncio.run(collect())
+    def rest(self):
+        return asyncio.run(self.collect())
 
     def read(self, count):
         assert len(os.read(self.reader, count)) == count
@@ -72,6 +72,23 @@ def test_a_reader_may_wait_for_the_end_of_the_command(pipe, monkeypatch):
     monkeypatch.setattr(pipe_tracking, "_BEGIN_S", 0)
     pipe.output.write(["a"], [b"a\n"])
     assert pipe.rest() == ["a"]
+
+
+def test_where_reads_cannot_be_seen_only_a_reader_that_stays_takes_the_last_records(pipe, monkeypatch):
+    monkeypatch.setattr("fcntl.ioctl", lambda *_: 0)
+    monkeypatch.setattr(pipe_tracking, "_BEGIN_S", 0)
+    pipe.output = TrackedOutput(pipe.out)
+    pipe.output.write(["a"], [b"a\n"])
+    assert pipe.output.taken() == pipe.output.taken() == []
+    with pytest.raises(TimeoutError):
+        asyncio.run(asyncio.wait_for(pipe.collect(), 0.05))
+    monkeypatch.setattr(pipe_tracking, "_UNSEEN_S", 0)
+    assert pipe.rest() == ["a"]
+    pipe.output.write(["b"], [b"b\n"])
+    pipe.close()
+    with pytest.raises(BrokenPipeError):
+        pipe.rest()
+    assert pipe.output.begun() == []
 
 
 def test_a_reader_that_stops_in_the_middle_leaves_the_rest(pipe, monkeypatch):
