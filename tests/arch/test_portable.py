@@ -33,7 +33,6 @@ WITH_ANOTHER_WAY = (
     "node/net/liveness.py",
     "node/runtime/clock.py",
     "node/runtime/machine_limits.py",
-    "node/security/tls/contexts.py",
     "proto/kafka/frames.py",
     "proto/schemas/worker.py",
     "storage/disk/descriptors.py",

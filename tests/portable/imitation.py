@@ -71,7 +71,14 @@ def as_on_windows() -> None:
 
 
 def as_on_macos() -> None:
-    _install(set(), LACKS_ON_MACOS, {"sys": {"platform": "darwin"}, **MACOS_PIPES})
+    changes = {
+        "sys": {"platform": "darwin"},
+        "ctypes": {"CDLL": lambda _: SimpleNamespace(sysctlbyname=lambda *_: -1)},
+        "fcntl": {"ioctl": _ioctl},
+        "os": {"fstat": _fstat},
+        "select": {"poll": _Poll, "PIPE_BUF": 512},
+    }
+    _install(set(), LACKS_ON_MACOS, changes)
 
 
 class View:
@@ -207,10 +214,3 @@ class _Poll:
     def register(self, descriptor: int, events: int) -> None:
         if events:
             self._poll.register(descriptor, events)
-
-
-MACOS_PIPES = {
-    "fcntl": {"ioctl": _ioctl},
-    "os": {"fstat": _fstat},
-    "select": {"poll": _Poll, "PIPE_BUF": 512},
-}

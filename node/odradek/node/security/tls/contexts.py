@@ -8,14 +8,17 @@ from __future__ import annotations
 
 import ctypes
 import logging
+import os
 import re
 import secrets
 import ssl
 import sys
 import tempfile
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 from cryptography.hazmat.primitives import serialization
@@ -242,12 +245,13 @@ def _set_identity(context: ssl.SSLContext, identity: TlsIdentity) -> None:
     password = secrets.token_hex().encode()
     encryption = serialization.BestAvailableEncryption(password)
     data = identity.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption) + pem_of(identity.chain)
-    descriptor = _create_memory_file()
-    in_memory = descriptor >= 0
-    with open(descriptor, "wb") if in_memory else tempfile.NamedTemporaryFile() as file:
-        file.write(data)
-        file.flush()
-        path = f"/proc/self/fd/{file.fileno()}" if in_memory else file.name
+    with ExitStack() as stack:
+        if (descriptor := _create_memory_file()) >= 0:
+            stack.callback(os.close, descriptor)
+            path = Path(f"/proc/self/fd/{descriptor}")
+        else:  # not a NamedTemporaryFile, which Windows lets nobody else open
+            path = Path(stack.enter_context(tempfile.TemporaryDirectory()), "key")
+        path.write_bytes(data)
         context.load_cert_chain(path, password=password)
 
 
