@@ -6,7 +6,7 @@ import errno
 import io
 import os
 import stat
-from typing import Any, BinaryIO
+from typing import IO, Any
 
 from odradek.common.windows import IS_WINDOWS
 
@@ -15,14 +15,14 @@ def prepared(stdout: io.TextIOWrapper) -> io.TextIOWrapper:
     """Return a stream for `sys.stdout` that raises BrokenPipeError after its reader has closed the pipe.
 
     It writes UTF-8, as JSON and YAML must be, and ends lines with \\n, as a completion script for bash must."""
-    if IS_WINDOWS and (descriptor := pipe_of(stdout.buffer)) is not None:
+    if IS_WINDOWS and (descriptor := pipe_of(stdout)) is not None:
         stdout.flush()
         stdout = io.TextIOWrapper(io.BufferedWriter(_WindowsPipeWriter(descriptor)), line_buffering=True)
     stdout.reconfigure(encoding="utf-8", errors="backslashreplace", newline="\n")
     return stdout
 
 
-def pipe_of(out: BinaryIO) -> int | None:
+def pipe_of(out: IO[Any]) -> int | None:
     """Return the file descriptor of `out` if it is a pipe, else None."""
     try:
         descriptor = out.fileno()

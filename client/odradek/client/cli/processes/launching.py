@@ -18,7 +18,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import ExitStack, suppress
-from typing import Final
+from typing import Any, Final
 
 from odradek.common import windows
 
@@ -27,7 +27,7 @@ _SECRET_S: Final = 10.0
 """How long a program that has connected may take to send the secret."""
 _LINE_BYTES_MAX: Final = 512
 
-Popen = Callable[..., "subprocess.Popen[bytes]"]
+Popen = Callable[..., subprocess.Popen[Any]]
 """`subprocess.Popen`, with the command, directory and environment already given."""
 
 
@@ -122,8 +122,9 @@ async def _accept(listener: socket.socket, secret: bytes) -> socket.socket:
 def join_parent() -> socket.socket:
     """In the child: return the socket to the parent, and from now on end when the parent does."""
     lifeline = os.dup(0)
-    with open(os.devnull, "rb") as nothing:
-        os.dup2(nothing.fileno(), 0)
+    nothing = os.open(os.devnull, os.O_RDONLY)
+    os.dup2(nothing, 0)
+    os.close(nothing)
     words = os.read(lifeline, _LINE_BYTES_MAX).split()
     _end_with_parent(lifeline)
     if windows.IS_WINDOWS:
