@@ -16,7 +16,13 @@ from odradek.v1.record_service_pb2 import Acknowledge, ConsumeRequest, Records, 
 from odradek.v1.record_service_pb2_grpc import RecordServiceStub
 
 CREDIT = 1000  # how many records the node may send ahead
-OPTIONS = [("grpc.keepalive_time_ms", 10_000)]  # notice a node that vanished
+OPTIONS = [
+    ("grpc.enable_http_proxy", 0),  # https_proxy is meant for the web
+    # Notice a node that vanished. By default gRPC stops after two pings, and awaits an answer for a minute.
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.http2.ping_timeout_ms", 10_000),
+    ("grpc.http2.max_pings_without_data", 0),
+]
 TRY_AGAIN = (
     grpc.StatusCode.UNAVAILABLE,
     grpc.StatusCode.DEADLINE_EXCEEDED,

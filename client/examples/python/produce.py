@@ -13,6 +13,7 @@ from odradek.v1.record_service_pb2_grpc import RecordServiceStub
 RECORDS_PER_REQUEST = 100
 KEYS = 100
 DEADLINE_S = 10
+OPTIONS = [("grpc.enable_http_proxy", 0)]  # https_proxy is meant for the web
 TRY_AGAIN = (
     grpc.StatusCode.UNAVAILABLE,
     grpc.StatusCode.DEADLINE_EXCEEDED,
@@ -26,7 +27,7 @@ class Sender:
 
     def __init__(self, addresses: list[str]) -> None:
         self.addresses = addresses
-        self.channel = grpc.insecure_channel(addresses[0])
+        self.channel = grpc.insecure_channel(addresses[0], OPTIONS)
 
     def send(self, request: PublishRequest) -> None:
         """Repeat a request until it is acknowledged: its name and sequence tell the nodes that it is the same one."""
@@ -40,7 +41,7 @@ class Sender:
                 print(f"{self.addresses[0]}: {error.details()}", file=sys.stderr, flush=True)
             self.channel.close()
             self.addresses = self.addresses[1:] + self.addresses[:1]
-            self.channel = grpc.insecure_channel(self.addresses[0])
+            self.channel = grpc.insecure_channel(self.addresses[0], OPTIONS)
             time.sleep(0.1)
 
 

@@ -11,7 +11,13 @@ from odradek.v1.queue_service_pb2 import OUTCOME_ACCEPT, OUTCOME_REJECT, Join, R
 from odradek.v1.queue_service_pb2_grpc import QueueServiceStub
 
 CREDIT = 100  # how many messages this worker holds at once
-OPTIONS = [("grpc.keepalive_time_ms", 10_000)]  # notice a node that vanished
+OPTIONS = [
+    ("grpc.enable_http_proxy", 0),  # https_proxy is meant for the web
+    # Notice a node that vanished. By default gRPC stops after two pings, and awaits an answer for a minute.
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.http2.ping_timeout_ms", 10_000),
+    ("grpc.http2.max_pings_without_data", 0),
+]
 TRY_AGAIN = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "UNKNOWN", "CANCELLED")
 
 

@@ -62,6 +62,8 @@ func main() {
 func (r *reader) consume(stop context.Context, address string) error {
 	connection, err := grpc.NewClient(address,
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithNoProxy(),              // HTTPS_PROXY is meant for the web
+		grpc.WithDisableServiceConfig(), // do not wait for a DNS lookup of TXT records
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second})) // notice a node that vanished
 	if err != nil {
 		return err

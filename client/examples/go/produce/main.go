@@ -81,7 +81,10 @@ func (s *sender) send(request *pb.PublishRequest) {
 
 func (s *sender) try(request *pb.PublishRequest) error {
 	if s.connection == nil {
-		connection, err := grpc.NewClient(s.addresses[s.at], grpc.WithTransportCredentials(insecure.NewCredentials()))
+		connection, err := grpc.NewClient(s.addresses[s.at],
+			grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithNoProxy(),              // HTTPS_PROXY is meant for the web
+			grpc.WithDisableServiceConfig()) // do not wait for a DNS lookup of TXT records
 		if err != nil {
 			log.Fatal(err)
 		}

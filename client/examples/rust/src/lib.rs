@@ -4,7 +4,17 @@ pub mod v1 {
     tonic::include_proto!("odradek.v1");
 }
 
+use std::time::Duration;
+
+use tonic::transport::{Endpoint, Error};
 use tonic::{Code, Status};
+
+/// A node's address with the options of its channel.
+pub fn endpoint(address: &str) -> Result<Endpoint, Error> {
+    Ok(Endpoint::from_shared(format!("http://{address}"))?
+        .connect_timeout(Duration::from_secs(10)) // by default, an address that drops packets costs minutes
+        .http2_keep_alive_interval(Duration::from_secs(10))) // notice a node that vanished
+}
 
 /// True when the same may go well at another node, or later. Everything else means that the request is wrong.
 pub fn try_again(status: &Status) -> bool {

@@ -3,6 +3,7 @@ import { credentials, Metadata, status, type ServiceError } from "@grpc/grpc-js"
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { PublishRequest, RecordServiceClient } from "../generated/odradek/v1/record_service.js";
+import { OPTIONS } from "./options.js";
 
 const RECORDS_PER_REQUEST = 100;
 const KEYS = 100;
@@ -35,7 +36,7 @@ for (let first = 0; first < count; first += RECORDS_PER_REQUEST) {
 node.close();
 
 function connect(): RecordServiceClient {
-  return new RecordServiceClient(addresses[at], credentials.createInsecure());
+  return new RecordServiceClient(addresses[at], credentials.createInsecure(), OPTIONS);
 }
 
 /** Repeats a request until it is acknowledged: its name and sequence tell the nodes that it is the same one. */

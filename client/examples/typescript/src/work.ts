@@ -2,6 +2,7 @@
 import { credentials, status, type ServiceError } from "@grpc/grpc-js";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Outcome, QueueServiceClient, ReceiveRequest, type ReceiveResponse } from "../generated/odradek/v1/queue_service.js";
+import { OPTIONS } from "./options.js";
 
 const CREDIT = 100; // how many messages this worker holds at once
 const TRY_AGAIN = [status.UNAVAILABLE, status.DEADLINE_EXCEEDED, status.UNKNOWN, status.CANCELLED];
@@ -14,8 +15,7 @@ function handle(id: bigint, value: string) {
 }
 
 async function work(address: string, queue: string): Promise<void> {
-  // The option: notice a node that vanished.
-  const node = new QueueServiceClient(address, credentials.createInsecure(), { "grpc.keepalive_time_ms": 10_000 });
+  const node = new QueueServiceClient(address, credentials.createInsecure(), OPTIONS);
   try {
     const stream = node.receive();
     stream.write(ReceiveRequest.fromPartial({ join: { queue }, credit: CREDIT }));

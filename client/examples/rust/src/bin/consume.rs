@@ -4,15 +4,14 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use odradek_examples::try_again;
 use odradek_examples::v1::consume_request::Action;
 use odradek_examples::v1::consume_response::Event;
 use odradek_examples::v1::record_service_client::RecordServiceClient;
 use odradek_examples::v1::{Acknowledge, ConsumeRequest, Records, Subscribe, TopicPartitionOffset};
+use odradek_examples::{endpoint, try_again};
 use tokio::signal::unix::{signal, SignalKind};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Endpoint;
 use tonic::Status;
 
 const CREDIT: i32 = 1000; // how many records the node may send ahead
@@ -27,9 +26,8 @@ struct Reader {
 impl Reader {
     /// Reads at one node for as long as that goes well; Ok when it ended because this program wanted so.
     async fn consume(&mut self, address: &str) -> Result<(), Status> {
-        let channel = Endpoint::from_shared(format!("http://{address}"))
+        let channel = endpoint(address)
             .map_err(|error| Status::invalid_argument(error.to_string()))?
-            .http2_keep_alive_interval(Duration::from_secs(10)) // notice a node that vanished
             .connect_lazy();
         let (requests, outgoing) = mpsc::channel(16);
         let mut requests = Some(requests); // None: half-closed; the node commits what was acknowledged, and ends

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use odradek_examples::try_again;
 use odradek_examples::v1::record_service_client::RecordServiceClient;
 use odradek_examples::v1::{PublishRequest, Record};
-use tonic::transport::{Channel, Endpoint};
+use odradek_examples::{endpoint, try_again};
+use tonic::transport::Channel;
 use tonic::Request;
 
 const RECORDS_PER_REQUEST: usize = 100;
@@ -41,8 +41,7 @@ impl Sender {
 
 /// A client of one node; the connection is made when it is used.
 fn connect(address: &str) -> Result<RecordServiceClient<Channel>, tonic::transport::Error> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
-    Ok(RecordServiceClient::new(endpoint.connect_lazy()))
+    Ok(RecordServiceClient::new(endpoint(address)?.connect_lazy()))
 }
 
 #[tokio::main]

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use odradek_examples::try_again;
 use odradek_examples::v1::queue_service_client::QueueServiceClient;
 use odradek_examples::v1::{Join, Outcome, ReceiveRequest, Settlement};
+use odradek_examples::{endpoint, try_again};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::Endpoint;
@@ -63,9 +63,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         return Err("usage: work ADDRESS[,ADDRESS...] QUEUE".into());
     };
     for address in addresses.split(',').cycle() {
-        let node = Endpoint::from_shared(format!("http://{address}"))?
-            .http2_keep_alive_interval(Duration::from_secs(10)); // notice a node that vanished
-        match work(node, queue).await {
+        match work(endpoint(address)?, queue).await {
             Err(status) if try_again(&status) => eprintln!("{address}: {status}"),
             other => other?,
         }

@@ -9,8 +9,6 @@ import dev.odradek.v1.RecordServiceGrpc;
 import dev.odradek.v1.Records;
 import dev.odradek.v1.Subscribe;
 import dev.odradek.v1.TopicPartitionOffset;
-import io.grpc.Grpc;
-import io.grpc.InsecureChannelCredentials;
 import io.grpc.ManagedChannel;
 import io.grpc.Status;
 import io.grpc.stub.StreamObserver;
@@ -72,9 +70,7 @@ public final class Consume {
 
     /** Reads at one node for as long as that goes well; OK when it ended because this program wanted so. */
     private Status consume(String address) throws InterruptedException {
-        ManagedChannel channel = Grpc.newChannelBuilder(address, InsecureChannelCredentials.create())
-                .keepAliveTime(10, TimeUnit.SECONDS) // notice a node that vanished
-                .build();
+        ManagedChannel channel = Channels.open(address);
         try {
             CompletableFuture<Status> end = new CompletableFuture<>();
             open(RecordServiceGrpc.newStub(channel), end);

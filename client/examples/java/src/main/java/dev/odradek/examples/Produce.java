@@ -4,8 +4,6 @@ import com.google.protobuf.ByteString;
 import dev.odradek.v1.PublishRequest;
 import dev.odradek.v1.Record;
 import dev.odradek.v1.RecordServiceGrpc;
-import io.grpc.Grpc;
-import io.grpc.InsecureChannelCredentials;
 import io.grpc.ManagedChannel;
 import io.grpc.StatusRuntimeException;
 import java.util.UUID;
@@ -75,6 +73,6 @@ public final class Produce {
     }
 
     private ManagedChannel connect() {
-        return Grpc.newChannelBuilder(addresses[at], InsecureChannelCredentials.create()).build();
+        return Channels.open(addresses[at]);
     }
 }

@@ -7,11 +7,8 @@ import dev.odradek.v1.QueueServiceGrpc;
 import dev.odradek.v1.ReceiveRequest;
 import dev.odradek.v1.ReceiveResponse;
 import dev.odradek.v1.Settlement;
-import io.grpc.Grpc;
-import io.grpc.InsecureChannelCredentials;
 import io.grpc.ManagedChannel;
 import io.grpc.StatusException;
-import java.util.concurrent.TimeUnit;
 
 /** Works on a queue of numbers until it is killed, and goes on at the next node when one fails. */
 public final class Work {
@@ -47,9 +44,7 @@ public final class Work {
         }
         String[] addresses = arguments[0].split(",");
         for (int at = 0; ; at = (at + 1) % addresses.length) {
-            ManagedChannel channel = Grpc.newChannelBuilder(addresses[at], InsecureChannelCredentials.create())
-                    .keepAliveTime(10, TimeUnit.SECONDS) // notice a node that vanished
-                    .build();
+            ManagedChannel channel = Channels.open(addresses[at]);
             try {
                 work(channel, arguments[1]);
             } catch (StatusException error) {
