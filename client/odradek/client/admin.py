@@ -13,6 +13,14 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from types import TracebackType
 from typing import Any, Final
 
+from odradek.client.admin_messages import (
+    acl_message,
+    acl_of,
+    assignment_messages,
+    config_texts,
+    partition_messages,
+    resource_message,
+)
 from odradek.client.connection import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS, ClusterConnection, Rpc, rpc_of
 from odradek.client.descriptions import (
     Acl,
@@ -40,7 +48,6 @@ from odradek.client.descriptions import (
     User,
     cluster_of,
     config_of,
-    enum_text,
     group_of,
     group_offset_of,
     log_dir_of,
@@ -156,8 +163,8 @@ class Admin:
             name=name,
             partition_count=partition_count,
             replication_factor=replication_factor,
-            configs=_texts(configs),
-            assignments=_assignments(assignments),
+            configs=config_texts(configs),
+            assignments=assignment_messages(assignments),
             validate_only=validate_only,
         )
         return topic_of((await self._call_once(request)).topic)
@@ -188,7 +195,7 @@ class Admin:
         request = topic_pb.CreatePartitionsRequest(
             topic=topic,
             partition_count=partition_count,
-            assignments=_assignments(assignments),
+            assignments=assignment_messages(assignments),
             validate_only=validate_only,
         )
         await self._call_once(request)
@@ -210,7 +217,7 @@ class Admin:
         self, resource: ConfigResource, names: Iterable[str] = ()
     ) -> AsyncIterator[Config]:
         """Yield the settings of a topic, group or node, sorted by name. Pass `names` to get only those settings."""
-        request = config_pb.ListConfigsRequest(resource=_resource(resource), names=list(names))
+        request = config_pb.ListConfigsRequest(resource=resource_message(resource), names=list(names))
         async for page in self._pages(request):
             for message in page.configs:
                 yield config_of(message)
@@ -228,7 +235,7 @@ class Admin:
             for change in changes
         ]
         request = config_pb.UpdateConfigsRequest(
-            resource=_resource(resource), changes=messages, validate_only=validate_only
+            resource=resource_message(resource), changes=messages, validate_only=validate_only
         )
         await self._call(request)
 
@@ -316,7 +323,9 @@ class Admin:
 
     async def delete_group_offsets(self, group_id: str, partitions: Iterable[TopicPartition]) -> None:
         """Delete the committed offsets of a group in these partitions."""
-        request = group_pb.DeleteGroupOffsetsRequest(group_id=group_id, partitions=_partitions(partitions))
+        request = group_pb.DeleteGroupOffsetsRequest(
+            group_id=group_id, partitions=partition_messages(partitions)
+        )
         await self._call(request)
 
     async def remove_group_member(self, group_id: str, *, member_id: str = "", instance_id: str = "") -> None:
@@ -386,8 +395,8 @@ class Admin:
             dead_letter_topic=dead_letter_topic,
             start=start and f"EDGE_{start.upper()}",
             start_offsets=start_offsets,
-            configs=_texts(configs),
-            topic_configs=_texts(topic_configs),
+            configs=config_texts(configs),
+            topic_configs=config_texts(topic_configs),
         )
         done = await self._call(request)
         return value_of(CreatedQueue, done, **binding_counts(done))
@@ -564,7 +573,7 @@ class Admin:
         With `unclean=True`, a partition without an in-sync replica gets any live replica as its leader. Records that
         this replica lacks are lost."""
         kind = cluster_pb.ELECTION_TYPE_UNCLEAN if unclean else cluster_pb.ELECTION_TYPE_PREFERRED
-        request = cluster_pb.ElectLeadersRequest(type=kind, partitions=_partitions(partitions))
+        request = cluster_pb.ElectLeadersRequest(type=kind, partitions=partition_messages(partitions))
         return [outcome_of(one) for one in (await self._call(request)).outcomes]
 
     async def list_log_dirs(self, node_id: int, *, omit_partitions: bool = False) -> AsyncIterator[LogDir]:
@@ -707,16 +716,16 @@ class Admin:
         """Yield all access control rules, or only the rules of a `principal` such as "User:alice"."""
         async for page in self._pages(security_pb.ListAclsRequest(principal=principal)):
             for message in page.acls:
-                yield _acl_of(message)
+                yield acl_of(message)
 
     async def create_acls(self, acls: Iterable[Acl]) -> None:
         """Add access control rules. See `Acl` for an example."""
-        await self._call(security_pb.CreateAclsRequest(acls=map(_acl_message, acls)))
+        await self._call(security_pb.CreateAclsRequest(acls=map(acl_message, acls)))
 
     async def delete_acls(self, acls: Iterable[Acl]) -> list[Acl]:
         """Delete the access rules that equal one of `acls` in every field, and return the deleted rules."""
-        request = security_pb.DeleteAclsRequest(acls=map(_acl_message, acls))
-        return [_acl_of(one) for one in (await self._call_once(request)).deleted]
+        request = security_pb.DeleteAclsRequest(acls=map(acl_message, acls))
+        return [acl_of(one) for one in (await self._call_once(request)).deleted]
 
     async def list_quotas(self) -> AsyncIterator[Quota]:
         """Yield the quotas (rate limits) that are set for users, client ids and IP addresses."""
@@ -774,33 +783,3 @@ class Admin:
             if not page.next_page_token:
                 return
             request.page_token = page.next_page_token
-
-
-def _texts(configs: Mapping[str, str | int] | None) -> dict[str, str]:
-    return {name: str(value) for name, value in (configs or {}).items()}
-
-
-def _assignments(assignments: Iterable[Sequence[int]]) -> list[topic_pb.ReplicaAssignment]:
-    return [topic_pb.ReplicaAssignment(node_ids=list(nodes)) for nodes in assignments]
-
-
-def _partitions(partitions: Iterable[TopicPartition]) -> list[record_pb2.TopicPartition]:
-    return [record_pb2.TopicPartition(topic=topic, partition=partition) for topic, partition in partitions]
-
-
-def _resource(resource: ConfigResource) -> config_pb.ConfigResource:
-    return config_pb.ConfigResource(type=f"CONFIG_RESOURCE_TYPE_{resource.type.upper()}", name=resource.name)
-
-
-def _acl_of(message: security_pb.Acl) -> Acl:
-    return value_of(
-        Acl, message, **{name: enum_text(message, name) for name in ("operation", "resource_type")}
-    )
-
-
-def _acl_message(acl: Acl) -> security_pb.Acl:
-    named = acl._replace(
-        operation=f"ACL_OPERATION_{acl.operation.upper()}",
-        resource_type=f"ACL_RESOURCE_TYPE_{acl.resource_type.upper()}",
-    )
-    return security_pb.Acl(**named._asdict())
