@@ -85,7 +85,6 @@ def _recover_small_batches(stage):
         for _ in range(requests):
             assert not any(one.error for one in wire.produce(connection, {topic: range(partitions)}, batch))
     filled_s = _cpu_of_start_after_kill(stage, topic, requests * partitions)
-    stage.delete(topic)
     return [max(0.01, filled_s - empty_s)]  # CPU time comes in ticks of 10 ms
 
 
@@ -266,17 +265,17 @@ START = [
     ),
     Load("start-again", _restart, [Line("Start after a clean stop", "s")], [KAFKA], Runs.ONCE),
     Load(
-        "start-recover",
-        _recover_small_batches,
-        [Line("CPU time to recover 300,000 small batches after `kill -9`", "s", bound=1)],
-        [],
-        Runs.ONCE,
-    ),
-    Load(
         "start-connections",
         _idle_connections,
         [Line("Memory of 5,000 idle connections", "MB", bound=100)],
         [KAFKA],
+        Runs.ONCE,
+    ),
+    Load(
+        "start-recover",
+        _recover_small_batches,
+        [Line("CPU time to recover 300,000 small batches after `kill -9`", "s", bound=1)],
+        [],
         Runs.ONCE,
     ),
 ]
