@@ -137,7 +137,7 @@ class Pods(Compose):
 
     def run(self, name: str, pod: dict, config_map: dict) -> None:
         self._pods[name] = pod
-        data = self.secrets | {config_map["metadata"]["name"]: config_map["data"]}
+        data = self.secrets | {config_map["metadata"]["name"]: config_map.get("data", {})}
         self.services[name] = service_of(name, pod, data, self.folder)
         self.start(name)
 
