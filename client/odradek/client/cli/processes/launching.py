@@ -27,7 +27,7 @@ _SECRET_S: Final = 10.0
 """How long a program that has connected may take to send the secret."""
 _LINE_BYTES_MAX: Final = 512
 
-Popen = Callable[..., subprocess.Popen[Any]]
+Popen = Callable[..., "subprocess.Popen[Any]"]
 """`subprocess.Popen`, with the command, directory and environment already given."""
 
 
