@@ -31,7 +31,7 @@ from odradek.proto.kafka.schema import Message
 from odradek.testing.clock import AdvancedClock, AdvancedServer
 from odradek.testing.delays import Delays
 from odradek.testing.faults import Faults
-from odradek.testing.kafka_faults import KafkaFaults
+from odradek.testing.kafka_faults import FindPartition, KafkaFaults
 from odradek.testing.kafka_topics import TopicName
 from odradek.testing.memory import ROOT, VolatileDisk, directory_ports, memory_ports
 from odradek.testing.stored import awaited_records, stored_records
@@ -131,7 +131,11 @@ class Broker:
             raise RuntimeError("the broker is already running")
         let_grpc_outlive_this_loop()
         ports = self._ports()
-        interceptor = _FaultInterceptor(self.faults, lambda topic_id: node.topic_name(topic_id))
+        interceptor = _FaultInterceptor(
+            self.faults,
+            lambda topic_id: node.topic_name(topic_id),
+            lambda topic, index: node.find_partition(topic, index),
+        )
         node: AdvancedServer = AdvancedServer(self._config(), ports, interceptor)
         node.internal_topics.hide_until_used()
         try:
@@ -351,11 +355,11 @@ class Broker:
 class _FaultInterceptor:
     """Injects faults into the Kafka and gRPC listeners. Helpers such as `Broker.create_topic` bypass the faults."""
 
-    def __init__(self, faults: Faults, topic_name: TopicName) -> None:
+    def __init__(self, faults: Faults, topic_name: TopicName, find_partition: FindPartition) -> None:
         self.delays = Delays()
         self._faults = faults
         self._routes: dict[ApiKey, Route] = {}
-        self._kafka = KafkaFaults(faults, self.delays, topic_name)
+        self._kafka = KafkaFaults(faults, self.delays, topic_name, find_partition)
 
     def route(self, route: Route) -> Route:
         self._routes[route.api.key] = route

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.requests.api import Answer, CloseConnection, EncodedResponse, Outcome, Route, settled
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
@@ -25,15 +26,19 @@ from odradek.testing.kafka_topics import CLIENT_APIS, TopicName
 
 Given = Answer | CloseConnection | None
 """The result of a Kafka request handler: a response (now or later), an order to close the connection, or None."""
+FindPartition = Callable[[str, int], LocalPartition | ErrorCode]
 
 
 class KafkaFaults:
     """Wraps the route of each Kafka API of a node, so that its handler applies the test's faults."""
 
-    def __init__(self, faults: Faults, delays: Delays, topic_name: TopicName) -> None:
+    def __init__(
+        self, faults: Faults, delays: Delays, topic_name: TopicName, find_partition: FindPartition
+    ) -> None:
         self._faults = faults
         self._delays = delays
         self._topic_name = topic_name
+        self._find_partition = find_partition
 
     def route(self, route: Route) -> Route:
         name = APIS[route.api.key].name
@@ -77,6 +82,8 @@ class KafkaFaults:
             if any(other != topic for other in others):
                 rest = kafka_topics.without_topic(api, request, topic, self._topic_name)
         errors: Message = error_response(refused, plan.error, message)
+        if isinstance(refused, ProduceRequest) and plan.error.retriable:
+            self._note_refused_batches(refused)
         if rest is None:
             if has_no_answer:
                 return CloseConnection(message)
@@ -90,6 +97,15 @@ class KafkaFaults:
             return outcome
 
         return _mapped(_called(route, context, rest, version), join)
+
+    def _note_refused_batches(self, request: ProduceRequest) -> None:
+        """Keep the producer's later batches from overtaking these, as after a real refusal (`sequence_gaps`)."""
+        for topic in request.topic_data:
+            name = topic.name or self._topic_name(topic.topic_id) or ""
+            for written in topic.partition_data:
+                partition = self._find_partition(name, written.index)
+                if isinstance(partition, LocalPartition) and written.records is not None:
+                    partition.sequence_gaps.on_refused(written.records)
 
     def _metadata(self, route: Route, context: RequestContext, request: Message, version: int) -> Given:
         """Handle Metadata. A fault's error goes into the real response, because a client needs its list of brokers."""

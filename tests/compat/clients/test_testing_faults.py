@@ -225,3 +225,15 @@ async def test_aiokafka_hears_of_what_no_retry_helps() -> None:
             with broker.faults.fail("Produce", error="MESSAGE_TOO_LARGE"), pytest.raises(AioKafkaError):
                 await producer.send_and_wait("orders", b"one")
             assert (await producer.send_and_wait("orders", b"two")).offset == 0
+
+
+def test_no_batch_overtakes_the_first_one_of_a_producer_when_that_fails(broker: BrokerThread) -> None:
+    """librdkafka would count the first as written once a later one is."""
+    broker.create_topic("orders")
+    producer = new_producer(broker, enable_idempotence=True, batch_num_messages=1)
+    values = [b"1", b"2", b"3"]
+    with broker.faults.fail("Produce", error="NOT_ENOUGH_REPLICAS", times=1):
+        for value in values:
+            producer.produce("orders", value)
+        assert producer.flush(WAIT_S) == 0
+    assert values_of(broker, "orders") == values

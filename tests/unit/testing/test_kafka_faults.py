@@ -32,7 +32,8 @@ class Door:
             return handler(request)
 
         self.plain = Route(Api(key, 0, 9, None, Owner.ANY), call, None)
-        self.route = KafkaFaults(self.faults, self.delays, {b"i" * 16: "orders"}.get).route(self.plain)
+        faults = KafkaFaults(self.faults, self.delays, {b"i" * 16: "orders"}.get, lambda topic, index: None)
+        self.route = faults.route(self.plain)
 
     def call(self, request):
         return self.route.call(CONTEXT, request, 9)

@@ -158,6 +158,7 @@ class Server:
         self._node.controller.subscribe(self._on_image)
         self._routes = self._node.router.routes()
         self.topic_name = self._node.topic_name
+        self.find_partition = self._node.replicas.find
         self.internal_topics = self._node.internal_topics
         self._interceptor = interceptor
         if interceptor is not None:
