@@ -4,8 +4,8 @@ When: handling a record twice would do harm (a payment, an email), and the handl
 An upsert by key does not need this.
 
 How: `IdempotentHandler(handler, store)` is a handler for `WorkQueue` and `Subscriber`, or for a loop over a `Consumer`.
-The key of a record is its header `message_id`, else its topic, partition and offset. The latter recognises a record
-that is delivered twice, but not one that was published twice. The key is stored after the handler has returned.
+The key of a record is its header `message_id`, else its topic, partition, offset and timestamp. The latter recognises
+a record that is delivered twice, but not one that was published twice. The key is stored after the handler returns.
 
 Guaranteed: a record is skipped if its key is in the store. Of two records with the same key at the same time, the
 second is handled only if the first failed. A store that is not open raises before the handler runs. A plain function
@@ -75,10 +75,16 @@ class SeenStore(Protocol):
 
 
 def message_key(record: ConsumerRecord) -> bytes:
-    """Return the deduplication key of a record: its header `message_id`, else its topic, partition and offset."""
+    """Return the deduplication key of a record: its header `message_id`, else its place and timestamp.
+
+    The timestamp tells it from the record that had its offset before the topic or the cluster was created again."""
     for name, value in record.headers:
         if name == MESSAGE_ID and value is not None:
             return value
+    return b"%s@%d" % (_place(record), record.timestamp_ms)
+
+
+def _place(record: ConsumerRecord) -> bytes:
     return f"{record.topic}/{record.partition}/{record.offset}".encode()
 
 
@@ -88,7 +94,7 @@ class IdempotentHandler:
     * `handler`: the function to call for each new record.
     * `store`: remembers the processed records. Use a `TopicSeenStore`, a `MemorySeenStore` or your own `SeenStore`.
     * `key`: a function that returns the bytes that identify a record. The default uses the header `message_id`, or
-      without that header the record's topic, partition and offset.
+      without that header the record's topic, partition, offset and timestamp.
 
     The key is stored after the handler returns, so a crash between the two steps makes the handler process the record
     again. Two processes that receive duplicates at the same time can both run the handler. The attribute
@@ -144,7 +150,7 @@ class IdempotentHandler:
                 await asyncio.wait([late], timeout=None if timeout_ms is None else timeout_ms / 1000)
                 if not late.done():
                     raise TimeoutError("an earlier attempt exceeded attempt_timeout_ms, and still runs")
-            if await result_of(self._store.contains(key)):
+            if await self._is_seen(record, key):
                 self.skipped_count += 1
                 return
             await result_of(handler(record))
@@ -156,6 +162,13 @@ class IdempotentHandler:
         finally:
             del self._under_way[key]
             ended.set_result(None)
+
+    async def _is_seen(self, record: ConsumerRecord, key: bytes) -> bool:
+        if await result_of(self._store.contains(key)):
+            return True
+        # A store may still have keys of releases up to 0.4.0, which lack the timestamp.
+        place = _place(record)
+        return key.startswith(place + b"@") and bool(await result_of(self._store.contains(place)))
 
     async def _store_late(self, key: bytes, late: ThreadTimeoutError) -> None:
         """Store the key of a function that has timed out, if it still succeeds."""

@@ -36,7 +36,22 @@ class Handler:
 
 def test_the_key_is_the_message_id_or_the_place():
     assert message_key(record(5, b"m")) == b"m"
-    assert message_key(record(5)) == b"t/1/5"
+    assert message_key(record(5)) == b"t/1/5@0"
+
+
+async def test_a_record_of_a_topic_that_was_created_again_is_no_duplicate():
+    handler = Handler()
+    once = IdempotentHandler(handler, MemorySeenStore())
+    await once(record(0))
+    await once(record(0)._replace(timestamp_ms=9))
+    assert handler.offsets == [0, 0]
+
+
+async def test_a_key_that_release_0_4_0_has_stored_still_counts():
+    handler, store = Handler(), MemorySeenStore()
+    await store.add(b"t/1/5")
+    await IdempotentHandler(handler, store)(record(5))
+    assert handler.offsets == []
 
 
 async def test_what_was_handled_is_skipped():
