@@ -10,7 +10,9 @@ class StorageLimits(NamedTuple):
     """The time between checkpoints of the recovery points. At startup, a log that ends below its own has lost data."""
     replay_bytes: int = 1 << 20
     """How many bytes before a producer snapshot are searched for the last batches of its producers."""
-    replay_segments: int = 2
+    replay_batches: int = 32
+    """The search goes further back if those bytes hold fewer batches. A producer may repeat five, of any size."""
+    replay_segments: int = 8
     """The most segments before a producer snapshot that are searched for the last batches of its producers."""
     journal_file_bytes: int = 16 << 20
     """The bytes that fill a journal file, of which a log directory has at most two. 0 means no journal."""

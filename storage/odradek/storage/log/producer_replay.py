@@ -113,29 +113,35 @@ def _refill(
 ) -> Steps[None]:
     """Restore the producers' last batches from before the snapshot at `end`. Most are found near it."""
     earlier = [segment for segment in segments if segment.base_offset < end][-limits.replay_segments :]
-    for budget in sorted({min(_NEAR_BYTES, limits.replay_bytes), limits.replay_bytes}):
+    for bytes_min, batches_min in (_NEAR_BYTES, 0), (limits.replay_bytes, limits.replay_batches):
         if wanted := producers.ids_to_refill():
-            headers = yield from _headers_before(earlier, end, budget, wanted)
+            headers = yield from _headers_before(earlier, end, bytes_min, batches_min, wanted)
             producers.refill([header for header in headers if header.base_offset >= log_start_offset])
 
 
 def _headers_before(
-    segments: Sequence[Segment], end: int, budget: int, producer_ids: Collection[int]
+    segments: Sequence[Segment], end: int, bytes_min: int, batches_min: int, producer_ids: Collection[int]
 ) -> Steps[list[BatchHeader]]:
-    """Return these producers' batch headers in the last `budget` bytes below `end`, oldest first. Raises DiskError."""
+    """Return these producers' batch headers below `end`, oldest first. Raises DiskError.
+
+    The search goes back until it has covered both `bytes_min` and `batches_min`.
+    """
     found: list[BatchHeader] = []
     for segment in reversed(segments):
         stop = segment.size if segment.next_offset <= end else segment.locate(end)
+        by_bytes = segment.offsets.position_before(stop - bytes_min)
+        by_batches = segment.offsets.position_before(stop, batches_min)  # an entry covers one batch or more
         headers: list[BatchHeader] = []
-        for chunk in segment.scan_chunks(segment.offsets.position_before(max(0, stop - budget))):
+        for chunk in segment.scan_chunks(min(by_bytes, by_batches)):
             if chunk.start >= stop:
                 break
             theirs = [BatchHeader._make(one) for one in chunk.headers if producer_id_of(one) in producer_ids]
             headers += [header for header in theirs if header.last_offset < end]
+            batches_min = max(0, batches_min - len(chunk.headers))
             yield
         found = headers + found
-        budget -= stop
-        if budget <= 0:
+        bytes_min -= stop
+        if bytes_min <= 0 and not batches_min:
             break
     return found
 

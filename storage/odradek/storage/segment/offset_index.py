@@ -59,9 +59,9 @@ class OffsetIndex:
         found = bisect_left(self._offsets, max(0, offset - self.base_offset))
         return self._positions[found] if found < len(self._positions) else None
 
-    def position_before(self, position: int) -> int:
-        """The largest indexed position that is at most `position`; 0 if there is none."""
-        found = bisect_right(self._positions, position) - 1
+    def position_before(self, position: int, skipped: int = 0) -> int:
+        """The largest indexed position that is at most `position`, or `skipped` entries earlier; 0 if there is none."""
+        found = bisect_right(self._positions, position) - 1 - skipped
         return self._positions[found] if found >= 0 else 0
 
     @property

@@ -46,7 +46,7 @@ def test_a_new_one_inside_the_active_segment_replaces_the_one_before(storage, lo
 
 def test_a_replay_begins_at_the_newest(monkeypatch):
     monkeypatch.setattr(log_dir, "CHECKED_BYTES", 0)  # the search for rot reads more
-    storage = Storage()
+    storage = Storage(replay_segments=2)
     _append(storage.open(), 20)
     storage.flush()
     do_now(storage.dirs.schedule.save_recovery_points(storage.dirs.dirs[0]))

@@ -203,7 +203,8 @@ def test_a_lost_snapshot_or_epoch_file_comes_back(storage):
     assert b"4 60" in storage.disk.read("data/t-0/leader-epoch-checkpoint")
 
 
-def test_epochs_are_rebuilt_from_the_segments_in_which_one_begins(storage, monkeypatch):
+def test_epochs_are_rebuilt_from_the_segments_in_which_one_begins(monkeypatch):
+    storage = Storage(replay_segments=2)  # the search for the producer's last batches scans too
     for epoch in 0, 3, 4:
         log = _fill(storage, 100, epoch=epoch)
     entries, segments = log.epochs.cache.entries, len(log.load().segments)

@@ -94,6 +94,21 @@ def test_the_producer_state_after_a_kill_is_that_of_all_batches(storage, monkeyp
     assert state_of(log) == before
 
 
+def test_the_last_five_batches_of_each_producer_are_restored_however_large_they_are(storage):
+    config = LogConfig(segment_bytes=1 << 30)
+    log = storage.open(config)
+    for number in range(60):
+        produce(log, [(None, bytes(300_000))], number % 6)
+    storage.flush()
+    storage.dirs.run_maintenance(MINUTE_LATER)
+    assert log.producers.offset == 60
+    before = state_of(log)
+    storage.kill()
+    log = storage.open(config)
+    log.load()
+    assert state_of(log) == before
+
+
 @pytest.mark.parametrize(
     "byte", [7, 11, 16, 18, 23, 100], ids=["offset", "length", "magic", "crc", "delta", "value"]
 )

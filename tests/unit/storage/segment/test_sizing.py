@@ -205,3 +205,18 @@ def test_compaction_frees_a_full_disk_although_the_latest_values_exceed_the_head
     assert compact(log)
     assert storage.disk.used_bytes < 2 * MIB
     assert len(table(read_committed(log))) == 401
+
+
+@pytest.mark.parametrize("value_bytes", [400 * KIB, 900 * KIB])
+def test_all_requests_in_flight_are_duplicates_after_a_kill_although_segments_lie_between(value_bytes):
+    storage = Storage()
+    log = storage.open(LogConfig())
+    value = bytes(value_bytes)
+    for sequence in range(5):
+        assert not log.append_as_leader(batch(value=value, producer=(7, 0, sequence)), 0, NOW_MS).error
+    storage.kill()
+    log = storage.open(LogConfig())
+    for sequence in range(5):
+        retry = log.append_as_leader(batch(value=value, producer=(7, 0, sequence)), 0, NOW_MS)
+        assert (retry.error, retry.base_offset) == (0, sequence)
+    assert log.log_end_offset == 5
