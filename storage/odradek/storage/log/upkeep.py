@@ -93,10 +93,9 @@ def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[boo
 
 def _close_old_segment(log: PartitionLog, local: LocalLog, now_ms: int) -> None:
     """Roll an active segment that has been open too long, so that newer records do not keep its first ones."""
-    is_busy = local.ahead is not None or bool(
-        local.prerequisites
-    )  # a roll would block, so the next check does it
-    if not is_busy and is_too_old(local.segments, log.config, now_ms):
+    if local.ahead is not None or local.prerequisites:
+        return  # a roll would block, so the next check does it
+    if is_too_old(local.segments, log.config, now_ms):
         with suppress(DiskFullError):
             log.roll(local, now_ms, "retention")
 

@@ -56,4 +56,8 @@ def is_too_old(segments: Segments, config: LogConfig, now_ms: int) -> bool:
     if config.segment_bytes is not None or not config.is_deleted or config.retention_ms < 0:
         return False
     active = segments.active
-    return active.size > 0 and age_ms(active, now_ms, now_ms) > config.retention_ms // PARTS
+    share_ms = config.retention_ms // PARTS
+    # By their timestamps alone, records that are old when they are written would get a segment at each check.
+    if active.created_ms and now_ms - active.created_ms <= share_ms:
+        return False
+    return active.size > 0 and age_ms(active, now_ms, now_ms) > share_ms

@@ -148,6 +148,19 @@ def test_old_records_that_are_written_quickly_share_a_segment():
     assert len(sizes(log)) == 1
 
 
+def test_a_steady_writer_of_old_records_gets_no_segment_for_each_check():
+    """A stream processor that is two days behind gives its results the timestamps of their input."""
+    storage = Storage()
+    log = storage.open(LogConfig())
+    for check in range(50):
+        now_ms = NOW_MS + check * CHECK_MS
+        assert not log.append_as_leader(batch(timestamp=now_ms - 48 * HOUR_MS), 0, now_ms).error
+        storage.flush()
+        commit(log)
+        storage.dirs.run_maintenance(now_ms)
+    assert len(sizes(log)) == 1
+
+
 def test_a_batch_may_be_larger_than_the_limit_which_may_fall_while_it_is_written():
     storage = Storage()
     log = storage.open(LogConfig())
