@@ -267,6 +267,19 @@ class World:
             node.is_replaced = True
             self.after(BUILT_IN_MS, node, partial(self.built_in, node))
 
+    def replace_disks_of_majority(self) -> None:
+        """Most followers come back with empty disks so soon that their leader stays in office."""
+        (leader,) = self.leaders()
+        followers = [node for node in self.nodes if node is not leader and node.core is not None]
+        for node in self.random.sample(
+            followers, self.random.randint(len(followers) // 2 + 1, len(followers))
+        ):
+            node.crash()
+            node.files = new_files()
+            node.disk = Durable(HardState(incomplete=True))
+            node.is_replaced = True
+            self.after(self.random.randint(20, 40), node, node.start)
+
     def built_in(self, node: Node) -> None:
         """Why not while others are paused: a connection to the new process is made by a leader that knows the time, so
         it never hears one whose office ended long ago."""

@@ -26,6 +26,24 @@ def test_random_faults_break_no_invariant(block: int) -> None:
                 raise AssertionError(f"RAFT_SEED={seed} at {world.now} ms") from error
 
 
+@pytest.mark.parametrize("block", [0, *(pytest.param(n, marks=pytest.mark.long) for n in range(1, 20))])
+def test_a_leader_outlasts_the_loss_of_a_majority_of_the_disks_again_and_again(block: int) -> None:
+    """The network is good enough to keep the leader in office. The second loss may come while the first is repaired."""
+    worlds = (World(seed, faults=["hint"]) for seed in seeds(40) if seed % 20 == block)
+    for world in worlds:
+        if len(world.founders) < 3:
+            continue
+        world.drop = min(world.drop, 0.02)
+        world.delay_max = min(world.delay_max, 5)
+        world.sync_max = min(world.sync_max, 2)
+        for at_ms in 1500, 1500 + world.random.randint(45, 200), 3000:
+            world.after(at_ms, None, world.replace_disks_of_majority)
+        try:
+            world.play()
+        except AssertionError as error:
+            raise AssertionError(f"RAFT_SEED={world.seed} at {world.now} ms") from error
+
+
 def test_a_seed_repeats_exactly() -> None:
     first, second = World(2), World(2)
     first.play()
