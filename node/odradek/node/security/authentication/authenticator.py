@@ -224,6 +224,8 @@ class Authenticator:
                 if was_current and self.users.find(user, mechanism) == known:
                     raise
             else:
+                if server.is_token and self.tokens.login_of(user) is None:
+                    raise LoginError("Authentication failed: the delegation token has expired", user=user)
                 if login.provisional or server.is_token or self.users.find(user, mechanism) == known:
                     return step
             raise TryLaterError("the password of the user has changed during the login")

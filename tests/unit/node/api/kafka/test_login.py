@@ -368,6 +368,21 @@ async def test_a_token_logs_in_as_its_owner_until_it_is_removed(node):
     assert await header(node, by_header) is None
 
 
+async def test_a_proof_of_a_token_that_was_removed_meanwhile_is_not_accepted(node):
+    alice = await node.connect("alice")
+    token = await alice.ask(Create())
+    holder = await node.connect()
+    send = holder.send
+
+    async def remove_before_the_proof(message):
+        if b",p=" in message:
+            await alice.ask(Expire(hmac=token.hmac, expiry_time_period_ms=-1))
+        return await send(message)
+
+    holder.send = remove_before_the_proof
+    assert (await holder.token(token)).error_code == E.SASL_AUTHENTICATION_FAILED
+
+
 async def test_an_expired_token_is_refused_before_it_is_removed(node):
     alice = await node.connect("alice")
     token = await alice.ask(Create(max_lifetime_ms=1))
