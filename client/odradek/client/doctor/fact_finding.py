@@ -69,16 +69,19 @@ async def find_facts(admin: Admin, cluster: Cluster, watch_ms: int = 0, groups: 
     return finder.facts()
 
 
-async def find_node_facts(admin: Admin, node_id: int, *, is_broker: bool) -> Facts:
-    """Collect only what `diagnosis.node_failures` needs, of one node. Raises OdradekError."""
-    security = await _security(admin, node_id)
-    storage = await _storage(admin, node_id)
+async def find_disk_facts(admin: Admin, node_id: int, *, is_broker: bool) -> Facts:
+    """Collect the state of one node's disks, which needs Describe on the cluster. Raises OdradekError."""
+    storage = _storage_in(node_id, await _read_report(admin, node_id, _STORAGE_PROBLEMS))
     log_dirs = await all_of(admin.list_log_dirs(node_id, omit_partitions=True)) if is_broker else []
     return Facts(
         log_dirs=tuple((node_id, one) for one in log_dirs),
         storage=() if storage is None else (storage,),
-        security=tuple(security),
     )
+
+
+async def find_security_facts(admin: Admin, node_id: int) -> Facts:
+    """Collect one node's security findings, which needs DescribeConfigs on the cluster. Raises OdradekError."""
+    return Facts(security=tuple(await _security(admin, node_id)))
 
 
 async def probe_quorum(admin: Admin) -> QuorumProbe:
@@ -138,17 +141,17 @@ class _FactFinder:
         self._log_dirs += [(node_id, log_dir) for log_dir in log_dirs]
 
     async def _of_node(self, node_id: int) -> None:
-        self._security[node_id], why, storage, http_access = await asyncio.gather(
+        self._security[node_id], why, of_storage, http_access = await asyncio.gather(
             self._asked(f"the security of node {node_id}", _security(self._admin, node_id), []),
             _report(self._admin, node_id, _WHY_NOT_COMPILED),
-            _storage(self._admin, node_id),
+            _report(self._admin, node_id, _STORAGE_PROBLEMS),
             _report(self._admin, node_id, _HTTP_ACCESS),
         )
         if http_access:
             self._http_access[node_id] = http_access
         if why is not None:
             self._why_not_compiled[node_id] = why
-        if storage is not None:
+        if (storage := _storage_in(node_id, of_storage)) is not None:
             self._storage.append(storage)
 
     async def of_voters(self) -> None:
@@ -217,16 +220,21 @@ async def _security(admin: Admin, node_id: int) -> list[DoctorFinding]:
     ]
 
 
-async def _report(admin: Admin, node_id: int, name: str) -> str | None:
-    """Read what a node reports as a setting. None if its release has no such report, or it does not answer."""
-    with suppress(OdradekError):  # `_security` has met the same error, and the user is told of it
-        async for config in admin.list_configs(ConfigResource.node(node_id), [name]):
-            return config.value or ""
+async def _read_report(admin: Admin, node_id: int, name: str) -> str | None:
+    """Read what a node reports as a setting. None if its release has no such report. Raises OdradekError."""
+    async for config in admin.list_configs(ConfigResource.node(node_id), [name]):
+        return config.value or ""
     return None
 
 
-async def _storage(admin: Admin, node_id: int) -> StorageFact | None:
-    found = json.loads(await _report(admin, node_id, _STORAGE_PROBLEMS) or "{}")
+async def _report(admin: Admin, node_id: int, name: str) -> str | None:
+    with suppress(OdradekError):  # `_security` has met the same error, and the user is told of it
+        return await _read_report(admin, node_id, name)
+    return None
+
+
+def _storage_in(node_id: int, report: str | None) -> StorageFact | None:
+    found = json.loads(report or "{}")
     if not found:
         return None
     return StorageFact(

@@ -5,7 +5,7 @@ Passwords are never returned. Source: the responses of Kafka 4.3.1, and for grou
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from odradek.node.config.definitions import (
     TASK_NOTE_PREFIX,
@@ -20,6 +20,10 @@ from odradek.node.config.node_config import ConfigSource, NodeConfig, SetValue
 from odradek.node.config.row import UpdateMode
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, format_value
 from odradek.storage.log_config import in_topic_unit, topic_definitions
+
+STORAGE_PROBLEMS: Final = "odradek.storage.problems"
+"""The name by which the command asks a node which log directories take no writes, which logs could not be compacted,
+and what computes CRCs. It is described only if asked for alone."""
 
 
 class ConfigEntry(NamedTuple):

@@ -20,7 +20,7 @@ from odradek.client.cli.main import complain, open_admin, show
 from odradek.client.cli.output.rendering import properties
 from odradek.client.descriptions import Cluster, QuorumProbe
 from odradek.client.doctor.diagnosis import VOTER_SILENT_MS, node_failures
-from odradek.client.doctor.fact_finding import find_node_facts, probe_quorum
+from odradek.client.doctor.fact_finding import find_disk_facts, find_security_facts, probe_quorum
 from odradek.client.doctor.facts import DoctorFinding, PartitionFact
 from odradek.client.doctor.placement import partition_facts
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, NodeUnavailableError, OdradekError
@@ -50,8 +50,10 @@ class ClusterHealth:
     denial: AccessDeniedError | None = None
     #: By node id, why a running node refuses writes.
     failures: dict[int, list[DoctorFinding]] = field(default_factory=dict)
-    #: Why the disks and certificates of a node that answers could not be checked.
-    unchecked: str = ""
+    #: Why the disks of a node that answers could not be checked.
+    unchecked_disks: str = ""
+    #: Why its certificates could not be checked, although its disks could.
+    unchecked_certificates: str = ""
 
     @property
     def nodes(self) -> list[int]:
@@ -79,7 +81,7 @@ class ClusterHealth:
         return {
             "healthy": self.cluster.controller_id >= 0 and not is_troubled,
             "nodes_down": down,
-            "nodes_refusing_writes": sorted(self.failures),
+            "nodes_refusing_writes": sorted(self.failures) or (None if self.unchecked_disks else []),
             "controllers_lagging": lagging,
             "quorums_without_leader": leaderless,
             "any_node_may_stop": spare == self.nodes if is_known else None,
@@ -97,8 +99,10 @@ async def health(options: argparse.Namespace) -> int:
         # Still print the counts from GetCluster: they need no permission, and scripts rely on that.
         unknown = "which nodes may stop" if found.groups else "whether all controllers run"
         complain(f"cannot tell {unknown}: {denial.message or denial.reason}")
-    if found.unchecked:
-        complain(f"cannot tell whether all nodes take writes: {found.unchecked}")
+    if found.unchecked_disks:
+        complain(f"cannot tell whether all nodes take writes: {found.unchecked_disks}")
+    if found.unchecked_certificates:
+        complain(f"cannot tell whether a certificate has expired: {found.unchecked_certificates}")
     for node_id, failures in sorted(found.failures.items()):
         for one in failures:
             complain(f"node {node_id}: {one.problem}")
@@ -131,17 +135,23 @@ async def check_health(admin: Admin) -> ClusterHealth:
 
 async def _check_node(admin: Admin, node_id: int, found: ClusterHealth) -> None:
     is_broker = any(node.node_id == node_id for node in found.cluster.nodes)
+    failures: list[DoctorFinding] = []
+    are_disks_checked = False
     try:
         async with asyncio.timeout(_NODE_TIMEOUT_S):
-            facts = await find_node_facts(admin, node_id, is_broker=is_broker)
+            failures += node_failures(await find_disk_facts(admin, node_id, is_broker=is_broker))
+            are_disks_checked = True
+            failures += node_failures(await find_security_facts(admin, node_id))
     except (NodeUnavailableError, CallTimeoutError, TimeoutError):
         if is_broker:  # a controller has just answered the probe, and its release may not serve these calls
             found.silent.add(node_id)
     except OdradekError as error:
-        found.unchecked = error.message or error.reason
-    else:
-        if failures := node_failures(facts):
-            found.failures[node_id] = failures
+        if are_disks_checked:
+            found.unchecked_certificates = error.message or error.reason
+        else:
+            found.unchecked_disks = error.message or error.reason
+    if failures:
+        found.failures[node_id] = failures
 
 
 def cluster_counts(cluster: Cluster) -> dict[str, Any]:

@@ -13,6 +13,7 @@ from itertools import chain
 from typing import Any, Final
 
 from odradek.common.slices import Steps, collect
+from odradek.node.config.describe import STORAGE_PROBLEMS
 from odradek.node.groups.streams.topology import topics_of
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
@@ -400,11 +401,23 @@ def _configs(operation: Op, answered: str) -> Clause:
         def refusal_of(one: Any) -> Denial | None:
             if one.resource_type in named:
                 return check.refusal(operation, named[one.resource_type], one.resource_name)
+            if (
+                operation is Op.DESCRIBE_CONFIGS
+                and _asks_of_disks(one)
+                and check.allows(Op.DESCRIBE, CLUSTER)
+            ):
+                return check.refusal(Op.DESCRIBE, CLUSTER)
             return check.refusal(operation, CLUSTER)
 
         return check.split("resources", answered, refusal_of)
 
     return clause
+
+
+def _asks_of_disks(resource: Any) -> bool:
+    """Whether DescribeConfigs asks only for a node's storage problems, which its metrics show too."""
+    is_of_node = resource.resource_type == ResourceType.BROKER and bool(resource.resource_name)
+    return is_of_node and resource.configuration_keys == [STORAGE_PROBLEMS]
 
 
 def _is_on_broker_listener(check: Check) -> bool:

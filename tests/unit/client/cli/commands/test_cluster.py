@@ -3,8 +3,11 @@ import json
 import pytest
 import yaml
 
+from odradek.client import AccessDeniedError, sync
 from odradek.client.cli import exits
+from odradek.client.descriptions import Acl, ConfigResource
 from odradek.common.version import VERSION
+from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
 from odradek.storage.log.log_dir import LogDirectory
 from odradek.testing import BrokerThread
 
@@ -91,14 +94,32 @@ def test_health_says_why_a_node_refuses_writes(odradek, monkeypatch):
     assert json.loads(health.out)["nodes_refusing_writes"] == [1]
 
 
+def test_health_finds_a_full_disk_for_a_user_who_may_only_describe_the_cluster(alone, monkeypatch):
+    settings = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": True}
+    with BrokerThread(settings=settings, grpc=True) as broker:
+        monkeypatch.setenv("ODRADEK_SERVER", broker.grpc_servers)
+        with sync.Admin(broker.grpc_servers) as admin:
+            admin.create_acls([Acl("User:ANONYMOUS", "describe", "cluster", "kafka-cluster")])
+            with pytest.raises(AccessDeniedError):
+                list(admin.list_configs(ConfigResource.node(1), ["odradek.storage.problems", "log.dirs"]))
+        assert alone("cluster", "health").code == exits.OK
+        monkeypatch.setattr(LogDirectory, "unwritable_reason", lambda *_: "its disk is full")
+        health = alone("cluster", "health", "-o", "json")
+    assert health.code == exits.FAILED and json.loads(health.out)["nodes_refusing_writes"] == [1]
+    assert "cannot tell whether a certificate has expired" in health.err
+
+
 def test_health_without_permissions_promises_nothing(alone, monkeypatch):
-    settings = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
+    settings = {"authorizer.class.name": STANDARD_AUTHORIZER}
     with BrokerThread(settings=settings, grpc=True) as broker:
         monkeypatch.setenv("ODRADEK_SERVER", broker.grpc_servers)
         health = alone("cluster", "health", "-o", "json")
         assert health.code == exits.OK and "cannot tell whether all controllers run" in health.err
         assert "cannot tell whether all nodes take writes" in health.err
         assert json.loads(health.out)["nodes_that_may_stop"] is None
+        assert json.loads(health.out)["nodes_refusing_writes"] is None
+        with sync.Admin(broker.grpc_servers) as admin, pytest.raises(AccessDeniedError):
+            list(admin.list_configs(ConfigResource.node(1), ["odradek.storage.problems"]))
         assert alone("cluster", "health", "--without", "1").code == exits.DENIED
         assert alone("cluster", "brokers").out.split()[-1] == VERSION
         assert alone("cluster", "rebalance").code == exits.DENIED

@@ -18,6 +18,7 @@ from odradek.common.slices import Steps, collect, in_order, release
 from odradek.node.api.kafka.handlers import loggers
 from odradek.node.api.kafka.handlers.certificates import check_stores
 from odradek.node.config.describe import (
+    STORAGE_PROBLEMS,
     ConfigEntry,
     broker_entries,
     cluster_entries,
@@ -50,8 +51,6 @@ from odradek.proto.kafka.schema import Message
 SHARED_ENTRIES_MAX: Final = 256
 _WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
 """The name by which `odradek doctor` asks why a node runs in pure Python. It is described only if asked for alone."""
-_STORAGE_PROBLEMS: Final = "odradek.storage.problems"
-"""Likewise, it asks which log directories take no writes, which logs could not be compacted, and what computes CRCs."""
 _HTTP_ACCESS: Final = "odradek.http.access"
 """Likewise, it asks who may read and write at the HTTP listener."""
 
@@ -120,7 +119,7 @@ def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[Config
         return _other_broker(node.node_id, name) or [_security_findings(node)]
     if kind == ResourceType.BROKER and name and wanted == {_WHY_NOT_COMPILED}:
         return _other_broker(node.node_id, name) or [_report(_WHY_NOT_COMPILED, native.WHY_NOT_COMPILED)]
-    if kind == ResourceType.BROKER and name and wanted == {_STORAGE_PROBLEMS}:
+    if kind == ResourceType.BROKER and name and wanted == {STORAGE_PROBLEMS}:
         return _other_broker(node.node_id, name) or [_storage_problems(node)]
     if kind == ResourceType.BROKER and name and wanted == {_HTTP_ACCESS}:
         return _other_broker(node.node_id, name) or [
@@ -166,7 +165,7 @@ def _storage_problems(node: Node) -> ConfigEntry:
         "uncompacted": [log.name for log, retry_ms in node.log_dirs.schedule.compacted.items() if retry_ms],
         "crc": google_crc32c.implementation,
     }
-    return _report(_STORAGE_PROBLEMS, json.dumps(problems))
+    return _report(STORAGE_PROBLEMS, json.dumps(problems))
 
 
 def _report(name: str, text: str) -> ConfigEntry:
