@@ -12,6 +12,7 @@
 set -eu
 
 is_plain=false
+is_recovery=false
 case "${1:-}" in
 "")
     is_plain=true
@@ -65,6 +66,7 @@ for option; do
     esac
     case $option in
     -h | --help) exec odradek "$@" ;;
+    --force-voters | --lost-directory*) is_recovery=true ;;
     --config=*) own_config=${option#*=} ;;
     --data=*) of_options=$(printf '%s\n' "$of_options" "log.dirs=${option#*=}") ;;
     --listen=*) of_options=$(printf '%s\n' "$of_options" "listeners=${option#*=}") ;;
@@ -115,6 +117,13 @@ if ! $is_plain && began_without_defaults; then
     exec odradek "$@"
 fi
 
+# Data from before 0.5.0 in the folder of a variable may have begun with or without the defaults. It gets no open port.
+stays_on_loopback=false
+meta=$(data_folder "" "")/meta.properties
+if ! $is_plain && ! $is_recovery && [ -f "$meta" ] && ! grep -q '^odradek\.created\.by=' "$meta"; then
+    stays_on_loopback=true
+fi
+
 # Bitnami's image takes some values from a file or from what a command prints.
 for name in KAFKA_CLUSTER_ID KAFKA_KRAFT_CLUSTER_ID; do
     file=$(variable "${name}_FILE")
@@ -148,8 +157,12 @@ if [ -z "$(setting LISTENERS)" ] && ! is_set listeners; then
         KAFKA_LISTENERS=$(printf '%s' "$advertised" | sed -E 's#://(\[[^]]*\]|[^:,]*):#://0.0.0.0:#g')
         export KAFKA_LISTENERS
     elif [ -z "$(setting PROCESS_ROLES)" ] && ! is_set 'process\.roles'; then
-        export KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9092
-        is_set 'advertised\.listeners' || export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092
+        if $stays_on_loopback; then
+            echo "odradek: with options, this node listens only on loopback unless you set KAFKA_LISTENERS" >&2
+        else
+            export KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9092
+            is_set 'advertised\.listeners' || export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092
+        fi
     fi
 fi
 
