@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from odradek.common import text_files
-from odradek.common.addresses import format_address
+from odradek.common.addresses import format_address, is_wildcard
 from odradek.node.config.listeners import AMQP_LISTENER, NON_KAFKA_LISTENERS
 from odradek.node.config.node_config import NodeConfig
 
@@ -30,9 +30,17 @@ def default_amqp_settings(config: NodeConfig, *, has_settings: bool) -> dict[str
     others = filter(None, (config.grpc_listener, config.grpc_internal, config.http_listener))
     taken = [listener.port for listener in config.listeners] + [port for _, port in others]
     is_usual = config.listeners[0].port != 0 and AMQP_PORT not in taken
-    host = str(config.value("odradek.amqp.default.host"))
-    address = format_address(host, AMQP_PORT if is_usual else 0)
+    address = format_address(_default_host(config), AMQP_PORT if is_usual else 0)
     return {"odradek.amqp.listener": address, "odradek.amqp.required": "false"}
+
+
+def _default_host(config: NodeConfig) -> str:
+    """Returns `odradek.amqp.default.host`, but all addresses only if a Kafka listener has them too."""
+    host = str(config.value("odradek.amqp.default.host"))
+    of_kafka = [listener.host for listener in config.client_listeners]
+    if is_wildcard(host) and not any(map(is_wildcard, of_kafka)):
+        return next(iter(of_kafka), "127.0.0.1")
+    return host
 
 
 def _has_security(config: NodeConfig) -> bool:

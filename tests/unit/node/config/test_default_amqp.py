@@ -10,6 +10,7 @@ from odradek.node.config import load_config
 
 USUAL = ("127.0.0.1", 5672)
 UNRELATED = "log.retention.hours=24"
+OF_IMAGE = dict(re.findall(r"(KAFKA_\w+)=(\S+)", (ROOT / "deploy" / "Dockerfile").read_text()))
 EARLIER_META = "version=1\nnode.id=1\ndirectory.id=AAAAAAAAQACAAAAAAAAAAQ\n"
 
 
@@ -46,8 +47,21 @@ def test_a_node_that_is_secured_or_of_a_cluster_or_declines_has_none(tmp_path, s
     assert listener(tmp_path, *settings) is None
 
 
+@pytest.mark.parametrize(
+    ("listeners", "host"),
+    [
+        ("A://127.0.0.1:9092", "127.0.0.1"),
+        ("A://10.0.0.5:9092,B://localhost:9093", "10.0.0.5"),
+        ("A://kafka:9092,B://:9093", "0.0.0.0"),
+    ],
+)
+def test_in_the_image_it_is_on_no_more_addresses_than_the_kafka_listeners(tmp_path, listeners, host):
+    settings = [f"listeners={listeners}", "listener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT"]
+    assert listener(tmp_path, *settings, "inter.broker.listener.name=A", environ=OF_IMAGE) == (host, 5672)
+
+
 def test_in_the_image_it_is_on_all_addresses_but_only_for_the_same_nodes(tmp_path):
-    of_image = dict(re.findall(r"(KAFKA_\w+)=(\S+)", (ROOT / "deploy" / "Dockerfile").read_text()))
+    of_image = OF_IMAGE | {"KAFKA_LISTENERS": "PLAINTEXT://0.0.0.0:9092"}  # as the start script sets it
     assert listener(tmp_path, UNRELATED, environ=of_image) == ("0.0.0.0", 5672)
     assert listener(tmp_path, "listeners=SASL_PLAINTEXT://:9092", environ=of_image) is None
     (tmp_path / "meta.properties").write_text(EARLIER_META)

@@ -93,7 +93,8 @@ ROWS = (
         doc="Number of partitions of a new topic, unless the client specifies a number."),
     Row("odradek.amqp.default.host", "STRING", "127.0.0.1", "nonempty", SUPPORTED,
         doc="Host on which a node listens if it serves AMQP without odradek.amqp.listener being set. The container"
-        " image sets 0.0.0.0, because a published port does not reach the container's loopback."),
+        " image sets 0.0.0.0, because a published port does not reach the container's loopback. If no Kafka"
+        " listener has all addresses, the host of the first one replaces 0.0.0.0."),
     Row("odradek.amqp.listener", "STRING", "", "", SUPPORTED,
         doc="Address for RabbitMQ clients (AMQP 0-9-1), as `host:port`. An empty value disables AMQP. A new node"
         " without process.roles and without security listens on 127.0.0.1:5672."),
