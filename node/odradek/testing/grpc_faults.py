@@ -18,6 +18,7 @@ from odradek.node.api.grpc.records.log_messages import ProduceBatches
 from odradek.node.api.grpc.refusal import StatusError, refused
 from odradek.testing.delays import Delays
 from odradek.testing.faults import NO_PLAN, Fault, FaultPlan, Faults
+from odradek.v1.cluster_service_pb2 import GetClusterRequest
 from odradek.v1.queue_service_pb2 import ReceiveResponse
 from odradek.v1.record_service_pb2 import ConsumeResponse
 
@@ -41,6 +42,8 @@ class GrpcFaults:
         if method.type is MethodType.UNARY:
 
             async def unary(call: GrpcCall, request: Any) -> Any:
+                if isinstance(request, GetClusterRequest) and request.identity_only:
+                    return await method.call(call, request)  # a client connects; the program has not asked
                 plan = faults.plan(request)
                 await faults.before(plan)
                 response = await method.call(call, request)

@@ -6,7 +6,7 @@ import grpc.aio
 import pytest
 from grpc import StatusCode
 
-from odradek.client import TopicPartition, UnknownTopicError
+from odradek.client import OdradekError, TopicPartition, UnknownTopicError
 from odradek.node.api.grpc.methods import GrpcMethod, MethodType, Servicer
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.testing import Broker
@@ -209,6 +209,15 @@ async def test_an_admin_is_told_the_error(broker):
         ):
             await admin.get_topic("orders")
         assert broker.faults.fired == {"TopicService/GetTopic": 1}
+
+
+async def test_the_clients_check_of_a_new_connection_meets_no_fault(broker):
+    with broker.faults.fail("ClusterService/GetCluster", error="UNKNOWN_SERVER_ERROR") as fault:
+        async with broker.admin() as admin:
+            await admin.create_topic("new")
+            assert fault.fired == 0
+            with pytest.raises(OdradekError, match="set by the test"):
+                await admin.get_cluster()
 
 
 async def test_a_receive_stream_is_cut_at_its_messages(broker):
