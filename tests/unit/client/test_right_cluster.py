@@ -12,6 +12,7 @@ from tests.support.security.pki import Authority
 from tests.support.security.secured import secured
 
 from odradek.client import (
+    AccessDeniedError,
     Admin,
     Consumer,
     NodeUnavailableError,
@@ -23,11 +24,13 @@ from odradek.client import (
 )
 from odradek.client.backup.calls import Calls
 from odradek.client.connection import ClusterConnection
+from odradek.client.descriptions import Acl
 from odradek.client.errors import from_rpc
 from odradek.client.patterns import Cluster as PatternCluster
 from odradek.client.patterns import WorkQueue, running
 from odradek.client.schemas.registry import RegistryClient
 from odradek.node.cli import main
+from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
 from odradek.testing import Broker
 from odradek.v1 import log_service_pb2 as pb
 
@@ -59,10 +62,12 @@ async def test_the_registry_refuses_a_request_for_another_cluster():
 
 
 @asynccontextmanager
-async def behind_one_address(advertised):
+async def behind_one_address(advertised, more=None):
     """Yields the address of node 1 of a cluster whose nodes advertise other addresses, and the cluster."""
     settings = LONG_TIMEOUTS | QUICK | {"odradek.coordinator.shards": 1, "odradek.grpc.listener": f"{HOST}:0"}
-    async with Cluster(BOTH, *["broker"] * (len(advertised) - 1), settings=settings) as cluster:
+    async with Cluster(
+        BOTH, *["broker"] * (len(advertised) - 1), settings=settings | (more or {})
+    ) as cluster:
         for number, address in enumerate(advertised, 1):
             await cluster.launch(number, {"odradek.grpc.advertised.listener": address})
         await cluster.everywhere(lambda node: len(node.image.live_brokers) == len(advertised))
@@ -91,6 +96,26 @@ async def test_one_address_is_enough(deaf, caplog):
             assert (await calls.send_to_leader("t", index, request)).partitions[0].record_batches
         assert await other.records("t") == []
     assert "no answer" not in caplog.text
+
+
+async def test_the_leader_applies_the_clients_acls_to_forwarded_calls(deaf):
+    acls = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": True}
+    async with behind_one_address([deaf] * 2, acls) as (address, cluster), Admin(address) as admin:
+        await admin.create_topic("t", assignments=[[2]])
+        await admin.create_topic("closed", assignments=[[2]])
+        await admin.create_acls([Acl("User:ANONYMOUS", "describe", "topic", "closed")])
+        await cluster.current()
+        async with Producer(address, transactional_id="x") as producer, producer.transaction():
+            await producer.publish("t", b"forwarded")
+        async with Consumer(address, topics=["t"]) as consumer:
+            assert (await anext(consumer)).value == b"forwarded"
+        async with Producer(address) as producer:
+            with pytest.raises(AccessDeniedError):
+                await producer.publish("closed", b"denied")
+        async with ClusterConnection(address) as connection:
+            request = pb.FetchRequest(partitions=[{"topic": "closed"}])
+            with pytest.raises(AccessDeniedError):
+                await Calls(connection, print).send_to_leader("closed", 0, request)
 
 
 async def test_a_backup_is_made_and_restored_through_one_address(deaf, tmp_path):
