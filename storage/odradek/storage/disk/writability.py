@@ -7,13 +7,16 @@ The directory stays online, and another replica can lead until it recovers. A fa
 and stays offline until the process ends.
 
 A disk counts as full from when it refuses records until a further 5 % (at most 10 GiB) is free and a trial file can be
-written. It hangs when a sync, or a disk call of the directory's worker thread, takes SYNC_MS_MAX. The broker checks
-that each second and at each heartbeat, and log maintenance measures the free space each second.
+written. An empty file keeps that state through a restart, which frees just enough for a few more records.
+
+A disk hangs when a sync, or a disk call of the directory's worker thread, takes SYNC_MS_MAX. The broker checks that
+each second and at each heartbeat, and log maintenance measures the free space each second.
 """
 
 from __future__ import annotations
 
 import logging
+from contextlib import suppress
 from typing import Final
 
 from odradek.storage.disk.flusher import Flusher
@@ -28,6 +31,7 @@ SYNC_MS_MAX: Final = 5_000
 COUNTED_MS_MAX: Final = 1_000
 """The most time that counts between two checks, so that a pause of the process is not taken for a hanging disk."""
 TRIAL_FILE: Final = ".odradek-room"
+FULL_FILE: Final = ".odradek-full"
 _RECENT_MEASURES: Final = 15
 BLOCK_BYTES: Final = 4096
 
@@ -61,6 +65,7 @@ class Writability:
         self._path = path
         self._reserve_bytes = reserve_bytes
         self.is_full = False
+        self._has_full_file = False
         self._since_full = _RECENT_MEASURES
         self.allowance = 0
         """The bytes that may be written before the free space is measured again."""
@@ -81,6 +86,11 @@ class Writability:
     def wants_room(self) -> bool:
         """Whether the disk is full, or was a few seconds ago: the deletion that has relieved it may be half done."""
         return self.is_full or self._since_full < _RECENT_MEASURES
+
+    def recall(self) -> None:
+        """Count the disk as full if it was when the last process ended. The first check finds out if it has room."""
+        self._has_full_file = self._disk.exists(f"{self._path}/{FULL_FILE}")
+        self.is_full = self._has_full_file
 
     def admit(self, size: int, part: float) -> None:
         """Raise DiskFullError unless `size` more bytes of records leave that `part` of the headroom free."""
@@ -119,6 +129,17 @@ class Writability:
             self.is_full |= isinstance(error, DiskFullError)
         self._since_full = 0 if self.is_full else self._since_full + 1
         self._report(None)
+        if self.is_full != self._has_full_file:
+            with suppress(DiskError):  # as without inodes; the next measurement tries again
+                self._update_full_file()
+
+    def _update_full_file(self) -> None:
+        path = f"{self._path}/{FULL_FILE}"
+        if self.is_full:
+            self._disk.open(path, create=True).close()
+        else:
+            self._disk.remove(path)
+        self._has_full_file = self.is_full
 
     def _report(self, found: str | None) -> str | None:
         if found is None and self.is_full:

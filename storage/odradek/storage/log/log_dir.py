@@ -180,6 +180,7 @@ class LogDirectory:
         self._lock = disk.lock(f"{self.path}/{LOCK_FILE}")
         volume_bytes, _ = disk.space(self.path)
         self.segment_bounds = bounds_of_volume(volume_bytes)
+        self.writability.recall()
         entries = disk.listdir(self.path)
         if journal := journal_files(entries):
             from odradek.storage.log.journal_replay import replay  # a clean start does not need it

@@ -49,6 +49,26 @@ def test_a_disk_is_full_until_there_is_some_room(storage, caplog):
     assert not any("odradek-room" in name for name in storage.disk.listdir("data"))
 
 
+@pytest.mark.parametrize("end", ["restart", "kill"])
+def test_a_disk_stays_full_through_a_restart_until_there_is_some_room(storage, end):
+    def is_full_after_a_restart():
+        storage.dirs.run_maintenance(NOW_MS + 1000)
+        getattr(storage, end)()
+        return storage.dirs.dirs[0].unwritable_reason(0) is not None
+
+    storage.memory.capacity = 100 << 20
+    filler = storage.disk.open("data/filler", create=True)
+    filler.append([bytes(96 << 20)])
+    assert refused(storage.open())
+    storage.memory.capacity = 103 << 20  # 7 MiB are free: more than the headroom, but without the margin
+    assert is_full_after_a_restart()
+    storage.memory.capacity = 120 << 20
+    assert not is_full_after_a_restart()
+    storage.dirs.run_maintenance(NOW_MS + 1000)
+    storage.memory.capacity = 103 << 20
+    assert not is_full_after_a_restart(), "a disk that has refused nothing is not full"
+
+
 def test_records_leave_room_in_which_replicas_letters_and_transactions_are_completed(storage):
     storage.memory.capacity = 1 << 20
     log, copy = storage.open(LogConfig()), storage.open(LogConfig(), partition=1)
