@@ -47,10 +47,10 @@ def test_a_pipe_that_is_closed_unread_has_given_nothing():
         gauge = gauge_of(writer)
         out.write(b"one")
         os.read(reader, 3)
-        assert (gauge.is_exact, gauge.read_bytes(3), gauge.is_closed()) == (True, 3, False)
+        assert (gauge.is_exact, gauge.count_taken(3), gauge.is_closed()) == (True, 3, False)
         out.write(b"two")
         os.close(reader)
-        assert (gauge.read_bytes(6), gauge.is_closed()) == (3, True)
+        assert (gauge.count_taken(6), gauge.is_closed()) == (3, True)
 
 
 def test_a_closed_pipe_ends_the_command_silently(odradek, broker):

@@ -26,9 +26,9 @@ class PipeGauge(Protocol):
 
     @property
     def is_exact(self) -> bool:
-        """Whether `read_bytes` sees every read. If not, it lags by as much as the pipe can hold."""
+        """Whether `count_taken` sees every read. If not, it lags by as much as the pipe can hold."""
 
-    def read_bytes(self, written: int) -> int:
+    def count_taken(self, written: int) -> int:
         """Return how many of the `written` bytes have certainly left the pipe."""
 
     def is_closed(self) -> bool:
@@ -48,7 +48,7 @@ class UnixGauge:
         self._read_bytes = 0
         self.is_exact = self._count is not None
 
-    def read_bytes(self, written: int) -> int:
+    def count_taken(self, written: int) -> int:
         if self._count is None:
             return max(0, written - _CAPACITY_BYTES)
         unread = self._count(self._descriptor)
@@ -78,7 +78,7 @@ class WindowsGauge:
         self._read_bytes = 0
         self._is_broken = False
 
-    def read_bytes(self, written: int) -> int:
+    def count_taken(self, written: int) -> int:
         try:
             os.fsync(self._descriptor)
         except OSError:

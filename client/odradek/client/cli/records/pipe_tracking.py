@@ -109,7 +109,7 @@ class TrackedOutput(Generic[Record]):
 
     def _unread(self) -> int:
         """How many bytes may wait in the pipe."""
-        return 0 if self._pipe is None else self._written - self._pipe.read_bytes(self._written)
+        return 0 if self._pipe is None else self._written - self._pipe.count_taken(self._written)
 
     def _check_reader(self) -> None:
         if self._pipe is not None and self._pipe.is_closed():
