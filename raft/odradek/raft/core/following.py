@@ -90,15 +90,23 @@ class FollowerState:
         """
         if isinstance(message, Heartbeat):
             return self._answer_heartbeat(message)
-        answer = (
-            self._answer_append(message)
-            if isinstance(message, AppendRequest)
-            else self._answer_chunk(message)
-        )
-        if self.incomplete and self._log.last_term == message.term:
-            # With an entry of this leader, the log has all that was committed before the leader's term.
-            self.incomplete = False
-        return answer
+        if isinstance(message, AppendRequest):
+            return self._answer_append(message)
+        return self._answer_chunk(message)
+
+    def has_caught_up(self, message: LeaderMessage, has_elected_sender: bool) -> bool:
+        """Whether a log that began empty has all that this node may have acknowledged with an earlier disk.
+
+        An entry of the leader's term brings all that was committed before that term. That is enough if this disk has
+        voted for the leader, and so was here all the term. Otherwise the leader may still be refilling the log, and
+        withholds its commit index until that is done.
+        """
+        log = self._log
+        if has_elected_sender:
+            return log.last_term == message.term
+        if isinstance(message, SnapshotChunk):
+            return False
+        return is_refilled(log, min(message.commit, log.commit), message.term)
 
     def _answer_append(self, message: AppendRequest) -> FollowerResponse | None:
         if not self.is_writable:

@@ -278,6 +278,7 @@ class Raft:
             or message.sender != self.leader_id
             or message.commit > self.log.commit
             or following.damaged
+            or following.incomplete
             or not following.is_writable
             or not self._election.extend_contact(now_ms)
         ):
@@ -526,6 +527,9 @@ class Raft:
             self._after.append(answer)
         elif answer is not None:
             self._now.append(answer)
+        has_elected = self._vote == message.sender
+        if self._following.incomplete and self._following.has_caught_up(message, has_elected):
+            self._following.incomplete = False
         if was_damaged and not self._following.damaged:
             # The node may have forgotten a vote in this term. Recording one for the leader prevents a second.
             self._vote = self.leader_id

@@ -9,7 +9,15 @@ from tests.unit.raft.core.core_kit import entries, leader, node, now, role, take
 from odradek.raft.core.config import RaftConfig
 from odradek.raft.core.election import ElectionState, may_vote
 from odradek.raft.core.log_view import LogView
-from odradek.raft.core.messages import AppendRequest, PreVoteRequest, PreVoteResponse, VoteResponse
+from odradek.raft.core.messages import (
+    AppendRequest,
+    Heartbeat,
+    PreVoteRequest,
+    PreVoteResponse,
+    SnapshotChunk,
+    VoteRequest,
+    VoteResponse,
+)
 from odradek.raft.core.quorum import Configuration, VoteResult
 from odradek.raft.core.raft import Raft
 from odradek.raft.core.types import NO_NODE, HardState, Role
@@ -113,7 +121,7 @@ def test_a_voter_that_is_found_brings_the_deadline_near_and_never_puts_it_off():
     assert subject.deadline_ms == near
 
 
-def test_a_log_that_began_empty_is_complete_with_an_entry_of_its_leader():
+def test_a_log_that_began_empty_is_complete_with_an_entry_of_the_leader_that_it_elected():
     """What a leader has filled in before that need not be all that was acknowledged by this disk's predecessor."""
     raft = node([], term=3)
     assert raft.hard_state.incomplete
@@ -124,7 +132,29 @@ def test_a_log_that_began_empty_is_complete_with_an_entry_of_its_leader():
     raft = Raft(1, [1, 2, 3], CONFIG, Random(1), log, written.hard_state, None, 0)
     raft.step(PreVoteRequest(2, 1, 6, 2, 2), 5000)
     assert now(take(raft)) == [PreVoteResponse(1, 2, 6, True, True)]
+    raft.step(VoteRequest(2, 1, 6, 2, 2, False), 5000)
     raft.step(AppendRequest(2, 1, 6, 2, 2, 0, tuple(entries(6))), 5000)
+    assert not raft.hard_state.incomplete
+
+
+@pytest.mark.parametrize("commit", [AppendRequest(2, 1, 6, 2, 6, 2, ()), Heartbeat(2, 1, 6, 2)])
+def test_a_log_that_began_empty_within_a_term_is_complete_with_a_commit_index_of_that_term(commit):
+    """A second empty disk shows no loss while the leader refills the first: the log is still partial."""
+    raft = node([])
+    raft.step(AppendRequest(2, 1, 6, 0, 0, 0, tuple(entries(6, 6))), 0)
+    raft.step(Heartbeat(2, 1, 6, 0), 0)
+    assert raft.hard_state.incomplete
+    raft.step(commit, 0)
+    assert not raft.hard_state.incomplete
+
+
+def test_a_snapshot_does_not_complete_a_log_that_began_empty():
+    raft = node([])
+    raft.step(SnapshotChunk(2, 1, 6, 9, 6, THREE, 1, 0, b"s"), 0)
+    assert raft.log.commit == 9 and raft.hard_state.incomplete
+    raft.step(Heartbeat(2, 1, 6, 0), 0)
+    assert raft.hard_state.incomplete
+    raft.step(Heartbeat(2, 1, 6, 9), 0)
     assert not raft.hard_state.incomplete
 
 
