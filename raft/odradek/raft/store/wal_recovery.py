@@ -34,7 +34,7 @@ class WalSegment:
     number: int
     size: int
     marker: int = NO_MARKER
-    """That of its last frames. It is NO_MARKER if a release before format 16 wrote them."""
+    """The marker of the file's last frames. It is NO_MARKER if a release before format 16 wrote them."""
     last_indexes: dict[int, int] = field(default_factory=dict)
 
 
@@ -71,7 +71,7 @@ class _Scan:
         # The batch that the next frame must belong to (None if any), and the lowest batch that it can belong to.
         self._expected: int | None = None
         self._at_least = 1
-        # That of the last intact frame.
+        # The marker of the last intact frame, at which reading resumes after garbage.
         self._marker = NO_MARKER
 
     def add_file(self, segment: WalSegment, data: bytes) -> None:

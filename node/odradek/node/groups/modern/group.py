@@ -5,8 +5,8 @@ the *assignment epoch* follows. A member first gives up what is not in its targe
 follow, and it gets those parts of its target that nobody else holds.
 
 A step that changes only a member's epoch is not stored, because one join would otherwise write a record for each
-member. So a new coordinator accepts any epoch from the stored one up to the assignment epoch. That fences as well as
-before: a member that gives up a partition is stored with the assignment epoch, which exceeds all that it had.
+member. So a new coordinator accepts any epoch from the stored one up to the assignment epoch. A zombie is still fenced:
+a member that gives up a partition is stored with the assignment epoch, which exceeds all that it had.
 
 Invariant: a partition or active task is given to a member only while no other member has it or is revoking it.
 Only the members of a share group have partitions in common.
@@ -74,7 +74,7 @@ class ModernMember:
     asked_ms: int | None = None  # since which wall time it has a new target that it has not acted on
     heartbeats: int = 0  # since this leader has known it
     possible_epochs: range = range(0)
-    """Those that the previous coordinator may have given it, until its first heartbeat says which it has."""
+    """The epochs that the previous coordinator may have given it. Its first heartbeat says which it has."""
 
     @property
     def is_classic(self) -> bool:

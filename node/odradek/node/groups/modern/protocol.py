@@ -6,7 +6,7 @@ Invariants:
  3. A heartbeat that changes nothing, or only its member's epoch, writes nothing.
 
 The leader changes its memory first. If the log rejects a record, the shard reloads, so no change needs a rollback. The
-protocol cannot push an assignment, so a member that waits for partitions gets a shorter heartbeat interval.
+protocol cannot push an assignment, so a member for which others would wait gets a shorter heartbeat interval.
 
 Source: KIP-848, KIP-1071, KIP-1263 (assignment interval); behaviour compared with Kafka 4.4's `GroupMetadataManager`.
 """
