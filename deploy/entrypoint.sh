@@ -104,8 +104,11 @@ began_without_defaults() {
     in_arguments=$(last_value 'log\.dirs?' "$of_own$of_options")
     for folder in "${named:-data}" "${named:-/tmp/kafka-logs}"; do
         if [ ! -f "$folder/meta.properties" ]; then continue; fi
-        # A start without arguments uses this folder too, and has probably made it.
-        if [ -z "$in_arguments" ] && [ "$folder" -ef "${usual:-$volume}" ]; then continue; fi
+        # A start without arguments uses this folder too, and has probably made it. If a variable names the folder, a
+        # start with options may have, and the defaults could open a port. Only a recovery has always had them.
+        if [ -z "$in_arguments" ] && [ "$folder" -ef "${usual:-$volume}" ]; then
+            if [ -z "$named" ] || $is_recovery; then continue; fi
+        fi
         # Releases from 0.5.0 on write this property.
         if [ -n "$named" ] && grep -q '^odradek\.created\.by=' "$folder/meta.properties"; then continue; fi
         return 0
@@ -113,15 +116,8 @@ began_without_defaults() {
     return 1
 }
 if ! $is_plain && began_without_defaults; then
-    echo "odradek: the node in $folder began without the image's defaults and mounted settings, and stays so" >&2
+    echo "odradek: the node in $folder may have begun without the image's defaults and mounted settings, so with options it gets none" >&2
     exec odradek "$@"
-fi
-
-# Data from before 0.5.0 in the folder of a variable may have begun with or without the defaults. It gets no open port.
-stays_on_loopback=false
-meta=$(data_folder "" "")/meta.properties
-if ! $is_plain && ! $is_recovery && [ -f "$meta" ] && ! grep -q '^odradek\.created\.by=' "$meta"; then
-    stays_on_loopback=true
 fi
 
 # Bitnami's image takes some values from a file or from what a command prints.
@@ -157,12 +153,8 @@ if [ -z "$(setting LISTENERS)" ] && ! is_set listeners; then
         KAFKA_LISTENERS=$(printf '%s' "$advertised" | sed -E 's#://(\[[^]]*\]|[^:,]*):#://0.0.0.0:#g')
         export KAFKA_LISTENERS
     elif [ -z "$(setting PROCESS_ROLES)" ] && ! is_set 'process\.roles'; then
-        if $stays_on_loopback; then
-            echo "odradek: with options, this node listens only on loopback unless you set KAFKA_LISTENERS" >&2
-        else
-            export KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9092
-            is_set 'advertised\.listeners' || export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092
-        fi
+        export KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9092
+        is_set 'advertised\.listeners' || export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092
     fi
 fi
 

@@ -134,7 +134,11 @@ def test_earlier_data_gets_the_defaults_if_a_variable_names_its_folder_but_not_i
 def test_earlier_data_in_the_folder_of_a_variable_stays_on_loopback(tmp_path: Path, arguments: str) -> None:
     """Image 0.4.0 ran these commands on the same folder, and without a listener for other machines."""
     store_node(tmp_path / "x")
-    assert told(tmp_path, *arguments.split(), KAFKA_LOG_DIRS="x")[1:] == ["KAFKA_LOG_DIRS=x"]
+    (tmp_path / "server.properties").write_text("num.partitions=2\n")
+    assert told(tmp_path, *arguments.split(), KAFKA_LOG_DIRS="x") == [
+        f"arguments {arguments}",
+        "KAFKA_LOG_DIRS=x",
+    ]
     listeners = "KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9092"
     assert listeners in told(tmp_path, KAFKA_LOG_DIRS="x")
     (tmp_path / "x" / "meta.properties").write_text(f"{CREATED_BY}=0.5.0")
