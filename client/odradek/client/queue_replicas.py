@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
-from odradek.client.admin import Admin
 from odradek.client.errors import OdradekError
+
+if TYPE_CHECKING:
+    from odradek.client.admin import Admin
 
 
 async def warning_of_one_replica(admin: Admin, topic: str) -> str:

@@ -133,21 +133,21 @@ class Broker:
         ports = self._ports()
         interceptor = _FaultInterceptor(
             self.faults,
-            lambda topic_id: node.topic_name(topic_id),
-            lambda topic, index: node.find_partition(topic, index),
+            lambda topic_id: server.node.topic_name(topic_id),
+            lambda topic, index: server.node.replicas.find(topic, index),
         )
-        node: AdvancedServer = AdvancedServer(self._config(), ports, interceptor)
-        node.internal_topics.hide_until_used()
+        server: AdvancedServer = AdvancedServer(self._config(), ports, interceptor)
+        server.node.internal_topics.hide_until_used()
         try:
-            await node.start()
+            await server.start()
         except ConfigError as error:
             raise ValueError(str(error)) from error
-        self._server, self._interceptor = node, interceptor
-        self._port = split_address(node.addresses[0])[1]
-        if node.grpc_address is not None:
-            self._grpc_port = split_address(node.grpc_address)[1]
-        if node.amqp_address is not None:
-            self._amqp_port = split_address(node.amqp_address)[1]
+        self._server, self._interceptor = server, interceptor
+        self._port = split_address(server.addresses[0])[1]
+        if server.grpc_address is not None:
+            self._grpc_port = split_address(server.grpc_address)[1]
+        if server.amqp_address is not None:
+            self._amqp_port = split_address(server.amqp_address)[1]
 
     async def stop(self) -> None:
         """Stop the broker cleanly: all acknowledged records stay stored, and every connection is closed."""

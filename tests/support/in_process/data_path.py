@@ -58,7 +58,7 @@ class Topics:
     def __init__(self):
         self.known = {"t": Topic("t", b"t" * 16), "u": Topic("u", b"u" * 16), "led": Topic("led", b"l" * 16)}
         self.known["led"].partitions = [Place(leader=2)]
-        self.config = LogConfig()
+        self.config = LogConfig(segment_bytes=1 << 30)  # a Fetch reads one segment
         self.brokers = {}
 
     def partition(self, name, index):

@@ -157,12 +157,13 @@ class Server:
         self._limited_by = config
         self._node.controller.subscribe(self._on_image)
         self._routes = self._node.router.routes()
-        self.topic_name = self._node.topic_name
-        self.find_partition = self._node.replicas.find
-        self.internal_topics = self._node.internal_topics
         self._interceptor = interceptor
         if interceptor is not None:
             self._routes = {key: interceptor.route(route) for key, route in self._routes.items()}
+
+    @property
+    def node(self) -> Node:
+        return self._node
 
     def _new_quorum(self, known: KnownVoters) -> LocalQuorum:
         return LocalQuorum(

@@ -331,7 +331,7 @@ def test_unread_records_that_would_expire_are_named_and_can_be_kept(broker, admi
     )
     assert run("restore -c retention.ms=7d -c cleanup.policy=compact --dry-run") == ""
 
-    monkeypatch.setattr(confirming.os, "isatty", lambda _: True)
+    monkeypatch.setattr(confirming, "is_terminal", lambda _: True)
     monkeypatch.setattr(confirming, "_agrees", lambda _: True)
     assert "config set topic:t retention.ms=604800000" in run("restore --topic t -c retention.ms=7d")
     run("restore --topic t --as unasked -c retention.ms=7d --yes")
