@@ -5,7 +5,8 @@ of the segment. The journal's file is filled with zeros a little ahead, so most 
 is not copied: the flusher syncs its segment. Only a start reads the journal (`journal_replay`).
 
 A *checkpoint* syncs the segments that a journal file covers, and then removes the file. It runs in the background once
-a minute, and when the file is full. If the next file is full before that has ended, appends sync their segments.
+a minute, and when the file or the disk is full. If the next file is full before that has ended, appends sync their
+segments.
 
 Invariants:
 1. Each byte below a log's flushed offset is synced in its segment or in the journal. An entry at position 0 also stands
@@ -242,6 +243,11 @@ class Journal:
             covered = self._checkpointed = self._covered
             self._covered = {}
             self._in_worker(self._syncing(list(covered.items())), covered, self._on_logs_synced)
+
+    def make_room(self) -> None:
+        """Checkpoint the current file early, if there is one, because the disk needs its space."""
+        if self._file is not None:
+            self.checkpoint()
 
     def _on_logs_synced(self, covered: _Covered) -> None:
         # The kernel reports a failed writeback only once. If the flusher got that report, it never calls back.

@@ -144,6 +144,8 @@ class LogSchedule:
     def maintain_directory(self, log_dir: LogDirectory, now_ms: int) -> MaintenanceSteps:
         """Remove deleted files, and write the checkpoint files that are due. Raises DiskError."""
         yield from log_dir.maintain(now_ms, _REMOVALS_PER_CALL)
+        if log_dir.writability.is_full:
+            log_dir.journal.make_room()
         growth = log_dir.growth
         latest_ms = now_ms + log_dir.limits.checkpoint_interval_ms
         growth.checkpoint_due_ms = min(growth.checkpoint_due_ms, latest_ms)  # the clock may go back

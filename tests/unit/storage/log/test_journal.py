@@ -651,3 +651,23 @@ def test_a_listener_that_raises_keeps_no_other_log_of_the_frame_waiting(storage)
     with pytest.raises(ZeroDivisionError):
         storage.flush()
     assert logs[1].flushed_offset == 2
+
+
+def test_a_full_disk_gets_the_space_of_the_journal_before_the_minute_is_over(storage):
+    log = storage.open()
+    write(storage, log, b"a", b"b")
+    storage.dirs.run_maintenance(NOW_MS + 1000)
+    storage.work()
+    storage.flush()
+    storage.work()
+    assert journals(storage), "a disk with room keeps it"
+    filler = storage.disk.open("data/filler", create=True)
+    filler.append([bytes(96 << 20)])
+    storage.memory.capacity = 100 << 20
+    storage.dirs.run_maintenance(NOW_MS + 2000)
+    storage.work()
+    storage.flush()
+    storage.work()
+    assert not journals(storage)
+    storage.crash()
+    assert values(storage.open()) == [b"a", b"b"]
