@@ -17,6 +17,8 @@ from odradek.storage.segment.segments import Segments, age_ms
 PARTS: Final = 4
 _SMALLEST_BYTES: Final = 1 << 20
 _BLOCK_BYTES: Final = 4096
+_LOWERING_MAX: Final = 16
+"""The most by which a small `retention.bytes` divides `least_bytes`. A limit of 0 must not roll at every batch."""
 _SMALLEST_PER_VOLUME: Final = 1024
 _COMPACTED_BYTES_MAX: Final = 64 << 20
 _COMPACTED_PER_VOLUME: Final = 40
@@ -26,7 +28,7 @@ class SegmentBounds(NamedTuple):
     """The range in which a volume keeps the size limit of segments."""
 
     least_bytes: int = _SMALLEST_BYTES
-    """A roll costs several syncs and files, so no segment is closed for its size before it has this many bytes."""
+    """A roll costs several syncs and files, so a segment may grow to this size, unless `retention.bytes` is less."""
     compacted_bytes_max: int = _COMPACTED_BYTES_MAX
     """Half the headroom (`disk/writability`), so that compaction can copy any segment on a full disk."""
 
@@ -45,10 +47,12 @@ def segment_limit(segments: Segments, config: LogConfig, bounds: SegmentBounds) 
     if config.segment_bytes is not None:
         return config.segment_bytes
     kept_bytes = segments.size
+    least_bytes = bounds.least_bytes
     if config.is_deleted and config.retention_bytes >= 0:
         kept_bytes = min(kept_bytes, config.retention_bytes)
+        least_bytes = min(least_bytes, max(config.retention_bytes, least_bytes // _LOWERING_MAX))
     most_bytes = bounds.compacted_bytes_max if config.is_compacted else config.segment_bytes_max
-    return max(bounds.least_bytes, min(kept_bytes // PARTS, most_bytes))
+    return max(least_bytes, min(kept_bytes // PARTS, most_bytes))
 
 
 def is_too_old(segments: Segments, config: LogConfig, now_ms: int) -> bool:
