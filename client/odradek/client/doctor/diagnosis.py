@@ -349,7 +349,7 @@ def _partitions(facts: Facts) -> _Found:
         yield DoctorFinding(
             "warning", "partition", few(some),
             f"{_count(some)} fewer in-sync replicas than replicas: they are under-replicated. Missing: {missing}.",
-            f"Bring {missing} back. If it runs, it is too slow: look at its disk and network"
+            f"Bring {missing} back. If it runs, its disk is full or it is too slow: look at its disk and network"
             " (replica.lag.time.max.ms).",
             "OdradekPartitionsUnderReplicated",
         )  # fmt: skip
