@@ -129,7 +129,7 @@ def test_finish_waits_for_the_members_of_its_topics(move, source, target, topic,
         return client
 
     def next_key(client):
-        found = wait_until(lambda: client.poll(0.1))
+        found = wait_until(lambda: client.poll(0.1) or None)  # a share consumer returns an empty list
         client.commit_sync() if protocol == "share" else client.commit(asynchronous=False)
         return (found[0] if protocol == "share" else found).key()
 
