@@ -33,7 +33,9 @@ async def publish(call: GrpcCall, request: pb.PublishRequest | pb.PublishStreamR
         raise refused(failure.error, failure.message, topic=request.topic) from None
     answer = pb.PublishResponse(partitions=partitions, offsets=offsets)
     if offsets[0] == 0:  # only then, so that no steady publisher waits for the queue's coordinator
-        answer.warning = await warning_for_publisher(call, request.topic)
+        warning = await warning_for_publisher(call, request.topic)
+        if warning:
+            answer.warning = warning
     if command.transaction is not None:
         await run(put_transaction(answer.transaction, command.transaction))
     return answer
@@ -80,7 +82,7 @@ async def publish_stream(call: GrpcCall, stream: Stream) -> pb.PublishStreamResp
         raise invalid("the stream ended before its first request")
     answer = pb.PublishStreamResponse(
         record_count=done,
-        warning=warning,
+        warning=warning or None,
         transaction=first.transaction if first.HasField("transaction") else None,
     )
 
