@@ -10,7 +10,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.sim.amqp_channel import PORT, Channel
+from tests.sim.amqp.client import PORT
+from tests.sim.amqp.staged import StagedClient
 from tests.sim.settings.of_groups import ACCEPT, REJECT, RELEASE, Worker
 from tests.support.security.pki import Authority
 
@@ -315,19 +316,19 @@ def tasks_are_dropped_before_a_restart(stage):
 
 
 def _amqp_queue(stage, arguments):
-    channel = Channel(stage)
-    channel.send("Queue.Declare", queue="dead", durable=True)
-    channel.send("Queue.Declare", queue="work", durable=True, arguments=arguments)
-    channel.publish("work", b"task")
+    channel = StagedClient(stage)
+    channel.declare("dead")
+    channel.declare("work", arguments)
+    channel.publish("", "work", b"task")
     return channel
 
 
 def _reject_over_amqp(stage, arguments):
     channel = _amqp_queue(stage, arguments)
-    channel.send("Basic.Consume", queue="work")
-    channel.send("Basic.Reject", delivery_tag=1, requeue=False)
+    channel.consume("work")
+    channel.reject(channel.receive())
     yield stage.node
-    channel.send("Queue.Purge", queue="dead")
+    channel.call("Queue.Purge", queue="dead")
     stage.skip(minutes=61)
 
 
