@@ -46,11 +46,17 @@ class Delivery(NamedTuple):
     body: bytes
 
 
-async def connect(host: str, *, virtual_host: str = "/", heartbeat_s: int = 0) -> AmqpClient:
-    """Return a client whose channel is open. Raises `OSError` or `Closed`."""
+async def connect(
+    host: str, *, virtual_host: str = "/", heartbeat_s: int = 0, confirms: bool = True
+) -> AmqpClient:
+    """Return a client whose channel is open. Raises `OSError` or `Closed`.
+
+    A transaction needs `confirms=False`. The result of `publish` then never comes."""
     _, client = await asyncio.get_running_loop().create_connection(AmqpClient, host, PORT)
     try:
         await client.open(virtual_host, heartbeat_s)
+        if confirms:
+            await client.call("Confirm.Select")
     except BaseException:
         client.abort()
         raise
@@ -92,7 +98,6 @@ class AmqpClient(asyncio.Protocol):
             self._beat(heartbeat_s)
         await self.call("Connection.Open", virtual_host=virtual_host)
         await self.call("Channel.Open")
-        await self.call("Confirm.Select")
 
     async def close(self) -> None:
         """End the connection with the closing handshake."""

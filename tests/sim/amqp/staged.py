@@ -37,6 +37,10 @@ class StagedClient:
             return lambda *args, **fields: self._call(member, args, fields)
         return member
 
+    def begin(self, name, /, **fields):
+        """Send a method, and return at once with the task that waits for its reply."""
+        return self._stage.client.loop.create_task(self._client.call(name, **fields))
+
     def _call(self, method, args, fields):
         async def in_the_loop():
             return method(*args, **fields)
