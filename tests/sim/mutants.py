@@ -22,6 +22,7 @@ from tests.sim import planted_journal as journal
 from tests.sim import planted_service as service
 from tests.sim import planted_share as share
 from tests.sim import planted_transactions as transactions
+from tests.sim.amqp import planted_confirms as confirms
 from tests.sim.cluster import Patches
 from tests.sim.month import planted as month
 from tests.sim.run import pin_hashes, play, play_month, say
@@ -57,6 +58,7 @@ _WAL = "tests/unit/raft/store/test_wal.py"
 _SHARE_FRAMES = "tests/unit/node/api/kafka/handlers/test_share_fast_path.py"
 _JOURNAL = "tests/unit/storage/log/test_journal.py"
 _PENDING_ACCEPTS = "tests/unit/node/gateway/queue/test_pending_accepts.py"
+_CONFIRMS = "tests/sim/amqp/test_confirms.py"
 _CONSUMERS, _STREAMS = ("consumer_groups",), ("streams_groups",)
 _SHARE, _WORKERS = ("share_groups",), ("queue_workers",)
 _IMPATIENT = ("impatient_clients", "separate_roles")
@@ -209,6 +211,13 @@ MUTANTS = [
         conditions=("damaged_partition_logs",),
         incident="FAST'17 and Kora: a leader's damaged log",
     ),
+    Mutant(confirms.amqp_publisher_answered_when_its_write_begins, scenario=_CONFIRMS),
+    Mutant(confirms.amqp_confirm_waits_only_for_the_leader, scenario=_CONFIRMS),
+    Mutant(confirms.amqp_commit_does_not_wait_for_its_messages, scenario=_CONFIRMS),
+    Mutant(confirms.amqp_confirm_waits_only_for_the_first_copy, scenario=_CONFIRMS),
+    Mutant(confirms.amqp_multiple_ack_covers_an_unstored_message, scenario=_CONFIRMS),
+    Mutant(confirms.amqp_failed_write_gets_an_ack, scenario=_CONFIRMS),
+    Mutant(confirms.amqp_publisher_without_confirms_hears_of_no_failure, scenario=_CONFIRMS),
     Mutant(month.month_size_limit_checked_once, 1, days=10),
     Mutant(month.month_emptied_topic_outlives_its_retention, 1, days=10),
     Mutant(month.month_segments_of_the_default_size, 1, days=10),
