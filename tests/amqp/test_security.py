@@ -17,7 +17,7 @@ from tests.support.waiting import wait_until
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
 
 _MODULE = "org.apache.kafka.common.security"
-USERS = ("root", "team", "writer", "reader", "rpc", "slow", "nobody")
+USERS = ("root", "team", "writer", "reader", "rpc", "slow", "nobody", "astray")
 
 
 class SecuredNode(Server):
@@ -82,7 +82,39 @@ def test_guest_a_wrong_password_and_plain_text_do_not_get_in(node):
     wait_until(lambda: '"User:guest"' in node.audit.read_text())
 
 
-def test_a_user_without_acls_can_do_nothing(node):
+def test_a_virtual_host_in_which_a_user_may_do_nothing_refuses_the_connection(node):
+    node.odradek("acl add astray --operation all --topic amqp-shop. --group amqp-shop. --prefixed")
+
+    def connection_to(vhost):
+        tls = pika.SSLOptions(node.ca.client_context(), "localhost")
+        login = pika.PlainCredentials("astray", "astray-secret")
+        return pika.BlockingConnection(
+            pika.ConnectionParameters(HOST, node.amqp_port, vhost, login, ssl_options=tls)
+        )
+
+    connection_to("shop").close()
+    for vhost in "/", "/shop", "sho", "shop.x":
+        with pytest.raises(pika.exceptions.ProbableAccessDeniedError, match=f"530.*vhost '{vhost}' refused"):
+            connection_to(vhost)
+    wait_until(lambda: '"connection.open"' in node.audit.read_text())
+
+
+@pytest.mark.ci
+def test_write_on_the_topic_of_an_alias_opens_the_virtual_host_of_that_alias(node):
+    node.odradek("topic create bridged")
+    node.odradek("acl add astray --operation write --topic bridged")
+    with node.amqp("root", "bridge") as root:
+        root.call(1, "Queue.Declare", queue="to-kafka", arguments={"x-odradek-topic": "bridged"})
+    with node.amqp("astray", "bridge") as client:
+        client.call(1, "Confirm.Select")
+        client.publish(1, "", "to-kafka")
+        client.expect(1, "Basic.Ack")
+    with pytest.raises(Refused, match="NOT_ALLOWED"):
+        node.amqp("astray", "other")
+
+
+def test_a_user_without_acls_on_a_queue_or_an_exchange_can_do_nothing_with_them(node):
+    node.odradek("acl add nobody --operation describe --topic amqp-closed.other")
     with node.amqp("root", "closed") as root, node.amqp("nobody", "closed") as client:
         root.call(1, "Queue.Declare", queue="q")
         root.call(1, "Exchange.Declare", exchange="e", exchange_type="fanout")
@@ -109,12 +141,11 @@ def test_a_user_without_acls_can_do_nothing(node):
 def test_two_acls_give_a_virtual_host_and_no_way_out_of_it(node):
     node.odradek("acl add team --operation all --topic amqp-shop. --group amqp-shop. --prefixed")
     node.odradek("queue create mails")
-    with node.amqp("team", "shop") as client, node.amqp("team", "shop.x") as other:
+    with node.amqp("team", "shop") as client:
         client.call(1, "Queue.Declare", queue="q")
         client.publish(1, "", "q", b"x", user_id="team")
         assert client.call(1, "Basic.Get", queue="q").body == b"x"
         assert refused(client, 2, "Basic.Publish", exchange="", routing_key="q", user_id="root") == 406
-        assert refused(other, 1, "Queue.Declare", queue="q") == 403
         assert refused(client, 3, "Queue.Declare", queue="a", arguments={"x-odradek-topic": "mails"}) == 403
         with node.amqp("root", "shop") as root:
             root.call(1, "Queue.Declare", queue="m", arguments={"x-odradek-queue": "mails"})
@@ -217,6 +248,7 @@ def test_write_on_an_exchange_reaches_generated_queues_and_no_others(node):
 @pytest.mark.ci
 def test_scram_users_log_in_and_a_connection_ends_with_its_token(node):
     node.odradek("user set carol", "ž: secret\n")
+    node.odradek("acl add carol --operation read --topic amqp.jobs")
     node.amqp("carol", password="ž: secret").close()
     with node.amqp("", password=token("root", 2)) as client, pytest.raises(Refused, match="login has ended"):
         client.call(1, "Queue.Declare", exclusive=True)
@@ -230,8 +262,8 @@ def test_a_connection_goes_on_with_a_new_token_of_its_user(node):
         assert not client.has_input(3)
         with pytest.raises(Refused, match="login has ended"):
             client.expect(1, "Basic.Deliver")
-    for secret, code in (token("root", 60), 530), ("wrong", 403):
-        with node.amqp("", password=token("nobody", 60)) as client:
+    for secret, code in (token("nobody", 60), 530), ("wrong", 403):
+        with node.amqp("", password=token("root", 60)) as client:
             assert refused(client, 0, "Connection.UpdateSecret", new_secret=secret, reason="") == code
 
 
@@ -272,5 +304,5 @@ def test_a_client_certificate_is_the_login(tmp_path):
     with Server(Odradek(), tmp_path, settings) as server:
         server.start()
         assert declare("CN=ann", pika.credentials.ExternalCredentials()) == "q"
-        with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="User:CN=bob lacks"):
+        with pytest.raises(pika.exceptions.ProbableAccessDeniedError, match="refused for user 'CN=bob'"):
             declare("CN=bob", pika.PlainCredentials("CN=ann", "x"))

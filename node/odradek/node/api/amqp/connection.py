@@ -12,6 +12,7 @@ from typing import Any, Final
 from pamqp import commands
 
 from odradek.common.addresses import format_address
+from odradek.common.slices import run_if_long
 from odradek.common.version import VERSION
 from odradek.node.amqp.errors import AmqpError, ReplyCode, unavailable
 from odradek.node.amqp.topology import ClientTopology
@@ -20,7 +21,7 @@ from odradek.node.api.amqp.channel import AmqpChannel
 from odradek.node.api.amqp.frame_socket import UNREAD
 from odradek.node.api.amqp.frames import method_frame, read_method
 from odradek.node.api.amqp.link import ClientLink
-from odradek.node.api.amqp.login import AmqpLogin, log_in, mechanisms, renewed
+from odradek.node.api.amqp.login import AmqpLogin, check_vhost, log_in, mechanisms, renewed
 from odradek.node.config.listeners import AMQP_LISTENER
 from odradek.node.net.listener import SocketListener
 from odradek.node.node import Node
@@ -131,7 +132,8 @@ class AmqpConnection(ClientLink):
         elif isinstance(method, Connection.TuneOk):
             self._tune(method)
         else:
-            self._open(method.virtual_host)
+            self._expected = None
+            self._begin_login(partial(self._open, method.virtual_host))
 
     def _open_channel(self, number: int, method: Any) -> None:
         if not self.is_open:
@@ -206,22 +208,25 @@ class AmqpConnection(ClientLink):
             raise AmqpError(ReplyCode.NOT_ALLOWED, f"frame_max is {size}: expected {limits}")
         self.frame_bytes_max, self._expected = size, Connection.Open
 
-    def _open(self, vhost: str) -> None:
+    async def _open(self, vhost: str) -> None:
         if not vhost:
             raise AmqpError(ReplyCode.NOT_ALLOWED, "the virtual host is empty: write / as %2F in a URL")
         if self.node.lease.lapsed_ms() > _LAPSED_LEASE_MS:
             raise unavailable("this node has no contact with the cluster's controller")
-        self.id, self.user, self._expected = self.service.new_id(), self._login.user, None
+        connection_id = self.service.new_id()
         context = RequestContext(
             self._client_name,
             self._login.principal,
             AMQP_LISTENER,
             self.listener.host,
             self.listener.port,
-            self.id,
+            connection_id,
             self.peer_host,
             is_token_login=self._login.is_token,
         )
+        await run_if_long(check_vhost(self.node, context, vhost))
+        self.id = connection_id
+        self.user = self._login.user
         self.topology, self.is_open = ClientTopology(self.service, context, vhost, self.id), True
         self.service.clients[self] = None
         self.send(method_frame(0, Connection.OpenOk, ""))

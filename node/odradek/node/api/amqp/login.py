@@ -1,4 +1,4 @@
-"""Checks the login of an AMQP connection against the cluster's users."""
+"""Checks the login of an AMQP connection against the cluster's users, and its virtual host against the ACLs."""
 
 from __future__ import annotations
 
@@ -6,11 +6,15 @@ from base64 import b64encode
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from odradek.common.slices import Steps
 from odradek.node.amqp.errors import AmqpError, ReplyCode, unavailable
 from odradek.node.config.listeners import AMQP_LISTENER
 from odradek.node.node import Node
+from odradek.node.requests.api import Operation, Resource
+from odradek.node.requests.context import RequestContext
 from odradek.node.security.authentication.authenticator import LoginError, TryLaterError
 from odradek.node.security.authentication.sasl import OAUTHBEARER
+from odradek.proto.amqp.names import resource_name
 from odradek.proto.amqp.tables import MalformedError, read_table, value_of
 
 _ANONYMOUS: Final = "User:ANONYMOUS"
@@ -64,6 +68,33 @@ async def renewed(node: Node, login: AmqpLogin, host: str, secret: bytes) -> Amq
     if new.principal != login.principal:
         raise AmqpError(ReplyCode.NOT_ALLOWED, f"the new secret is not one of '{login.user}'")
     return new
+
+
+def check_vhost(node: Node, context: RequestContext, vhost: str) -> Steps[None]:
+    """Refuse a virtual host in which the client may do nothing, which is mostly a mistake in its URL.
+
+    Raises AmqpError."""
+    access = node.access
+    if not access.is_enabled:
+        return
+    prefix = resource_name(vhost, "")
+    if (yield from access.authorizer.may_use_any_topic(context.principal, context.client_host, prefix)):
+        return
+    for queue in node.image.amqp_queues.values():
+        is_own_alias = queue.target_topic and queue.vhost == vhost
+        # A publisher to an alias needs no permission on the alias's own name.
+        if is_own_alias and access.allows(context, Operation.WRITE, Resource.TOPIC, queue.target_topic):
+            return
+        yield
+    access.refusal(
+        context, "connection.open", Operation.DESCRIBE, Resource.TOPIC, prefix
+    )  # for the audit log
+    user = context.principal.removeprefix("User:")
+    raise AmqpError(
+        ReplyCode.NOT_ALLOWED,
+        f"access to vhost '{vhost}' refused for user '{user}', who has no permission on a topic '{prefix}*':"
+        " check the virtual host in the URL",
+    )
 
 
 def _credentials(mechanism: str, response: bytes) -> tuple[str, str]:

@@ -35,6 +35,8 @@ BY_DEFAULT: Final = 1
 """An extra bit in a set of operations: no ACL matched, and `allow.everyone.if.no.acl.found` granted them."""
 CACHED_MAX: Final = 100_000
 _EVERYONE: Final = "User:*"
+_UNNAMED: Final = "\0"
+"""Behind a prefix, it stands for the topics with that prefix that no longer pattern and no literal name matches."""
 _IMPLIED: Final[Mapping[int, int]] = {
     **dict.fromkeys((Op.READ, Op.WRITE, Op.DELETE, Op.ALTER), 1 << Op.DESCRIBE),
     Op.ALTER_CONFIGS: 1 << Op.DESCRIBE_CONFIGS,
@@ -72,18 +74,30 @@ class Authorizer:
 
     def may_write_any_topic(self, principal: str, host: str) -> Steps[bool]:
         """Whether an ACL allows WRITE on topics that no denial covers. An idempotent producer needs no more."""
-        write = 1 << Op.WRITE
-        if self.operations(principal, host, Resource.TOPIC, "") & write:  # only a wildcard or the default
+        return self._permits_any(principal, host, "", 1 << Op.WRITE)
+
+    def may_use_any_topic(self, principal: str, host: str, prefix: str) -> Steps[bool]:
+        """Whether the principal may do anything to some topic, existing or not, whose name begins with `prefix`."""
+        return self._permits_any(principal, host, prefix, EVERYTHING)
+
+    def _permits_any(self, principal: str, host: str, prefix: str, wanted: int) -> Steps[bool]:
+        """Whether one of the operations `wanted` is permitted on some topic whose name begins with `prefix`."""
+
+        def is_permitted(topic: str) -> bool:
+            return bool(self.operations(principal, host, Resource.TOPIC, topic) & wanted)
+
+        if is_permitted(prefix + _UNNAMED):  # by a wildcard, a shorter prefix or the default
             return True
-        acls, key = self._acls, (principal, host)
+        acls = self._acls
+        key = principal, host, prefix, wanted
         if key in self._cache:
             return bool(self._cache[key])
         is_found = False
         for (resource_type, pattern_type, name), row in zip(acls, acls.values(), strict=True):
-            if resource_type == Resource.TOPIC and _scan(principal, host, row)[0] & write:
-                # A topic whose name only begins with the prefix escapes the denial of a literal name.
-                topic = name + "\0" if pattern_type == PREFIXED else name
-                if is_found := bool(self.operations(principal, host, Resource.TOPIC, topic) & write):
+            is_within = resource_type == Resource.TOPIC and name.startswith(prefix)
+            if is_within and _scan(principal, host, row)[0] & wanted:
+                is_found = is_permitted(name + _UNNAMED if pattern_type == PREFIXED else name)
+                if is_found:
                     break
             yield
         if acls is self._acls:

@@ -117,6 +117,26 @@ def test_write_on_any_topic(made, expected):
 
 
 @pytest.mark.parametrize(
+    ("made", "expected"),
+    [
+        ([], False),
+        (["ALL TOPIC amqp-shop.*", "ALL TOPIC amqp", "ALL TOPIC amqpx*", "ALL GROUP amqp.*"], False),
+        ([acl("ALL TOPIC amqp.*", "User:bob"), acl("ALL TOPIC amqp.*", host="10.0.0.1")], False),
+        (["ALL TOPIC *", "!ALL TOPIC amqp.*"], False),
+        (["READ TOPIC amqp.jobs", "!ALL TOPIC amqp*"], False),
+        (["ALL TOPIC *", "!ALL TOPIC amqp.secret*"], True),
+        (["DESCRIBE TOPIC am*"], True),
+        (["CREATE TOPIC amqp.amq.*"], True),
+        ([acl("WRITE TOPIC amqp.jobs", "User:*")], True),
+    ],
+)
+def test_any_use_of_the_topics_with_a_prefix(made, expected):
+    authorizer = Judge(*made).authorizer
+    finish(authorizer.may_use_any_topic("User:alice", "::1", "amqp-shop."))  # another prefix is cached
+    assert finish(authorizer.may_use_any_topic("User:alice", "::1", "amqp.")) == expected
+
+
+@pytest.mark.parametrize(
     ("name", "value"),
     [
         ("authorizer.class.name", "com.example.Ranger"),
