@@ -674,7 +674,7 @@ class Admin:
         await self._call(security_pb.SetUserRequest(name=name, password=password))
 
     async def delete_user(self, name: str) -> None:
-        """Delete a user's stored password. The user's ACLs and quotas stay."""
+        """Delete a user's password and delegation tokens, and close its connections. Its ACLs and quotas stay."""
         await self._call_once(security_pb.DeleteUserRequest(name=name))
 
     async def disconnect_user(self, name: str) -> list[NodeDisconnection]:

@@ -117,7 +117,8 @@ class SecurityServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def DeleteUser(self, request, context):
-        """Deletes a user's SCRAM password, but keeps the user's ACLs and quotas. Fails with NOT_FOUND for an unknown user.
+        """Deletes a user's SCRAM password and delegation tokens, and closes the connections of the user's clients. Keeps the
+        user's ACLs and quotas. Fails with NOT_FOUND for an unknown user.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

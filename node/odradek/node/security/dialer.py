@@ -17,7 +17,7 @@ from odradek.node.security.tls.certificates import Certificates
 from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from odradek.raft.ports import Address
 
-_LOGIN_CLIENT_ID = "odradek-login"
+LOGIN_CLIENT_ID = "odradek-login"
 """The client id during SASL. The usual one would make the peer check for a node's principal before there is one."""
 _LOGIN_MS_MAX = 10_000
 _SESSION_SHARE = 0.5
@@ -68,7 +68,7 @@ async def log_in(connection: PeerConnection, login: SaslClient) -> None:
     async def send(message: bytes) -> bytes:
         sent_at = asyncio.get_running_loop().time()
         response: Any = await connection.request(
-            SaslAuthenticateRequest(auth_bytes=message), 2, _LOGIN_MS_MAX, _LOGIN_CLIENT_ID
+            SaslAuthenticateRequest(auth_bytes=message), 2, _LOGIN_MS_MAX, LOGIN_CLIENT_ID
         )
         if response.error_code:
             raise LoginError(response.error_message)
@@ -78,7 +78,7 @@ async def log_in(connection: PeerConnection, login: SaslClient) -> None:
 
     mechanism = login.mechanism
     handshake: Any = await connection.request(
-        SaslHandshakeRequest(mechanism=mechanism), 1, _LOGIN_MS_MAX, _LOGIN_CLIENT_ID
+        SaslHandshakeRequest(mechanism=mechanism), 1, _LOGIN_MS_MAX, LOGIN_CLIENT_ID
     )
     if handshake.error_code:
         offered = ", ".join(handshake.mechanisms) or "no SASL"

@@ -53,7 +53,9 @@ def fill(parser: CommandParser) -> None:
         examples="  odradek user set alice\n  odradek user set alice < alice.password",
     )
     change.add_argument("name", metavar="NAME", help="the user's name")
-    delete = verbs.add("delete", _delete, "delete users; their ACLs and quotas stay")
+    delete = verbs.add(
+        "delete", _delete, "delete users and close their connections; their ACLs and quotas stay"
+    )
     delete.add_argument("names", nargs="+", metavar="NAME", help="names of users")
     add_yes(delete)
     disconnect = verbs.add("disconnect", _disconnect, "close a user's connections on all nodes")

@@ -12,6 +12,7 @@ import asyncio
 import logging
 import math
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
 from enum import Enum, auto
 from typing import Any, Final
 
@@ -19,8 +20,10 @@ from odradek.node.net.connection import FrameHandler, KafkaConnection, PeerError
 from odradek.node.node import Node
 from odradek.node.requests.api import Route
 from odradek.node.requests.context import RequestContext
+from odradek.node.security.authentication import scram
 from odradek.node.security.authentication.sasl import Login, LoginError, SaslStep, TryLaterError
 from odradek.node.security.authentication.scram_users import STARTING
+from odradek.node.security.dialer import LOGIN_CLIENT_ID
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode
@@ -35,6 +38,7 @@ from odradek.proto.kafka.schema import Message
 
 LOGIN_S_MAX = 30.0
 """The time for a login, from the connect or a later SaslHandshake. Java clients give up after as long."""
+_LAST_RESPONSE_S: Final = 5.0
 _SASL: Final = frozenset((ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE))
 _ABOUT_THE_QUORUM: Final = frozenset(
     (ApiKey.API_VERSIONS, ApiKey.DESCRIBE_CLUSTER, ApiKey.DESCRIBE_QUORUM, ApiKey.FIND_QUORUM)
@@ -75,6 +79,7 @@ class SaslGate:
         self._refusal = ""  # why the login has failed, while the client has yet to acknowledge the failure
         self._login: Login | None = None
         self._is_provisional = False
+        self._last_key = -1  # the API of the latest request
         self._lifetime_ms = 0
         self._expires_at = math.inf
         self._is_deciding = False
@@ -100,7 +105,7 @@ class SaslGate:
             self._is_deciding = True
             self._raw_step = self._loop.create_task(self._take_raw(bytes(frame)))
             return True
-        key = int.from_bytes(frame[:2])
+        key = self._last_key = int.from_bytes(frame[:2])
         if key in _SASL:
             self._is_deciding = True
         elif self._state is _State.LOGGED_IN:
@@ -131,6 +136,7 @@ class SaslGate:
     def closed(self) -> None:
         self._state, self._held = _State.ENDED, None
         self._timer.cancel()
+        self._node.authenticator.deleted_users.unwatch(self._user, self._on_user_deleted)
         self._session.closed()
         self._routes.update(self._served)  # the gate's own routes are a reference cycle
 
@@ -159,7 +165,7 @@ class SaslGate:
             return await self._out_of_turn(request)
         response = SaslAuthenticateResponse(error_message=None)
         try:
-            response.auth_bytes = await self._step(bytes(request.auth_bytes))
+            response.auth_bytes = await self._step(bytes(request.auth_bytes), context)
             response.session_lifetime_ms = 0 if self._next else self._lifetime_ms
         except LoginError as error:
             # Java clients give up after an error of authentication. After any other they connect again.
@@ -179,7 +185,7 @@ class SaslGate:
 
     async def _take_raw(self, message: bytes) -> None:
         try:
-            reply = await self._step(message)
+            reply = await self._step(message, None)
             self._raw_step = None
             self._connection.write([len(reply).to_bytes(4) + reply])
         except LoginError as error:
@@ -188,8 +194,10 @@ class SaslGate:
 
     # -- the login
 
-    async def _step(self, message: bytes) -> bytes:
-        """Pass the client's message to the SASL mechanism, and return its reply. Raises LoginError."""
+    async def _step(self, message: bytes, context: RequestContext | None) -> bytes:
+        """Pass the client's message to the SASL mechanism, and return its reply. Raises LoginError.
+
+        `context` is None for a message without a request header."""
         if self._refusal:
             raise LoginError(self._refusal)
         if self._asked != self._mechanism:
@@ -207,6 +215,7 @@ class SaslGate:
             self._next = then
         elif self._state is not _State.ENDED:
             self._admit(then)
+            self._watch_user(context)
         return reply
 
     def _admit(self, login: Login) -> None:
@@ -225,6 +234,34 @@ class SaslGate:
         if login.provisional and (transport := self._connection.transport) is not None:
             self._is_provisional = True
             self._node.authenticator.users.watch(transport, login.provisional)
+
+    @property
+    def _user(self) -> str:
+        return self._connection.principal.removeprefix("User:")
+
+    def _watch_user(self, context: RequestContext | None) -> None:
+        """Have a SCRAM login end when its user is deleted.
+
+        Another node's login stays, so that the cluster keeps running and an operator can create the user again."""
+        authenticator = self._node.authenticator
+        if self._mechanism not in scram.MECHANISMS or not authenticator.users.exists(self._user):
+            return  # the owner of a delegation token need not be a SCRAM user
+        if context is not None and context.client_id == LOGIN_CLIENT_ID:
+            logged_in = replace(context, principal=self._connection.principal)
+            if not self._node.access.can_decide(logged_in) or self._node.access.is_node(logged_in):
+                return
+        authenticator.deleted_users.watch(self._user, self._on_user_deleted)
+
+    def _on_user_deleted(self) -> None:
+        connection = self._connection
+        if self._last_key == ApiKey.ALTER_USER_SCRAM_CREDENTIALS and self.unanswered():
+            # A client that deletes its own user must learn that it has succeeded.
+            connection.stop_reading()
+            self._timer.cancel()
+            self._timer = self._loop.call_later(_LAST_RESPONSE_S, connection.close)
+        else:
+            connection.close()  # this drops the requests that wait, such as a Fetch
+            connection.abort()
 
     def _check_provisional(self, key: int) -> None:
         """Deny changes and token secrets to a login that was accepted before this node had the current SCRAM users."""

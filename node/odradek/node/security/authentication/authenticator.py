@@ -24,6 +24,7 @@ from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.security.audit import Audit
 from odradek.node.security.authentication import oauth, sasl, scram
+from odradek.node.security.authentication.deleted_users import DeletedUsers
 from odradek.node.security.authentication.mechanisms import ListenerMechanisms
 from odradek.node.security.authentication.open_logins import OpenLogins
 from odradek.node.security.authentication.sasl import (
@@ -74,6 +75,7 @@ class Authenticator:
         self._wall_ms = wall_ms
         self._audit = audit
         self.users = ScramUsers(self._config, controller, data_format)
+        self.deleted_users = DeletedUsers(self.users, controller)
         self.tokens = DelegationTokens(self._config, controller, wall_ms)
         self.open_logins = OpenLogins()
         self.listeners: dict[str, ListenerMechanisms] = {}
@@ -145,7 +147,7 @@ class Authenticator:
         """Watches a header that `by_header` has accepted, and raises LoginError when its login becomes invalid.
 
         A stream cannot log in again. So the node checks its header again whenever a Kafka client would have to, and
-        when its delegation token changes."""
+        when its delegation token changes. The login of a SCRAM user ends with the user."""
         scheme, value = self._scheme_of(listener, authorization)
         while True:
             mechanism, login = await self._by_scheme(listener, scheme, value)
@@ -156,9 +158,13 @@ class Authenticator:
                     raise LoginError("the token has expired")
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(min((ms / 1000 for ms in limits_ms if ms > 0), default=None)):
-                    await (
-                        self.tokens.until_changed(_basic(value)[0]) if login.is_token else asyncio.Future()
-                    )
+                    if login.is_token:
+                        await self.tokens.until_changed(_basic(value)[0])
+                    elif mechanism in scram.MECHANISMS:
+                        await self.deleted_users.until_deleted(_basic(value)[0])
+                        raise LoginError("the user has been deleted")
+                    else:
+                        await asyncio.Future()
 
     def _scheme_of(self, listener: str, authorization: str | None) -> tuple[str, str]:
         """Splits a header into the listener's first mechanism for its scheme ("" if none) and its credentials."""

@@ -133,6 +133,9 @@ class ScramUsers:
         first = self._first if self._is_named(user) else self._unstored_first
         return first.get(user, {}).get(mechanism)
 
+    def exists(self, user: str) -> bool:
+        return any(self.find(user, mechanism) for mechanism in scram.MECHANISMS.values())
+
     def own_user_record(self) -> bytes:
         """Encodes the SCRAM user with which this node logs in to controllers, so that one that starts can accept it.
 

@@ -13,7 +13,7 @@ from odradek.common.slices import Steps
 from odradek.node.controller.operations import ControllerError
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.records import ControllerResult
-from odradek.node.metadata.tables import NO_SCRAM_USER, ScramRecord
+from odradek.node.metadata.tables import NO_SCRAM_USER, ScramRecord, TokenRecord
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.authentication import scram
@@ -109,7 +109,19 @@ def _alter(
             response.AlterUserScramCredentialsResult(user=name, error_code=error, error_message=message)
         )
         yield
-    return ControllerResult(rows, response)
+    deleted = {f"User:{row.user}" for row in rows if not row.credentials}
+    tokens = yield from _token_removals(image, deleted)
+    return ControllerResult([*rows, *tokens], response)
+
+
+def _token_removals(image: MetadataImage, owners: set[str]) -> Steps[list[TokenRecord]]:
+    """Remove the delegation tokens of deleted users. Kafka keeps them, which lets a deleted user log in for days."""
+    removals = []
+    for token in image.tokens.values():
+        if token.owner in owners:
+            removals.append(TokenRecord(token_id=token.token_id, is_removed=True))
+        yield
+    return removals
 
 
 def _apply(

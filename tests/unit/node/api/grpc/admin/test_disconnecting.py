@@ -1,8 +1,8 @@
-"""DisconnectUser on a cluster whose every listener needs a login."""
+"""DisconnectUser and the deletion of users, on a cluster whose every listener needs a login."""
 
 import asyncio
 import json
-from contextlib import AsyncExitStack, closing
+from contextlib import AsyncExitStack, closing, suppress
 
 import grpc.aio
 import pytest
@@ -11,18 +11,20 @@ from tests.support.clients.http_api import HttpApi
 from tests.support.in_process.cluster import BOTH, LONG_TIMEOUTS, Cluster
 from tests.support.processes.servers import HOST
 from tests.support.security.logins import basic
-from tests.support.security.sasl_client import Client
+from tests.support.security.sasl_client import Client, deletion
 from tests.support.waiting import until
 
 from odradek.client import AccessDeniedError, Admin, Consumer, Producer, Security
 from odradek.common.addresses import split_address
 from odradek.node.api.grpc.admin import disconnecting
+from odradek.node.api.kafka import login
 from odradek.node.api.kafka.handlers import voters
 from odradek.node.quorum import controller_connections
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import OpenRaftStreamRequest
 from odradek.proto.kafka.messages.metadata import MetadataRequest
+from odradek.proto.kafka.messages.scram import AlterUserScramCredentialsRequest
 from odradek.raft.transport import tcp_transport
 from odradek.raft.transport.limits import TransportLimits
 from odradek.v1.record_service_pb2 import PublishStreamRequest
@@ -42,6 +44,7 @@ SETTINGS = LONG_TIMEOUTS | {
     "connection.failed.authentication.delay.ms": 0,
     "authorizer.class.name": STANDARD_AUTHORIZER,
     "super.users": "User:node;User:root;User:alice",
+    "delegation.token.secret.key": "secret",
     "odradek.grpc.listener": f"{HOST}:0",
     "odradek.amqp.listener": f"{HOST}:0",
     "odradek.http.listener": f"{HOST}:0",
@@ -108,6 +111,61 @@ async def test_a_users_connections_end_on_every_node_and_in_every_protocol(clust
     (line,) = await until(lambda: [one for one in audit.read_text().splitlines() if "DisconnectUser" in one])
     told = {"event": "change", "principal": "User:root", "request": {"name": "alice"}, "errors": []}
     assert told.items() <= json.loads(line).items()
+
+
+async def test_a_deleted_users_connections_and_tokens_end_but_the_nodes_keep_theirs(cluster):
+    broker = cluster.servers[2]
+    header = basic("alice", "alice-secret")
+    async with (
+        admin_at(cluster, 1) as admin,
+        admin_at(cluster, 1, "alice") as alice,
+        AsyncExitStack() as stack,
+    ):
+        await admin.create_topic("t")
+        token, token_password = await alice.create_token()
+        kept_token, _ = await admin.create_token()
+        kafka = [await logged_in(stack, server.addresses[0], "alice") for server in cluster.servers.values()]
+        by_token = stack.enter_context(closing(await Client.open(broker.addresses[0])))
+        assert not (await by_token.scram(token.token_id, token_password, more=",tokenauth=true")).error_code
+        of_bob = await logged_in(stack, broker.addresses[0], "bob")
+        amqp = await asyncio.to_thread(
+            amqp_wire.connect, *split_address(broker.amqp_address), user="alice", password="alice-secret"
+        )
+        stack.enter_context(amqp.socket)
+        channel = await stack.enter_async_context(grpc.aio.insecure_channel(broker.grpc_address))
+        stream = RecordServiceStub(channel).PublishStream(metadata=[("authorization", header)])
+        await stream.write(PublishStreamRequest(topic="t", records=[{"value": b"v"}]))
+        await until(lambda: broker._grpc._streams)
+        session = (await HttpApi(broker).ok("/console/login", authorization=header))["session"]
+
+        await admin.set_user("bob", "another")  # a new password ends nothing
+        await admin.delete_user("alice")
+
+        assert [await client.read() for client in (*kafka, by_token)] == [None] * 4
+        with pytest.raises(amqp_wire.Refused, match="the user has been deleted"):
+            await asyncio.to_thread(amqp.expect, 1, "Basic.Deliver")
+        assert await stream.code() is grpc.StatusCode.UNAUTHENTICATED
+        assert (await HttpApi(broker, authorization=f"Session {session}").post("ListTopics")).status == 401
+        assert await of_bob.ask(MetadataRequest()) is not None
+        assert list(cluster.nodes[2].image.tokens) == [kept_token.token_id]
+
+        as_node = await logged_in(stack, broker.addresses[0], "node")
+        await admin.delete_user("node")
+        assert await as_node.read() is None
+        await admin.create_topic("later")
+        await until(lambda: all(node.image.topic("later") for node in cluster.nodes.values()))
+
+
+async def test_a_kafka_client_that_deletes_its_own_user_gets_the_response_and_nothing_more(
+    cluster, monkeypatch
+):
+    monkeypatch.setattr(login, "_LAST_RESPONSE_S", 1.0)
+    async with AsyncExitStack() as stack:
+        client = await logged_in(stack, cluster.servers[1].addresses[0], "alice")
+        response = await client.ask(AlterUserScramCredentialsRequest(deletions=[deletion("alice")]), 0)
+        assert response.results[0].error_code == ErrorCode.NONE
+        with suppress(ConnectionResetError):
+            assert await client.ask(MetadataRequest()) is None
 
 
 async def test_the_user_of_the_nodes_and_the_caller_can_be_disconnected_and_come_back(cluster):
