@@ -15,11 +15,11 @@ from enum import IntEnum
 from odradek.common.slices import Steps
 from odradek.node.controller.effective_configs import EffectiveConfigs
 from odradek.node.controller.item_error import ItemError
+from odradek.node.metadata import guards
 from odradek.node.metadata.image import ConfigResource, MetadataImage, ResourceType
 from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, split_list
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.schemas import SCHEMAS_TOPIC
 
 
 class ConfigOperation(IntEnum):
@@ -53,6 +53,7 @@ class ConfigAlteration:
     changes: Sequence[AlterConfigOp]
     only_with: str = ""
     """Leave the resource alone unless it has this config."""
+    is_of_node: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,11 +146,10 @@ def _changes_of(
             _change(after, change, rules.definition(entry.resource_type, change.name))
     changes: dict[str, str | None] = {name: None for name in before if name not in after}
     changes.update({name: value for name, value in after.items() if before.get(name) != value})
-    is_of_registry = resource == (ResourceType.TOPIC, SCHEMAS_TOPIC) and image.has_schemas
-    if is_of_registry and not all(name.endswith(".throttled.replicas") for name in changes):
-        raise ItemError(
-            ErrorCode.INVALID_CONFIG, "the settings of the schema registry's topic cannot be changed"
-        )
+    if replace and not entry.is_of_node and (refusal := guards.config_replacement(image, resource, after)):
+        raise ItemError(*refusal)
+    if refusal := guards.config_change(image, resource, changes):
+        raise ItemError(*refusal)
     touched = [change.name for change in entry.changes]
     message = rules.check(image, resource, after, touched if not replace else [*touched, *changes])
     if message is not None:

@@ -17,6 +17,7 @@ from typing import Final
 from odradek.common.slices import Steps, collect
 from odradek.node.controller.item_error import ItemError
 from odradek.node.controller.placement import BrokerLoad, PlacementError, place_replicas, shared_host
+from odradek.node.metadata import guards
 from odradek.node.metadata.image import (
     MetadataImage,
     PartitionImage,
@@ -174,9 +175,8 @@ def delete_topics(
         if given in repeated or topic_id in repeated:
             message = "this topic is in the request more than once"
             outcomes.append(TopicOutcome(given, ErrorCode.INVALID_REQUEST, message, topic_id))
-        elif given == SCHEMAS_TOPIC and image.has_schemas:
-            message = "the topic of the schema registry cannot be deleted"
-            outcomes.append(TopicOutcome(given, ErrorCode.INVALID_TOPIC_EXCEPTION, message, topic_id))
+        elif given and (refusal := guards.topic_deletion(image, given)):
+            outcomes.append(TopicOutcome(given, refusal.error, refusal.message, topic_id))
         elif topic is not None:
             records.append(RemoveTopicRecord(topic_id=topic_id))
             outcomes.append(TopicOutcome(given, topic_id=topic_id))
@@ -402,13 +402,8 @@ def _grow(
         raise ItemError(
             ErrorCode.INVALID_TOPIC_EXCEPTION, "an internal topic has one partition for each shard"
         )
-    if topic.name == SCHEMAS_TOPIC:
-        raise ItemError(
-            ErrorCode.INVALID_TOPIC_EXCEPTION, "the topic of the schema registry has one partition"
-        )
-    if image.amqp_queue_of(topic.name):
-        message = f"topic '{topic.name}' is an AMQP queue, which has one partition"
-        raise ItemError(ErrorCode.INVALID_PARTITIONS, message)
+    if refusal := guards.partition_creation(image, topic.name):
+        raise ItemError(*refusal)
     if existing is None:
         raise ItemError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{topic.name}'")
     before = len(existing.partitions)

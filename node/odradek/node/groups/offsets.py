@@ -45,6 +45,7 @@ from odradek.node.groups.records import (
 from odradek.node.groups.share.records import ShareStateTombstone
 from odradek.node.groups.stored import STEP_ITEMS
 from odradek.node.groups.table import GroupTable
+from odradek.node.metadata import guards
 from odradek.proto.kafka.errors import ErrorCode
 
 
@@ -78,7 +79,7 @@ class GroupOffsets:
         out: Result[CommitResult],
     ) -> None:
         group = self._groups.get(command.group_id)
-        error = self._check_commit(group, command)
+        error = self._check_commit(group, command, now)
         if error is not ErrorCode.NONE:
             out.reply(token, CommitResult((error,) * len(command.offsets), error))
             return
@@ -110,11 +111,13 @@ class GroupOffsets:
         for group_id in group_ids:
             _note_in_flight(self._groups.get(group_id) or self._rebalances.create_group(group_id, now), out)
 
-    def _check_commit(self, group: AnyGroup | None, command: CommitOffsets) -> ErrorCode:
+    def _check_commit(self, group: AnyGroup | None, command: CommitOffsets, now: MachineContext) -> ErrorCode:
         if group is not None:
             return (
                 ErrorCode.NONE if command.is_restore and group.TYPE != SHARE else group.check_commit(command)
             )
+        if guards.is_reserved_for_share_group(now.image, command.group_id) and not command.is_restore:
+            return ErrorCode.GROUP_ID_NOT_FOUND
         # Without a generation, it makes a simple group: offsets without members.
         return ErrorCode.NONE if command.generation < 0 else ErrorCode.GROUP_ID_NOT_FOUND
 

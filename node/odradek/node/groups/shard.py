@@ -74,6 +74,7 @@ from odradek.node.groups.stored import StoredGroup, StoredGroups, TopicOffsets, 
 from odradek.node.groups.streams.group import StreamsGroup
 from odradek.node.groups.streams.protocol import StreamsProtocol
 from odradek.node.groups.table import EXPIRY, GroupTable
+from odradek.node.metadata import guards
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -284,6 +285,9 @@ class GroupShard(Machine):
     def join(self, command: JoinGroup, token: Token, now: MachineContext) -> Result[JoinResult]:
         out: Result[JoinResult] = Result()
         group = self.groups.get(command.group_id)
+        if group is None and guards.is_reserved_for_share_group(now.image, command.group_id):
+            out.reply(token, JoinResult(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, NO_MEMBER_ID))
+            return out
         if not isinstance(group, ModernGroup):
             self._protocol.join(command, token, now, out)
             return out

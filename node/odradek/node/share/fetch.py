@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from odradek.common.slices import Steps, begin
+from odradek.node.metadata import guards
 from odradek.node.partition.replica import LED_ELSEWHERE
 from odradek.node.requests.api import Operation
 from odradek.node.requests.context import RequestContext
@@ -104,7 +105,7 @@ class ShareRequest:
                             if self._acls is not None and topic.topic_id not in self._readable:
                                 self._authorize(topic.topic_id)
                             if partition is None or not partition.is_led:
-                                partition = yield from shares.find(session.group_id, key)
+                                partition = yield from self._find(session.group_id, key)
                             self._acknowledge(session, partition, one.acknowledgement_batches)
                         except ShareError as failure:
                             self._remark(key).acknowledge_failure = failure.with_traceback(None)
@@ -139,6 +140,14 @@ class ShareRequest:
             self._refusals[topic_id] = refusal
             raise ShareError(*refusal)
         self._readable.add(topic_id)
+
+    def _find(self, group_id: str, key: PartitionKey) -> Steps[SharePartition]:
+        """Find a share partition that the group may read. A fetch needs no heartbeat before it. Raises ShareError."""
+        image = self._shares.ports.image()
+        topic = image.topics_by_id.get(key[0])
+        if topic is not None and (refusal := guards.share_subscription(image, group_id, topic.name)):
+            raise ShareError(*refusal)
+        return self._shares.find(group_id, key)
 
     # -- acknowledging
 
@@ -214,7 +223,7 @@ class ShareRequest:
 
     def _join(self, session: ShareSession, key: PartitionKey) -> Steps[SharePartition]:
         """Find a share partition that the session has not fetched from yet. Raises ShareError."""
-        partition = yield from self._shares.find(session.group_id, key)
+        partition = yield from self._find(session.group_id, key)
         if session.stream_number:
             partition.add_stream(session.member_id)
         partition.verify()

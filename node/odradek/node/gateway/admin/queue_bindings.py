@@ -12,6 +12,7 @@ from typing import Final
 from odradek.node.controller.configs import ConfigOperation
 from odradek.node.gateway.admin import queues
 from odradek.node.gateway.call import CallError, ClientCall, check
+from odradek.node.metadata import guards
 from odradek.node.metadata.image import ResourceType
 from odradek.node.requests.api import Operation
 from odradek.proto.kafka.config_types import split_list
@@ -39,11 +40,8 @@ async def bind_queue(call: ClientCall, request: pb.BindQueueRequest) -> pb.BindQ
         message = f"queue '{name}' does not read topic '{topic}': name one of its topics"
         raise CallError(ErrorCode.INVALID_REQUEST, message, field="topic")
     await call.ports.router.catch_up()
-    if call.ports.image().amqp_queue_of(name):
-        message = (
-            f"'{name}' is an AMQP queue, whose bindings are those of exchanges: bind it with an AMQP client"
-        )
-        raise CallError(ErrorCode.INVALID_REQUEST, message)
+    if refusal := guards.config_change(call.ports.image(), (ResourceType.GROUP, name), {BINDINGS: topic}):
+        raise CallError(ErrorCode.INVALID_REQUEST, refusal.message)
     added, removed = patterns_in(request.add), patterns_in(request.remove)
     old = queues.patterns_of(queues.settings_of(call, name)).get(topic, [])
     missing = sorted({*removed}.difference(old))

@@ -23,6 +23,7 @@ from odradek.node.gateway.admin.queue_deletion import finish_deletion
 from odradek.node.gateway.admin.queue_start import find_start
 from odradek.node.gateway.admin.topic_creation import create_topic
 from odradek.node.gateway.call import CallError, ClientCall, check
+from odradek.node.metadata import guards
 from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
@@ -69,7 +70,8 @@ async def create_queue(call: ClientCall, request: pb.CreateQueueRequest) -> pb.C
     if (topic := _topic_of(request, had or awaited)) in INTERNAL_TOPIC_IDS:
         raise _invalid(f"topic '{topic}' is internal, and cannot have a queue", field="topic")
     call.require("CreateQueue", Operation.READ, topic)
-    _check_amqp(call, request, topic, is_new=is_new)
+    if refusal := guards.share_subscription(call.ports.image(), name, topic):
+        raise CallError(*refusal, field="topic")
     if is_new:
         await finish_deletion(call, name)
     named = _named_configs(call, request, topic)
@@ -83,6 +85,9 @@ async def create_queue(call: ClientCall, request: pb.CreateQueueRequest) -> pb.C
     if call.ports.access.allows(call.context, Operation.ALTER_CONFIGS, Resource.GROUP, name):
         defaults.update(QUEUE_MARK)
     configs = {**defaults, **own, **named}
+    changes = {config: value for config, value in configs.items() if own.get(config) != value}
+    if refusal := guards.config_change(call.ports.image(), (ResourceType.GROUP, name), changes):
+        raise _invalid(refusal.message)
     if dead_letter_topic := configs.get(DEAD_LETTER_TOPIC, ""):
         _check_dead_letter_topic(call, dead_letter_topic, topic)
         if is_new or DEAD_LETTER_TOPIC in named:
@@ -121,25 +126,6 @@ def _topic_of(request: pb.CreateQueueRequest, had: list[str]) -> str:
     if len(had) > 1 and request.bindings:
         raise _invalid(f"topic is empty, and queue '{request.queue}' has several: name that of the bindings")
     return had[0]
-
-
-def _check_amqp(call: ClientCall, request: pb.CreateQueueRequest, topic: str, *, is_new: bool) -> None:
-    """Refuse what would break an AMQP queue. Workers may still call for it, and change its other settings."""
-    image, name = call.ports.image(), request.queue
-    if name != topic and image.amqp_queue_of(topic):
-        raise _invalid(
-            f"topic '{topic}' is an AMQP queue, which deletes the messages that it has finished and would not wait"
-            f" for '{name}': bind a second AMQP queue to the same exchanges",
-            field="topic",
-        )
-    is_routed = (
-        request.bindings or request.dead_letter_topic or {BINDINGS, DEAD_LETTER_TOPIC} & {*request.configs}
-    )
-    if image.amqp_queue_of(name) and (is_new or is_routed or name != topic):
-        raise _invalid(
-            f"'{name}' is an AMQP queue, which has only its own topic: an AMQP client declares it, with its bindings"
-            " and its dead-letter exchange"
-        )
 
 
 def _named_configs(call: ClientCall, request: pb.CreateQueueRequest, topic: str) -> dict[str, str]:

@@ -3,9 +3,13 @@
 The group and the configs are in different Raft logs, and a CreateQueue can come between their removals. So the configs
 get a mark first, and the controller removes them only while they have it. A CreateQueue that finds the mark and no
 group removes them itself, before it sets its own. A refused deletion leaves the mark, as another one may need it.
+
+Kafka's DeleteGroups only sets the mark. As in Kafka, a share consumer that joins the group again finds its configs.
 """
 
 from __future__ import annotations
+
+from collections.abc import Iterable
 
 from odradek.node.controller.configs import ConfigOperation
 from odradek.node.gateway.call import ClientCall, check
@@ -13,13 +17,12 @@ from odradek.node.metadata.image import ResourceType
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import DeleteGroupsRequest
 from odradek.proto.kafka.messages.configs import AlterConfigsRequest, IncrementalAlterConfigsRequest
-from odradek.proto.kafka.schema import Message
 from odradek.proto.queue_configs import DELETING
 
 
 async def delete_queue(call: ClientCall, name: str) -> None:
     """Serve DeleteGroup for a share group that the client may delete. Raises CallError."""
-    error = await _mark(call, name)
+    error = (await mark_queues(call, [name]))[name]
     if error != ErrorCode.INVALID_CONFIG:  # a queue whose configs are outside new bounds goes without a mark
         check(error, group_id=name)
     (result,) = (await call.send(DeleteGroupsRequest(groups_names=[name]))).results
@@ -34,13 +37,16 @@ async def finish_deletion(call: ClientCall, name: str) -> None:
         await call.ports.router.catch_up()
 
 
-async def _mark(call: ClientCall, name: str) -> int:
+async def mark_queues(call: ClientCall, names: Iterable[str]) -> dict[str, ErrorCode]:
+    """Mark the configs of these groups as those of deleted queues, and return the error code of each."""
     asked = IncrementalAlterConfigsRequest()
     mark = asked.AlterableConfig(name=DELETING, config_operation=ConfigOperation.SET, value="true")
     asked.resources = [
         asked.AlterConfigsResource(resource_type=ResourceType.GROUP, resource_name=name, configs=[mark])
+        for name in names
     ]
-    return await _alter(call, asked)
+    response = await call.send_as_node(asked)
+    return {one.resource_name: ErrorCode(one.error_code) for one in response.responses}
 
 
 async def _remove_configs(call: ClientCall, name: str, *, only_with: str) -> None:
@@ -49,9 +55,5 @@ async def _remove_configs(call: ClientCall, name: str, *, only_with: str) -> Non
         asked.AlterConfigsResource(resource_type=ResourceType.GROUP, resource_name=name, only_with=only_with)
     ]
     message = f"queue '{name}' is deleted, but its group may still have configs"
-    check(await _alter(call, asked), message, group_id=name)
-
-
-async def _alter(call: ClientCall, asked: Message) -> int:
-    """Change configs in the node's name, and return the error code."""
-    return int((await call.send_as_node(asked)).responses[0].error_code)
+    (result,) = (await call.send_as_node(asked)).responses
+    check(result.error_code, message, group_id=name)

@@ -26,7 +26,7 @@ from odradek.node.coordinator.result import MachineContext, Result, Token, Token
 from odradek.node.groups.classic.group import ClassicGroup
 from odradek.node.groups.classic.rebalance import Rebalances
 from odradek.node.groups.commands import GroupHeartbeat, HeartbeatResult, Unit
-from odradek.node.groups.group import CONSUMER, GroupError
+from odradek.node.groups.group import CONSUMER, SHARE, GroupError
 from odradek.node.groups.history import RebalanceCause, RebalanceHistory, seconds, who
 from odradek.node.groups.jobs import Jobs
 from odradek.node.groups.modern.group import (
@@ -42,6 +42,7 @@ from odradek.node.groups.modern.group import (
 from odradek.node.groups.ports import GroupPorts
 from odradek.node.groups.records import MemberRecord, MemberTargetRecord, MemberTombstone
 from odradek.node.groups.table import JOIN, SESSION, SYNC, GroupTable
+from odradek.node.metadata import guards
 from odradek.proto.kafka.errors import ErrorCode
 
 G = TypeVar("G", bound=ModernGroup)
@@ -187,6 +188,12 @@ class ModernProtocol(ABC, Generic[G]):
         group, kind = self._groups.get(command.group_id), self.GROUP.TYPE
         if isinstance(group, self.GROUP):
             return group
+        if (
+            group is None
+            and kind != SHARE
+            and guards.is_reserved_for_share_group(now.image, command.group_id)
+        ):
+            raise GroupError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {command.group_id} is an AMQP queue.")
         if command.epoch == JOINING and (group is None or isinstance(group, ClassicGroup)):
             return self._new_group(command, prepared, now)
         if group is None:

@@ -20,6 +20,7 @@ from odradek.node.gateway.admin.unread_records import UnreadSearch, find_unread
 from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
 from odradek.node.gateway.partition_requests import PARTITIONS_MAX, ListedOffset, drained
 from odradek.node.history.lag import unread_offsets
+from odradek.node.metadata import guards
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.coordinator_proxy import proxy_of
 from odradek.proto.kafka.errors import ErrorCode
@@ -140,8 +141,8 @@ async def delete_group(call: GrpcCall, request: pb.DeleteGroupRequest) -> pb.Del
     may_delete = call.node.access.allows(call.context, Operation.DELETE, Resource.GROUP, name)
     if group.group_type == "share" and may_delete:
         await call.node.router.catch_up()
-        if call.node.image.amqp_queue_of(name):
-            raise invalid(f"'{name}' is an AMQP queue, which goes with its topic: use `odradek queue delete`")
+        if refusal := guards.share_group_deletion(call.node.image, name):
+            raise invalid(refusal.message)
         await delete_queue(call, name)
     else:
         response = await call.send(DeleteGroupsRequest(groups_names=[name]))

@@ -196,7 +196,7 @@ async def alter_configs(
     asked_node = node.node_id if context.received_by is None else context.received_by
     replaces = isinstance(request, AlterConfigsRequest)
     response = AlterConfigsResponse() if replaces else IncrementalAlterConfigsResponse()
-    alterations, results = await slices.run(_alterations(asked_node, request, response))
+    alterations, results = await slices.run(_alterations(asked_node, context, request, response))
     alter = node.controller.alter_configs if replaces else node.controller.incremental_alter_configs
     outcomes = await alter(alterations, validate_only=request.validate_only)
     await slices.run(_fill_in(results, outcomes))
@@ -205,7 +205,7 @@ async def alter_configs(
 
 
 def _alterations(
-    asked_node: int, request: Any, response: Any
+    asked_node: int, context: RequestContext, request: Any, response: Any
 ) -> Steps[tuple[list[ConfigAlteration], list[Any]]]:
     """Return the changes for the controller, and their entries in the response. Refused resources get errors here."""
     alterations, results = [], []
@@ -230,7 +230,9 @@ def _alterations(
         ]
         only_with = getattr(resource, "only_with", "")
         alterations.append(
-            ConfigAlteration(resource.resource_type, resource.resource_name, changes, only_with)
+            ConfigAlteration(
+                resource.resource_type, resource.resource_name, changes, only_with, context.is_node
+            )
         )
         results.append(result)
     return alterations, results

@@ -10,6 +10,7 @@ from hashlib import sha256
 from typing import Final
 
 from odradek.common.slices import Steps, collect, later, release, run
+from odradek.node.metadata import guards
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.node import Node
 from odradek.node.partition.partition import LocalPartition
@@ -25,7 +26,6 @@ from odradek.proto.kafka.messages.list_offsets import (
 )
 from odradek.proto.kafka.messages.topics import DeleteRecordsRequest, DeleteRecordsResponse
 from odradek.proto.kafka.messages.transactions import DescribeProducersRequest, DescribeProducersResponse
-from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.storage.log.timestamps import Found, search_batch, search_newest, search_timestamp, search_unread
 
 _CONSUMER, _DEBUGGER = -1, -2
@@ -233,8 +233,8 @@ class _Deletion(Deferred[None]):
     def _delete(self, partition: LocalPartition, offset: int) -> ErrorCode:
         if partition.log.is_offline:
             return ErrorCode.KAFKA_STORAGE_ERROR
-        if partition.topic == SCHEMAS_TOPIC:
-            return ErrorCode.INVALID_TOPIC_EXCEPTION
+        if refusal := guards.record_deletion(partition.topic):
+            return refusal.error
         if partition.log.config.cleanup_policy == {"compact"} and not partition.log.config.restore_id:
             return ErrorCode.POLICY_VIOLATION
         target = partition.replica.high_watermark if offset == _LATEST else offset

@@ -13,12 +13,13 @@ from odradek.node.api.kafka.handlers.modern_groups import (
     require,
     serve,
 )
-from odradek.node.groups.group import SHARE
+from odradek.node.groups.group import SHARE, GroupError
 from odradek.node.groups.history import topic_name
 from odradek.node.groups.modern.group import JOINING, LEAVING, by_scope
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.share.group import ShareGroup
 from odradek.node.groups.share.state import ShareStates
+from odradek.node.metadata import guards
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.messages.share import (
@@ -45,6 +46,10 @@ def _heartbeat(
     require(epoch != JOINING or names, "SubscribedTopicNames must be set in first request.")
     if names:
         yield from check_size(request, version)
+        for name in names:
+            if refusal := guards.share_subscription(node.image, request.group_id, name):
+                raise GroupError(*refusal)
+            yield
     fields: dict[str, object] = {"topics": names and (yield from in_order(set(names)))}
     command = heartbeat_of(node, context, request, version, request.member_id, fields)
     # A member that owns nothing has nothing to give up, and so reaches its target with each heartbeat.

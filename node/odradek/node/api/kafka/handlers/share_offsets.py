@@ -18,12 +18,13 @@ from odradek.node.groups.group import SHARE, GroupError
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.share.records import QueueEnd, ShareStateTombstone
 from odradek.node.groups.share.state import ShareReset, ShareStates, TopicStates
+from odradek.node.metadata import guards
 from odradek.node.metadata.image import MetadataImage, TopicImage
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
 from odradek.proto.kafka.codec import encode_to_bytes
-from odradek.proto.kafka.error_responses import error_response_steps
+from odradek.proto.kafka.error_responses import error_response_steps, with_errors
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
@@ -53,6 +54,7 @@ _LEADERS_TIMEOUT_S: Final = 10.0
 """How long all leaders together are asked. It is less than a proxy waits for the coordinator."""
 _UNREACHED: Final = (ErrorCode.LEADER_NOT_AVAILABLE, ErrorCode.REQUEST_TIMED_OUT)
 _UNKNOWN: Final = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+_GUARDED: Final = (ErrorCode.INVALID_REQUEST, ErrorCode.POLICY_VIOLATION)
 
 
 async def describe(
@@ -161,6 +163,8 @@ async def alter(
     await node.current()  # a client may have created the topic just now
     response, group_id = AlterShareGroupOffsetsResponse(), request.group_id
     offsets = await run(_checked_offsets(request, response, node.image))
+    if not offsets and await run(with_errors(response, _GUARDED)):
+        return response  # without creating the group
     try:
         states = await _states(node, context, request, version, may_have_members=request.only_missing)
     except GroupError as refusal:
@@ -198,6 +202,9 @@ def _checked_offsets(
             topic_name=name, topic_id=ZERO_UUID if topic is None else topic.topic_id
         )
         response.responses.append(result)
+        refusal = guards.share_subscription(image, request.group_id, name)
+        if refusal is None and not request.only_missing:
+            refusal = guards.share_offset_change(image, request.group_id, name)
         for one in asked.partitions:
             index = one.partition_index
             result.partitions.append(
@@ -205,6 +212,8 @@ def _checked_offsets(
             )
             if topic is None or not 0 <= index < len(topic.partitions):
                 outcome.error_code, outcome.error_message = _UNKNOWN, "There is no such topic or partition."
+            elif refusal is not None:
+                outcome.error_code, outcome.error_message = refusal
             elif one.start_offset < -1:
                 outcome.error_code = ErrorCode.INVALID_REQUEST
                 outcome.error_message = (
@@ -229,6 +238,8 @@ async def delete(
             result = response.DeleteShareGroupOffsetsResponseTopic(topic_name=one.topic_name)
             if (topic := image.topic(one.topic_name)) is None:
                 result.error_code, result.error_message = _UNKNOWN, "There is no such topic."
+            elif refusal := guards.share_offset_change(image, group_id, topic.name):
+                result.error_code, result.error_message = refusal
             else:
                 result.topic_id = topic.topic_id
                 result = known.setdefault(topic.topic_id, result)

@@ -1,0 +1,174 @@
+"""Says what a request may not do to the topics and groups of queues and of the schema registry.
+
+Each function returns why a change is refused, or None. The Kafka handlers and the controller call them, so the rules
+hold for gRPC and HTTP too. A gRPC call of several steps also asks before its first step, because the controller or
+the coordinator may run an earlier release.
+
+The rules depend on the change, and not on who asks: `is_node` is also set when a proxy passes on a client's request,
+and is lost when a node sends its own without an Envelope. Only requests for the controller always arrive with their
+sender's identity.
+
+The handlers of CreateTopics and Produce themselves let only the registry create and write its topic, and
+`controller/effective_configs` keeps a queue's topic from compaction. `tests/sim/guards` tries every API.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Final, NamedTuple
+
+from odradek.node.metadata.image import ConfigResource, MetadataImage, ResourceType
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, DELETING, is_queue
+from odradek.proto.schemas import SCHEMAS_TOPIC
+
+
+class Refusal(NamedTuple):
+    """The error for a refused change. Clients do not retry it."""
+
+    error: ErrorCode
+    message: str
+
+
+class _FixedConfig(NamedTuple):
+    """A config that an AMQP queue needs at `value`, where None is unset, and what to do instead of changing it."""
+
+    value: str | None
+    advice: str
+
+
+_KEEPS_MESSAGES: Final = (
+    "it keeps each message until it is finished, so use x-message-ttl or `odradek queue purge`"
+)
+_FIXED_FOR_AMQP: Final[Mapping[tuple[int, str], _FixedConfig]] = {
+    (ResourceType.TOPIC, "cleanup.policy"): _FixedConfig("delete", _KEEPS_MESSAGES),
+    (ResourceType.TOPIC, "retention.bytes"): _FixedConfig("-1", _KEEPS_MESSAGES),
+    (ResourceType.TOPIC, "retention.ms"): _FixedConfig("-1", _KEEPS_MESSAGES),
+    (ResourceType.GROUP, "share.auto.offset.reset"): _FixedConfig("earliest", "it delivers every message"),
+    (ResourceType.GROUP, BINDINGS): _FixedConfig(None, "bind it to an exchange with an AMQP client"),
+    (ResourceType.GROUP, DEAD_LETTER_TOPIC): _FixedConfig(None, "declare it with x-dead-letter-exchange"),
+    (ResourceType.GROUP, DELETING): _FixedConfig(None, "use `odradek queue delete`"),
+    (ResourceType.GROUP, "share.delivery.count.limit"): _FixedConfig(
+        None, "declare it with x-delivery-limit, or use `odradek queue create --max-deliveries`"
+    ),
+    (ResourceType.GROUP, "share.partition.max.record.locks"): _FixedConfig(
+        None, "set the prefetch of its consumers, or odradek.share.max.open.records"
+    ),
+}
+_QUEUE_CONFIG_PREFIXES: Final = ("odradek.", "errors.deadletterqueue.")
+
+
+# -- topics
+
+
+def topic_deletion(image: MetadataImage, name: str) -> Refusal | None:
+    """An AMQP queue goes with its topic. Any other queue waits for its topic to come back."""
+    if name == SCHEMAS_TOPIC and image.has_schemas:
+        return Refusal(
+            ErrorCode.INVALID_TOPIC_EXCEPTION, "the topic of the schema registry cannot be deleted"
+        )
+    return None
+
+
+def record_deletion(name: str) -> Refusal | None:
+    if name == SCHEMAS_TOPIC:
+        message = "the topic of the schema registry keeps all its records: use `odradek schema delete`"
+        return Refusal(ErrorCode.INVALID_TOPIC_EXCEPTION, message)
+    return None
+
+
+def partition_creation(image: MetadataImage, name: str) -> Refusal | None:
+    if name == SCHEMAS_TOPIC:
+        return Refusal(
+            ErrorCode.INVALID_TOPIC_EXCEPTION, "the topic of the schema registry has one partition"
+        )
+    if image.amqp_queue_of(name):
+        return Refusal(
+            ErrorCode.INVALID_PARTITIONS, f"topic '{name}' is an AMQP queue, which has one partition"
+        )
+    return None
+
+
+# -- configs
+
+
+def config_change(
+    image: MetadataImage, resource: ConfigResource, changes: Mapping[str, str | None]
+) -> Refusal | None:
+    """`changes` has the configs that get another value, and None for those that are removed."""
+    kind, name = resource
+    if resource == (ResourceType.TOPIC, SCHEMAS_TOPIC) and image.has_schemas:
+        if all(config.endswith(".throttled.replicas") for config in changes):
+            return None
+        return Refusal(
+            ErrorCode.INVALID_CONFIG, "the settings of the schema registry's topic cannot be changed"
+        )
+    if not image.amqp_queue_of(name) or image.is_being_restored(name):
+        return None
+    for config, value in changes.items():
+        fixed = _FIXED_FOR_AMQP.get((kind, config))
+        if fixed is not None and (value or "").strip() != (fixed.value or ""):
+            stays = f"has no {config}" if fixed.value is None else f"needs {config}={fixed.value}"
+            return Refusal(
+                ErrorCode.INVALID_CONFIG, f"'{name}' is an AMQP queue, which {stays}: {fixed.advice}"
+            )
+    return None
+
+
+def config_replacement(
+    image: MetadataImage, resource: ConfigResource, kept: Collection[str]
+) -> Refusal | None:
+    """A client's AlterConfigs removes all configs but `kept`. It may not know those that a queue was created with."""
+    kind, name = resource
+    own = image.config(kind, name)
+    if kind != ResourceType.GROUP or not is_queue(own) or DELETING in own:
+        return None
+    lost = sorted(one for one in own if one.startswith(_QUEUE_CONFIG_PREFIXES) and one not in kept)
+    if not lost:
+        return None
+    message = (
+        f"'{name}' is a queue, and AlterConfigs would remove its {', '.join(lost)}:"
+        " use IncrementalAlterConfigs or `odradek config set`"
+    )
+    return Refusal(ErrorCode.INVALID_CONFIG, message)
+
+
+# -- groups
+
+
+def is_reserved_for_share_group(image: MetadataImage, group_id: str) -> bool:
+    """Whether no group of another type may take this id. An AMQP queue exists before its group does."""
+    return image.amqp_queue_of(group_id) is not None
+
+
+def share_group_deletion(image: MetadataImage, group_id: str) -> Refusal | None:
+    if image.amqp_queue_of(group_id):
+        message = f"'{group_id}' is an AMQP queue, which goes with its topic: use `odradek queue delete`"
+        return Refusal(ErrorCode.POLICY_VIOLATION, message)
+    return None
+
+
+def share_subscription(image: MetadataImage, group_id: str, topic: str) -> Refusal | None:
+    """An AMQP queue's topic and group go only with each other."""
+    if group_id == topic:
+        return None
+    if image.amqp_queue_of(topic):
+        message = (
+            f"topic '{topic}' is an AMQP queue, which deletes the messages that it has finished and would not wait"
+            f" for '{group_id}': bind a second AMQP queue to the same exchanges"
+        )
+        return Refusal(ErrorCode.INVALID_REQUEST, message)
+    if image.amqp_queue_of(group_id):
+        message = (
+            f"'{group_id}' is an AMQP queue, which has only its own topic: read '{topic}' with another queue"
+        )
+        return Refusal(ErrorCode.INVALID_REQUEST, message)
+    return None
+
+
+def share_offset_change(image: MetadataImage, group_id: str, topic: str) -> Refusal | None:
+    """A reset or a deletion of start offsets. It would skip waiting messages, or return some of the finished ones."""
+    if group_id == topic and image.amqp_queue_of(group_id):
+        message = f"'{group_id}' is an AMQP queue, whose offsets cannot be changed: use `odradek queue purge`"
+        return Refusal(ErrorCode.POLICY_VIOLATION, message)
+    return None
