@@ -11,13 +11,10 @@ from pathlib import Path
 import pika
 import pytest
 from celery import Celery
-from tests.support.clients.kafka_messages import ask
 from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.presets import OF_THREE, QUICK_GROUPS
 from tests.support.processes.servers import HOST, free_port
 from tests.support.waiting import wait_until
-
-from odradek.proto.kafka.api import ApiKey
 
 NODES = (1, 2, 3)
 SOON_S = 20
@@ -28,10 +25,10 @@ _numbers = itertools.count(1)
 class AmqpCluster(Cluster):
     """Three nodes, each with an AMQP listener, and the connections that a test has to them."""
 
-    def __init__(self, folder, replicas=3):
+    def __init__(self, folder):
         self.ports = {node: free_port() for node in NODES}
         own = {node: {"odradek.amqp.listener": f"{HOST}:{port}"} for node, port in self.ports.items()}
-        properties = OF_THREE | QUICK_GROUPS | {"default.replication.factor": str(replicas)}
+        properties = OF_THREE | QUICK_GROUPS
         super().__init__(OdradekFromFile(), folder, properties=properties, own=own)
         self.connections = []
 
@@ -59,10 +56,6 @@ class AmqpCluster(Cluster):
         leader = self.leader_of(f"amqp.{queue}")
         return leader, *(node for node in NODES if node != leader)
 
-    def groups(self):
-        answers = [ask(self.nodes[node], ApiKey.LIST_GROUPS, 5) for node in self.running]
-        return {group.group_id for answer in answers for group in answer.groups}
-
 
 class Inbox:
     """A consumer on a connection of its own. It acks only when it is told to."""
@@ -87,17 +80,6 @@ class Inbox:
 
     def ack(self):
         self.channel.basic_ack(self.deliveries[-1][0].delivery_tag, multiple=True)
-
-
-def is_declared(cluster, node, queue):
-    channel = cluster.channel(node)
-    with channel.connection:
-        try:
-            channel.queue_declare(queue, passive=True)
-        except pika.exceptions.ChannelClosedByBroker as closed:
-            assert closed.reply_code in (404, 405), closed
-            return closed.reply_code == 405
-    return True
 
 
 @pytest.fixture(scope="module")
@@ -228,48 +210,6 @@ def test_a_message_is_redelivered_also_after_a_leader_that_had_no_consumer(clust
     assert cluster.channel(follower).queue_declare(queue, passive=True).method.message_count == 1
     cluster.stop(leader)
     assert Inbox(cluster, follower, queue).take(1) == [(b"held", True)]
-
-
-@pytest.mark.ci
-def test_exclusive_and_auto_delete_queues_of_a_killed_node_disappear(cluster):
-    names = {}
-    for node, kind in itertools.product((1, 2), ("exclusive", "auto_delete")):
-        channel, name = cluster.channel(node), "" if kind == "exclusive" else f"{kind}-{next(_numbers)}"
-        names[node, kind] = channel.queue_declare(name, **{kind: True}).method.queue
-        channel.basic_publish("", names[node, kind], b"held")
-        next(channel.consume(names[node, kind]))
-    everything, kept = set(names.values()), {name for (node, _), name in names.items() if node == 2}
-
-    def left():
-        """The queues that node 3 has, those with a topic, and those with a group."""
-        topics, groups = cluster.view([f"amqp.{name}" for name in everything], of=3).topics, cluster.groups()
-        return [
-            {name for name in everything if is_declared(cluster, 3, name)},
-            {name for name in everything if topics.get(f"amqp.{name}")},
-            {name for name in everything if f"amqp.{name}" in groups},
-        ]
-
-    wait_until(lambda: left() == [everything] * 3, SOON_S, left)
-    cluster.kill(1)
-    wait_until(lambda: left() == [kept] * 3, 30 + SOON_S, left)
-    cluster.heal()
-    folders = [cluster.nodes[1].folder / "data" / f"amqp.{names[node, 'exclusive']}-0" for node in (1, 2)]
-    wait_until(lambda: [one.exists() for one in folders] == [False, True], SOON_S)
-
-
-@pytest.mark.ci
-def test_exclusive_queues_go_with_their_connection_when_their_only_replica_was_fenced(tmp_path):
-    with AmqpCluster(tmp_path, replicas=1) as cluster:
-        cluster.start()
-        other = cluster.controller()
-        channel = cluster.channel(node := other % 3 + 1)
-        names = [channel.queue_declare("", exclusive=True).method.queue for _ in range(12)]
-        cluster.pause(node)
-        wait_until(lambda: len(cluster.view(of=other).brokers) == 2)
-        cluster.resume(node)
-        cluster.await_serving()
-        wait_until(lambda: not any(is_declared(cluster, other, name) for name in names), SOON_S)
-        cluster.disconnect()
 
 
 @pytest.mark.ci

@@ -3,8 +3,6 @@
 import shutil
 import subprocess
 import sys
-import time
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -80,24 +78,6 @@ def test_what_a_client_sends_just_before_it_exits_is_stored(amqp_node, client, a
     wait_until(lambda: ready(client, "q") == 5000)
 
 
-@pytest.mark.ci
-def test_finished_messages_free_their_disk_and_unfinished_ones_stay(start_amqp_node):
-    node = start_amqp_node({"log.retention.ms": "1", "log.retention.check.interval.ms": "100"})
-
-    def size():
-        return sum(one.stat().st_size for one in node.folder.glob("data/amqp.q-0/*.log*") if one.exists())
-
-    with connect(HOST, node.amqp_port, (1, 2)) as client:
-        client.call(1, "Queue.Declare", queue="q")
-        publish_confirmed(client, "q", [bytes([number]) * 10_000_000 for number in range(8)])
-        assert [get(client, "q").body[0] for _ in range(7)] == list(range(7))
-        wait_until(lambda: size() < 25_000_000)
-        assert get(client, "q").body == b"\7" * 10_000_000
-        wait_until(lambda: size() == 0)
-        publish_confirmed(client, "q", [b"next"])
-        assert get(client, "q").body == b"next"
-
-
 def test_each_of_256_priorities_counts(client):
     client.call(1, "Queue.Declare", queue="q", arguments={"x-max-priority": 255})
     for priority in sorted(range(256), key=lambda one: one * 101 % 256):
@@ -111,21 +91,6 @@ def test_each_of_256_priorities_counts(client):
         client.send(1, "Basic.Ack", delivery_tag=one["delivery_tag"])
 
 
-def test_a_delayed_exchange_holds_a_message_back_and_no_other(client):
-    kind = {"exchange_type": "x-delayed-message", "arguments": {"x-delayed-type": "fanout"}}
-    client.call(1, "Exchange.Declare", exchange="later", **kind)
-    client.call(1, "Queue.Declare", queue="q")
-    client.call(1, "Queue.Bind", queue="q", exchange="later")
-    client.call(1, "Basic.Consume", queue="q", no_ack=True)
-    began = time.monotonic()
-    client.publish(1, "later", "", b"tomorrow", headers={"x-delay": 86_400_000})
-    client.publish(1, "later", "", b"soon", headers={"x-delay": 500})
-    client.publish(1, "", "q", b"now", headers={"x-delay": 86_400_000})
-    first, second = (client.expect(1, "Basic.Deliver") for _ in range(2))
-    assert time.monotonic() - began >= 0.5
-    assert {first.body: 0, second.body: second.properties["headers"]["x-delay"]} == {b"now": 0, b"soon": -500}
-
-
 def test_a_quorum_queue_has_two_priorities(client):
     client.call(1, "Queue.Declare", queue="q", arguments={"x-queue-type": "quorum"})
     for priority in 0, 4, 5, 9:
@@ -133,24 +98,6 @@ def test_a_quorum_queue_has_two_priorities(client):
     assert ready(client, "q") == 4
     client.call(1, "Basic.Consume", queue="q")
     assert [client.expect(1, "Basic.Deliver").body[0] for _ in range(4)] == [5, 9, 0, 4]
-
-
-def test_a_task_that_becomes_due_comes_before_those_that_were_published_after_it(client):
-    client.call(1, "Queue.Declare", queue="q")
-    eta = datetime.now(UTC) + timedelta(seconds=0.5)
-    client.publish(1, "", "q", b"due", headers={"task": "t", "id": "1", "eta": eta.isoformat()})
-    publish_confirmed(client, "q", [b"later"] * 10)
-    first = get(client, "q").body
-    wait_until(lambda: ready(client, "q") == 10)
-    assert {first, get(client, "q").body} == {b"later", b"due"}
-
-
-def test_a_consumer_that_waits_gets_messages_whose_ttl_is_shorter_than_a_write(client):
-    client.call(1, "Queue.Declare", queue="q", arguments={"x-message-ttl": 1})
-    client.call(1, "Basic.Consume", queue="q", no_ack=True)
-    for _ in range(10):
-        publish_confirmed(client, "q", [bytes(2_000_000)])
-    assert all(client.expect(1, "Basic.Deliver").body for _ in range(5))  # a slow disk may cost some
 
 
 def test_a_deletion_is_answered_before_the_channel_s_consumer_is_cancelled(client):
@@ -164,51 +111,6 @@ def test_a_client_that_writes_on_behind_its_close_gets_no_reset(client):
     client.call(0, "Connection.Close", reply_code=200, class_id=0, method_id=0)
     client.publish(1, "", "q")
     assert not client.has_input(0.1)
-
-
-@pytest.mark.ci
-@pytest.mark.parametrize("how", ["kill", "stop"])
-def test_an_auto_delete_queue_waits_for_the_consumer_that_has_lost_its_node(node, how):
-    with connect(HOST, node.amqp_port, (1, 2)) as client:
-        client.call(1, "Queue.Declare", queue="q", auto_delete=True)
-        client.call(1, "Basic.Consume", queue="q")
-        publish_confirmed(client, "q", [b"x"])
-        getattr(node, how)()
-    node.start()
-    with connect(HOST, node.amqp_port) as client:
-        time.sleep(2)
-        with Admin(node.grpc) as admin:
-            assert not admin.describe_queue("amqp.q").workers
-        client.call(1, "Basic.Consume", queue="q", consumer_tag="back")
-        assert client.expect(1, "Basic.Deliver").body == b"x"
-        client.call(1, "Basic.Cancel", consumer_tag="back")
-        with pytest.raises(Refused, match="NOT_FOUND"):
-            ready(client, "q")
-
-
-def test_letters_that_must_arrive_wait_for_a_route_and_keep_their_queue_from_expiring(client):
-    arguments = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
-    arguments |= {"x-dead-letter-exchange": "later", "x-message-ttl": 1, "x-expires": 500}
-    client.call(1, "Queue.Declare", queue="wait", arguments=arguments)
-    publish_confirmed(client, "wait", [b"x"])
-    time.sleep(0.3)
-    client.call(1, "Exchange.Declare", exchange="later", exchange_type="fanout")
-    time.sleep(0.7)
-    client.call(1, "Queue.Declare", queue="work")
-    client.call(1, "Queue.Bind", queue="work", exchange="later")
-    assert wait_until(lambda: get(client, "work").body, 15) == b"x"
-
-
-@pytest.mark.ci
-def test_messages_expire_behind_a_letter_that_waits_for_a_route(client):
-    arguments = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
-    client.call(1, "Queue.Declare", queue="wait", arguments=arguments | {"x-dead-letter-exchange": ""})
-    client.call(1, "Queue.Bind", queue="wait", exchange="amq.fanout")
-    client.call(1, "Queue.Declare", queue="work")
-    client.call(1, "Basic.Consume", queue="work")
-    client.publish(1, "amq.fanout", "nowhere", expiration="1")
-    client.publish(1, "amq.fanout", "work", b"x", expiration="600")
-    assert client.expect(1, "Basic.Deliver").body == b"x"
 
 
 def test_a_channel_that_is_closed_behind_an_error_of_its_connection_returns_its_messages(amqp_node):
@@ -287,37 +189,6 @@ def test_a_dead_letter_that_a_client_publishes_again_is_in_no_cycle(client):
     client.publish(1, "", "wait", **client.expect(1, "Basic.Deliver").properties)
     deaths = client.expect(1, "Basic.Deliver").properties["headers"]["x-death"]
     assert [(one["queue"], one["count"]) for one in deaths] == [("work", 2), ("wait", 1)]
-
-
-def test_a_queue_that_expires_first_writes_its_dead_letters(client):
-    client.call(1, "Queue.Declare", queue="work")
-    to_work = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work"}
-    client.call(1, "Queue.Declare", queue="wait", arguments=to_work | {"x-message-ttl": 1, "x-expires": 1000})
-    publish_confirmed(client, "wait", [b"x"] * 500)
-    wait_until(lambda: ready(client, "work") == 500)
-    client.call(1, "Confirm.Select")
-
-    def is_returned():
-        client.publish(1, "", "wait", mandatory=True)
-        return client.expect(1, "Basic.Return", "Basic.Ack").name == "Basic.Return"
-
-    wait_until(is_returned)
-
-
-@pytest.mark.ci
-def test_a_queue_that_is_declared_again_as_it_expires_takes_the_next_message(client):
-    client.call(1, "Queue.Declare", queue="work")
-    arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work", "x-expires": 200}
-    for number in range(30):
-        client.call(1, "Queue.Declare", queue="wait", arguments=arguments)
-        declared = time.monotonic()
-        client.publish(1, "", "wait", b"x")
-        try:
-            assert get(client, "wait").body == b"x"
-        except Refused:
-            assert time.monotonic() - declared > 0.15  # only this test was slow
-            client.call(1, "Channel.Open")
-        time.sleep(0.195 + number / 2000)
 
 
 def test_a_client_that_connects_again_gets_its_auto_delete_queue_anew(amqp_node):

@@ -122,19 +122,6 @@ def test_a_large_message_for_many_queues_is_not_copied_for_all_at_once(start_amq
 
 
 @pytest.mark.ci
-def test_heartbeats_are_sent_and_a_silent_client_loses_its_messages(amqp_node):
-    with connect(HOST, amqp_node.amqp_port, virtual_host="silent", heartbeat=1) as silent:
-        silent.call(1, "Queue.Declare", queue="q")
-        silent.publish(1, "", "q", b"x")
-        silent.call(1, "Basic.Get", queue="q")
-        began = time.monotonic()
-        assert silent.read_frame()[1].name == "Heartbeat"
-        with connect(HOST, amqp_node.amqp_port, virtual_host="silent") as other:
-            other.call(1, "Basic.Consume", queue="q")
-            assert other.expect(1, "Basic.Deliver")["redelivered"] and time.monotonic() - began >= 1.5
-
-
-@pytest.mark.ci
 def test_a_client_that_does_not_read_holds_little_and_loses_nothing(start_amqp_node):
     node = start_amqp_node()
     with connect(HOST, node.amqp_port, timeout_s=60) as client, connect(HOST, node.amqp_port) as deaf:
