@@ -89,6 +89,15 @@ SCRIPTS = {
         publish("work", b"1"),
         *(then_wait(reject(tag), 0.6) for tag in (1, 2, 3)),
     ],
+    "dead letters have the order of their deliveries, not that of the queue": [
+        declare("dead"),
+        declare("a", dead_letters_to("dead")),
+        *(publish("a", body) for body in (b"first", b"second")),
+        consume("a"),
+        reject(1, requeue=True),
+        do("Basic.Nack", delivery_tag=3, multiple=True, requeue=False),
+        get("dead"),
+    ],
     "a cycle without a rejection drops the message": [
         declare("a", {"x-message-ttl": 100} | dead_letters_to("b")),
         declare("b", {"x-message-ttl": 100} | dead_letters_to("a")),

@@ -210,19 +210,6 @@ INTENDED = {
         "'message_count': 1",
         "Basic.Deliver",
     ),
-    "dead-letters messages that are rejected together in the order of the queue, not of their delivery": (
-        [
-            declare("dead"),
-            declare("a", dead_letters_to("dead")),
-            *(publish("a", body) for body in (b"first", b"second")),
-            consume("a"),
-            reject(1, requeue=True),
-            do("Basic.Nack", delivery_tag=3, multiple=True, requeue=False),
-            get("dead"),
-        ],
-        "b'second'",
-        "b'first'",
-    ),
     # Odd input
     "may name the other of two mistakes in one method": (
         [publish("", exchange="x", expiration="soon")],

@@ -223,9 +223,10 @@ def test_a_letter_that_cannot_be_written_and_a_deleted_topic_hold_up_no_others(a
     client.call(1, "Basic.Consume", queue="dead", no_ack=True)
     for body in bytes(10_000), b"small":
         client.publish(1, "", "work", body)
-    assert client.expect(1, "Basic.Deliver").body == b"small"
+    assert [client.expect(1, "Basic.Deliver").body for _ in range(2)] == [bytes(10_000), b"small"]
     admin.delete_topics(["small"])["small"].result()
-    assert client.expect(1, "Basic.Deliver").body == bytes(10_000)
+    client.publish(1, "", "work", b"next")
+    assert client.expect(1, "Basic.Deliver").body == b"next"
 
 
 @pytest.mark.parametrize(

@@ -328,7 +328,7 @@ class Node:
                 ports.wall_ms,
                 ports.random,
                 new_timer,
-                lambda queue, dead: self.amqp.publish_dead(queue, dead),
+                lambda *letters: self.amqp.publish_dead(*letters),
             ),
             self.access,
             self.memory,

@@ -1,11 +1,14 @@
 """Publishes the dead messages of a queue to its dead-letter exchange, with their history in the header `x-death`.
 
-`share/dead_letters` finishes a message only after that. The letters are written with the permissions of the client that
-has declared the queue, or its arguments could reach any other.
+`share/exchange_letters` finishes a message only after that. The letters are written with the permissions of the
+client that has declared the queue, or its arguments could reach any other.
 
 If letters go to the default exchange, the declaring user needs Write on the queue in `x-dead-letter-routing-key`, or
 without that argument on the new queue. Without it letters can reach any queue, so no other user can take over by
 redeclaring.
+
+A letter skips the queues that would close a cycle. If that leaves none, the letter is dropped, or with
+`x-dead-letter-strategy=at-least-once` waits for another route.
 
 Source: RabbitMQ's "Dead Letter Exchanges", and RabbitMQ 4.2, observed.
 """
@@ -15,7 +18,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from odradek.node.amqp.arguments import queue_options
 from odradek.node.amqp.errors import AmqpError
@@ -25,7 +28,7 @@ from odradek.node.amqp.routing import ExchangeRouter, find_exchange
 from odradek.node.amqp.writer import MessageWriter, RecordCopy
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
-from odradek.node.share.ports import DeadMessage
+from odradek.node.share.ports import DeadMessage, LetterRound, LetterState
 from odradek.node.share.queue import EXCEEDED, EXPIRED
 from odradek.proto.amqp.tables import (
     Table,
@@ -42,6 +45,17 @@ _REASONS: Final = {EXPIRED: "expired", EXCEEDED: "delivery_limit"}
 _REJECTED: Final = "rejected"
 _PASSED_HEADER: Final = "amqp.passed"
 
+_Reached = tuple[AmqpQueueRecord, bool]
+"""A queue of a `Routed`, and whether a delay applies."""
+
+
+class _Letter(NamedTuple):
+    """The copy of a dead letter for one queue."""
+
+    state: LetterState
+    queue_key: str
+    copy: RecordCopy
+
 
 async def publish_dead(
     ports: CallPorts,
@@ -49,44 +63,111 @@ async def publish_dead(
     writer: MessageWriter,
     queue: AmqpQueueRecord,
     dead: list[DeadMessage],
+    this_round: LetterRound,
 ) -> None:
-    """Write letters, and set the `problem` of each that must wait."""
-    options = queue_options(queue.arguments)
-    name = options.dead_letter_exchange or ""
-    unrouted = f"the dead-letter exchange '{name}' leads to no queue" if options.keeps_unrouted else ""
-    if (exchange := find_exchange(ports.image(), queue.vhost, name)) is None:
-        for one in dead:
-            one.problem = unrouted
-        return
-    context = replace(
-        ports.router.own, principal=queue.principal, client_host=queue.client_host, is_node=False
-    )
-    by_partition: dict[tuple[str, int], list[tuple[DeadMessage, RecordCopy]]] = defaultdict(list)
+    """Write letters in their order, and note in the state of each where it is, and why it must wait."""
+    batch = _LetterBatch(ports, router, writer, queue, this_round)
     for one in dead:
-        record, reason = one.record, _REASONS.get(one.reason, _REJECTED)
-        letter, keys = letter_of(message_of(record, queue.name), queue, reason, ports.wall_ms())
-        passed = [] if reason == _REJECTED else _passed(record, queue)
-        reached = router.route(ports.image(), exchange, keys, letter.content.headers).queues.values()
-        one.problem = "" if reached or one.written_to else unrouted
-        queues = [found for found in reached if found[0].key.encode() not in passed]
+        batch.add(one)
+    await batch.write()
+
+
+class _LetterBatch:
+    """Some dead letters of one queue, sorted by the partitions that they go to."""
+
+    def __init__(
+        self,
+        ports: CallPorts,
+        router: ExchangeRouter,
+        writer: MessageWriter,
+        queue: AmqpQueueRecord,
+        this_round: LetterRound,
+    ) -> None:
+        options = queue_options(queue.arguments)
+        self._ports = ports
+        self._router = router
+        self._writer = writer
+        self._queue = queue
+        self._round = this_round
+        self._must_arrive = options.keeps_unrouted
+        self._exchange_name = options.dead_letter_exchange or ""
+        self._exchange = find_exchange(this_round.image, queue.vhost, self._exchange_name)
+        self._context = replace(
+            ports.router.own, principal=queue.principal, client_host=queue.client_host, is_node=False
+        )
+        self._by_partition: dict[tuple[str, int], list[_Letter]] = defaultdict(list)
+
+    def add(self, dead: DeadMessage) -> None:
+        record, state = dead
+        reason = _REASONS.get(state.reason, _REJECTED)
+        message = message_of(record, self._queue.name)
+        letter, keys = letter_of(message, self._queue, reason, self._ports.wall_ms())
+        passed = [] if reason == _REJECTED else _passed(record, self._queue)
+        reached = self._route(letter, keys)
+        onward = [found for found in reached if found[0].key.encode() not in passed]
+        if self._must_arrive and not (onward or state.written_to):
+            state.problem = self._why_unrouted(reached)
+        for found in onward:
+            if found[0].key not in state.written_to:
+                self._add_copy(letter, state, found, passed)
+
+    def _route(self, letter: AmqpMessage, keys: list[str]) -> list[_Reached]:
+        if self._exchange is None:
+            return []
+        routed = self._router.route(self._round.image, self._exchange, keys, letter.content.headers)
+        topics = self._ports.image().topics_by_name  # which lacks those that were deleted during the round
+        return [found for found in routed.queues.values() if found[0].topic in topics]
+
+    def _why_unrouted(self, reached: list[_Reached]) -> str:
+        if not reached:
+            return f"the dead-letter exchange '{self._exchange_name}' leads to no queue"
+        return (
+            f"a dead letter would cycle: its route leads back to the queue '{reached[0][0].name}',"
+            " and no consumer has rejected it since it died there"
+        )
+
+    def _add_copy(
+        self, letter: AmqpMessage, state: LetterState, found: _Reached, passed: list[bytes]
+    ) -> None:
+        assert self._exchange is not None
+        key = found[0].key
+        if key in self._round.failed:
+            self._fail(state, key, self._round.failed[key])
+            return
         try:
-            copies = writer.copies_of(
-                letter, destinations_of(ports, context, exchange, queues, letter.routing_key)
-            )
+            to = destinations_of(self._ports, self._context, self._exchange, [found], letter.routing_key)
         except AmqpError as refusal:
-            one.problem, copies = str(refusal), []
-        for to, (now_ms, key, body, headers), size in copies:
-            own = [(_PASSED_HEADER, b" ".join(passed))] if passed and not to.is_alias else []
-            copy = RecordCopy(to, (now_ms, key, body, [*headers, *own]), size + sum(map(len, passed)))
-            if (to.topic, to.partition) not in one.written_to:
-                by_partition[to.topic, to.partition].append((one, copy))
-    writes = [writer.write_all([copy for _, copy in some], is_dead=True) for some in by_partition.values()]
-    for partition, failure in zip(by_partition, await asyncio.gather(*writes), strict=True):
-        for one, _ in by_partition[partition]:
-            if failure:
-                one.problem = failure
-            else:
-                one.written_to.add(partition)
+            self._fail(state, key, str(refusal))
+            return
+        try:
+            (copy,) = self._writer.copies_of(letter, to)
+        except AmqpError as refusal:  # of this letter alone, so later ones go on
+            state.problem = str(refusal)
+            return
+        if passed and not copy.to.is_alias:
+            names = b" ".join(passed)
+            now_ms, record_key, body, headers = copy.entry
+            entry = now_ms, record_key, body, [*headers, (_PASSED_HEADER, names)]
+            copy = RecordCopy(copy.to, entry, copy.size + len(names))
+        self._by_partition[copy.to.topic, copy.to.partition].append(_Letter(state, key, copy))
+
+    def _fail(self, state: LetterState, queue_key: str, problem: str) -> None:
+        state.problem = self._round.failed[queue_key] = problem
+        state.waits_for.add(queue_key)
+
+    async def write(self) -> None:
+        await asyncio.gather(*map(self._write_to_partition, self._by_partition.values()))
+
+    async def _write_to_partition(self, letters: list[_Letter]) -> None:
+        stored, failure = await self._writer.write_letters([one.copy for one in letters])
+        topic = letters[0].copy.to.topic
+        if self._must_arrive and self._ports.image().topic(topic) is None:
+            stored = 0  # the writer counts a message for a deleted queue as stored
+            failure = f"the topic '{topic}' was deleted"
+        for one in letters[:stored]:
+            one.state.written_to.add(one.queue_key)
+        for one in letters[stored:]:
+            self._fail(one.state, one.queue_key, failure)
 
 
 def _passed(record: Record, queue: AmqpQueueRecord) -> list[bytes]:

@@ -29,7 +29,7 @@ from odradek.node.metadata.image import MetadataImage
 from odradek.node.quotas.buckets import Quotas
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
-from odradek.node.share.ports import DeadMessage
+from odradek.node.share.ports import DeadMessage, LetterRound
 from odradek.node.share.service import ShareService
 
 _STOP_S: Final = 3.0
@@ -112,10 +112,12 @@ class AmqpService:
         for subscription in filter(None, map(self.subscriptions.get, keys)):
             await subscription.settled(with_accepts=False)
 
-    async def publish_dead(self, queue: AmqpQueueRecord, dead: list[DeadMessage]) -> None:
+    async def publish_dead(
+        self, queue: AmqpQueueRecord, dead: list[DeadMessage], this_round: LetterRound
+    ) -> None:
         if (now := self.ports.image().amqp_queue_of(queue.key)) and now.arguments == queue.arguments:
             queue = now  # which may have another declarer
-        await publish_dead(self.ports, self.router, self.writer, queue, dead)
+        await publish_dead(self.ports, self.router, self.writer, queue, dead, this_round)
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run work that a stopping node waits for."""

@@ -24,6 +24,7 @@ from odradek.common.slices import finish, run_if_long
 from odradek.node.amqp.arguments import queue_options
 from odradek.node.amqp.consumer import UNLIMITED, AmqpConsumer, Delivery
 from odradek.node.amqp.messages import lane_of_record
+from odradek.node.amqp.ordered_answers import OrderedAnswers
 from odradek.node.controller.controller import Controller
 from odradek.node.gateway.consume.fetcher import RECORD_COPIES, TIMEOUT_S, WAIT_MS
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S
@@ -89,6 +90,7 @@ class QueueSubscription:
         self._held = HeldMessages()
         self._settler = Settler(member, controller, self._held, _ACCEPTS, self._on_results)
         self._answers: dict[Verdict, list[int]] = {}
+        self._ordered = OrderedAnswers(self._settler)
         self._unsettled: set[int] = set()
         self._returning: set[int] = set()
         """Those of `_unsettled` that are not accepted."""
@@ -122,9 +124,12 @@ class QueueSubscription:
     def settle(self, ids: list[int], verdict: Verdict) -> None:
         if self._is_ended:
             return
-        if not self._answers:
-            self._loop.call_soon(self._send_answers)
-        self._answers.setdefault(verdict, []).extend(ids)
+        if self.queue.has_dead_letters and verdict.answer in (Answer.REJECT, Answer.RELEASE):
+            self._ordered.add(ids, verdict)
+        else:
+            if not self._answers:
+                self._loop.call_soon(self._send_answers)
+            self._answers.setdefault(verdict, []).extend(ids)
         self._unsettled.update(ids)
         if verdict is not ACCEPT:
             self._returning.update(ids)
@@ -162,6 +167,8 @@ class QueueSubscription:
             if answer not in (Answer.RENEW, Answer.HOLD):
                 self._unsettled.difference_update(ids)
                 self._returning.difference_update(ids)
+                if answer is not Answer.ACCEPT:
+                    self._ordered.on_ended(ids)
                 self._changed.set()
                 self._check_idle()
 
@@ -193,7 +200,8 @@ class QueueSubscription:
         """Stop for good, and cancel the consumers. `close_sessions` then returns what they hold."""
         self._is_ended = True
         self._settler.cancel()
-        del self._settler  # it refers to this object
+        self._ordered.cancel()
+        del self._settler, self._ordered  # they refer to this object
         for waiting in *self._fetchers.values(), self._idle_timer:
             if waiting is not None:
                 waiting.cancel()

@@ -102,6 +102,7 @@ class _LedQueue:
         self._partition: LocalPartition | None = None
         self._expiries = ExpiryWatch()
         self._must_count = True
+        self._has_stuck_letters = False
         self._counted: object = None
         """The stored state of the share partition at the last count."""
         self._start_offset = self._trim_offset = self._trim_ms = 0
@@ -193,7 +194,9 @@ class _LedQueue:
             if end > offsets.log_start and self._ports.lease.is_held():
                 replicas.delete_before(partition, end)
         wait_ms = min(self._trim_ms - now_ms, self._expiries.next_ms - wall_ms)
-        return min(wait_ms, _LETTERS_MS) if self._must_count else wait_ms
+        if self._must_count:
+            return min(wait_ms, _RETRY_MS if self._has_stuck_letters else _LETTERS_MS)
+        return wait_ms
 
     def _stored_state(self) -> object:
         share = self._upkeep.shares.loaded(self._name, self._key)
@@ -214,6 +217,7 @@ class _LedQueue:
             redriven = [span.first for span in share.queue.open.spans[:1]]
             self._start_offset, self._counted = min([counts.start_offset, *redriven]), counted
             self._must_count = counts.archiving > 0
+            self._has_stuck_letters = bool(counts.problem)
 
     async def _delete_if_unused(self, queue: AmqpQueueRecord, *, has_left: bool = False) -> int:
         """Returns the ms until the queue may be unused."""

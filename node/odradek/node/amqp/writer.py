@@ -33,6 +33,8 @@ _BATCH_BYTES_MAX: Final = 1024 * 1024
 _SENDING_BYTES_MAX: Final = 16 * 1024 * 1024
 _OVERHEAD_BYTES: Final = 512
 """More than a record needs besides its body and properties, and about what it takes in memory while it waits."""
+_UNAVAILABLE: Final = (ErrorCode.LEADER_NOT_AVAILABLE, ErrorCode.NOT_ENOUGH_REPLICAS)
+"""These errors say that a batch was not stored, and that its partition may be down for long."""
 
 OnWritten = Callable[[list[int], int, str], None]
 """Takes the numbers of messages of which a copy has ended, the size of these copies, and why they failed, or ""."""
@@ -57,6 +59,12 @@ class _Line:
         self.added = self.ended = 0
         self.progress = asyncio.Event()
         self.task: asyncio.Task[None]
+
+    def fail_waiting(self, failure: str) -> None:
+        while self.waiting:
+            copy, on_written, number, _ = self.waiting.popleft()
+            self.ended += 1
+            on_written([number], copy.size, failure)
 
 
 class _SendingBudget:
@@ -122,19 +130,32 @@ class MessageWriter:
             total += size
         return total
 
-    async def write_all(self, copies: list[RecordCopy], *, is_dead: bool = False) -> str:
+    async def write_all(self, copies: list[RecordCopy]) -> str:
         """Store copies, and return why one has failed, or ""."""
-        left, failure, is_over = len(copies), "", asyncio.Event()
+        _, failure = await self._write_and_wait(copies, is_dead=False)
+        return failure
+
+    async def write_letters(self, copies: list[RecordCopy]) -> tuple[int, str]:
+        """Store dead letters in one partition. Returns how many of the first are stored, and why the rest is not."""
+        return await self._write_and_wait(copies, is_dead=True)
+
+    async def _write_and_wait(self, copies: list[RecordCopy], *, is_dead: bool) -> tuple[int, str]:
+        left = len(copies)
+        stored = 0
+        failure = ""
+        is_over = asyncio.Event()
 
         def on_written(numbers: list[int], size: int, reason: str) -> None:
-            nonlocal left, failure
-            left, failure = left - len(numbers), failure or reason
+            nonlocal left, stored, failure
+            left -= len(numbers)
+            stored += 0 if reason else len(numbers)
+            failure = failure or reason
             if not left:
                 is_over.set()
 
         if self.write(copies, on_written, 0, is_dead):
             await is_over.wait()
-        return failure
+        return stored, failure
 
     async def drained(self, topic: str) -> None:
         """Wait for what this node's clients have published to a topic so far, so that the caller's request sees it."""
@@ -166,6 +187,8 @@ class MessageWriter:
                 if not (failure := await self._write(line, entries, sum(sizes.values()), deadline)):
                     stored_s = self._now_s()
                 line.ended += len(entries)
+                if failure and line.is_dead:
+                    line.fail_waiting(failure)  # or they would overtake the letters that have failed
                 line.progress.set()
                 line.progress.clear()
                 for on_written, size in sizes.items():
@@ -179,8 +202,11 @@ class MessageWriter:
         producer = NamedProducer(self._producer_id | bits, self._next_number)
         self._next_number += len(entries)
         error, reason, pause_s = ErrorCode.REQUEST_TIMED_OUT, "", _PAUSE_S_MIN
+        attempts = 0
         while to.is_alias or self._ports.image().amqp_queue_of(to.topic):  # else its messages are deleted too
-            if after(0) >= deadline or not error.retriable:
+            # A letter is tried again later, and the letters for other queues wait for this one meanwhile.
+            is_put_off = line.is_dead and attempts == 1 and error in _UNAVAILABLE
+            if after(0) >= deadline or not error.retriable or is_put_off:
                 return f"the topic '{to.topic}' answers {error.name}: {reason}".rstrip(": ")
             partition = self._ports.image().partition(to.topic, to.partition)
             budget = self._budgets[-1 if partition is None else partition.leader]
@@ -196,6 +222,7 @@ class MessageWriter:
                 budget.give_back(size)
             if not error:
                 break
+            attempts += 1
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, _PAUSE_S_MAX)
         return ""

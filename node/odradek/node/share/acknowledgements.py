@@ -47,6 +47,8 @@ class Acknowledgement:
     """Above 0, the stream first takes back the lock of the delivery with this count: see `claims`."""
     claimed_epoch: int = 0
     """The leader epoch of that delivery."""
+    rank: int = 0
+    """A request lists acknowledgements by offset. They are applied by rank, as the worker has given them."""
 
 
 def parse_acknowledgements(
@@ -90,6 +92,7 @@ def _add_own_fields(
         parsed.kind = batch.own_type
     parsed.delay_ms, parsed.reason = min(batch.delay_ms, delay_ms_max), batch.reason[:_REASON_CHARACTERS_MAX]
     parsed.claimed_count, parsed.claimed_epoch = batch.claimed_count, batch.claimed_epoch
+    parsed.rank = batch.rank
 
 
 def invalid(message: str) -> ShareError:

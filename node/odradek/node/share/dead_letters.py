@@ -1,5 +1,7 @@
 """Writes the dead letters of a share partition (KIP-1191), and notes where they are.
 
+Letters are written in the order in which their records died. Those of an AMQP queue go through `exchange_letters`.
+
 A record is finished only when its letter is written. Unlike in Kafka, a letter that cannot be written is tried again
 without end, and keeps the record's own headers. A crash between the two steps doubles a letter, but only the second
 counts for a redrive.
@@ -13,19 +15,20 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
-from itertools import islice
+from contextlib import suppress
+from copy import copy
 from typing import Final
 
 from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
-from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.image import TopicImage
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.requests.router import after
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.share.acknowledgements import ShareError
+from odradek.node.share.exchange_letters import ExchangeLetters
 from odradek.node.share.open_records import ARCHIVING, Span
-from odradek.node.share.ports import DeadMessage, SharePorts
+from odradek.node.share.ports import SharePorts
 from odradek.node.share.progress import DeadLetterPlace, ShareProgress, note_death
 from odradek.node.share.queue import EXCEEDED, ShareQueue
 from odradek.node.share.reader import BatchReader
@@ -83,12 +86,15 @@ class DeadLetters:
         self._group_id = group_id
         self._partition = partition
         self._stored = stored
-        self._written_to: dict[int, set[tuple[str, int]]] = {}
+        self.to_exchange = ExchangeLetters(ports, partition, stored)
+        self._has_new_letters = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
 
     def write_soon(self, queue: ShareQueue) -> None:
         if queue.open.archiving and (self._task is None or self._task.done()):
             self._task = asyncio.create_task(self._run(queue))
+        elif 0 < len(self.to_exchange.stuck) < queue.open.counts[ARCHIVING]:
+            self._has_new_letters.set()
 
     async def written(self, queue: ShareQueue) -> None:
         """Write the letters that wait, and store the queue. Returns early after `stop`."""
@@ -103,28 +109,38 @@ class DeadLetters:
         if self._task is not None:
             self._task.cancel()
         self._task, self.problem = None, ""
+        self.to_exchange.stuck.clear()
 
     async def _run(self, queue: ShareQueue) -> None:
         pause_s = _PAUSE_S_MIN
         while queue.open.archiving:
+            self._has_new_letters.clear()
             try:
                 await self._write(queue)
             except ShareError as error:
                 self.problem = error.message or error.error.name
                 text = "share group %r cannot write the dead letters of %s yet: %s"
                 _warnings.warn(self._group_id, text, self._group_id, self._partition, self.problem)
-                await asyncio.sleep(pause_s)
+                await self._pause(pause_s)
                 pause_s = min(2 * pause_s, _PAUSE_S_MAX)
             else:
                 self.problem, pause_s = "", _PAUSE_S_MIN
-        self._written_to = {}
+        self.problem = ""
+        self.to_exchange.stuck.clear()
         self._stored()
+
+    async def _pause(self, pause_s: float) -> None:
+        """Wait before the next attempt. A new letter of an AMQP queue cuts that short: its way may be free."""
+        await asyncio.sleep(_PAUSE_S_MIN + self.to_exchange.rest_s)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(pause_s - _PAUSE_S_MIN):
+                await self._has_new_letters.wait()
 
     async def _write(self, queue: ShareQueue) -> None:
         """Write one batch of letters, and finish their records. Raises ShareError."""
         name, amqp = queue.settings.dead_letter_topic, queue.settings.amqp
         if amqp and amqp.has_dead_letters:
-            await self._write_to_exchange(queue, amqp)
+            await self.to_exchange.write(queue, amqp)
             return
         if not name:
             for span in list(queue.open.archiving):
@@ -148,37 +164,13 @@ class DeadLetters:
     async def _next_spans(self, queue: ShareQueue) -> list[Span]:
         spans, count = [], 0
         for span in queue.open.archiving:
-            spans.append(span)
+            spans.append(copy(span))  # the span may be split meanwhile
             if (count := count + span.end - span.first) >= _RECORDS_AT_ONCE_MAX:
                 break
         # Or a new leader could deliver a record that has a letter.
         if error := await self._stored().wait():
             raise ShareError(error, f"the group's coordinator answers {error.name}")
         return spans
-
-    async def _write_to_exchange(self, queue: ShareQueue, amqp: AmqpQueueRecord) -> None:
-        reader, room = BatchReader(self._partition, queue.settings.reads_committed), _BATCH_BYTES_MAX
-        spans = await self._next_spans(queue)
-        offsets = ((offset, one.reason) for one in spans for offset in range(one.first, one.end))
-        dead, done = [], []
-        for offset, reason in islice(offsets, _RECORDS_AT_ONCE_MAX):
-            done.append(offset)
-            is_gone = offset < self._partition.replica.offsets.log_start
-            if not is_gone and (record := (await reader.records_at(offset))[0].get(offset)):
-                dead.append(DeadMessage(record, reason, self._written_to.pop(offset, set())))
-                if (room := room - len(record.value or b"")) < 0:
-                    break
-        await self._ports.dead_letter_exchange(amqp, dead)
-        refused = {one.record.offset: one for one in dead if one.problem}
-        self._written_to |= {offset: one.written_to for offset, one in refused.items()}
-        for offset in done:
-            for span in queue.open.isolate(offset, offset + 1):
-                if offset in refused:  # to the end of the line, so that it holds up no other letter
-                    queue.open.move(span, ARCHIVING, reason=span.reason)
-                else:
-                    queue.open.remove(span)
-        if refused and len(refused) == len(done):
-            raise ShareError(ErrorCode.POLICY_VIOLATION, dead[0].problem)
 
     async def _destination(self, name: str) -> TopicImage:
         """Return the dead-letter topic if it may have letters. Raises ShareError."""

@@ -18,6 +18,7 @@ from odradek.node.share.reader import BatchReader
 from odradek.node.share.redrive import Redrive, drop_deleted_letters, read_letters, remove_letter
 from odradek.node.share.service import ShareService
 from odradek.node.share.settings import share_settings
+from odradek.node.share.stuck_letters import as_letter, redrive_stuck, remove_stuck, stuck_spans
 from odradek.node.share.sweeping import selection_of, sweep_open
 from odradek.node.share.unbinding import count_changes, drop_unbound
 from odradek.proto.kafka.errors import ErrorCode
@@ -105,11 +106,14 @@ async def _carry_out(
         return ManageSharePartitionResponse(changed=1)
     async with letters.lock:
         await drop_deleted_letters(share, queue)
-        if request.action == ShareAction.REDRIVE:
+        if request.action == ShareAction.REDRIVE and letters.to_exchange.stuck:
+            response = await slices.run(redrive_stuck(share, queue, request.limit))
+        elif request.action == ShareAction.REDRIVE:
             response = await Redrive(share, queue, request).run()
         elif request.action in (ShareAction.REDRIVE_ONE, ShareAction.DROP_ONE):
             redrives = request.action == ShareAction.REDRIVE_ONE
-            await remove_letter(share, queue, request.offset, redrives=redrives, copies=request.copies)
+            if not remove_stuck(share, queue, request.offset, redrives=redrives):
+                await remove_letter(share, queue, request.offset, redrives=redrives, copies=request.copies)
             response.changed = 1
         elif request.action == ShareAction.PURGE:
             response.changed = await slices.run(_purge(share, queue, request.states))
@@ -302,6 +306,9 @@ async def _peek(
                     if not add(letter):
                         return
                     entries[-1].letter_topic_id = place.topic_id
+        async for span, record, _ in _records(share, stuck_spans(share, queue, limit), limit):
+            if not add(as_letter(record, span)):
+                return
         return
     view = await slices.run(_view(share, queue))
     spans = await slices.run(_spans_to_peek(queue, view, state, limit + _SPARE_OFFSETS))

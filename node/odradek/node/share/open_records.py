@@ -36,7 +36,7 @@ class Span:
     deliveries: int = 0
     """How often they were delivered, including a delivery in progress."""
     due_ms: int = 0
-    """The wall time at which their back-off ends."""
+    """The wall time at which their back-off ends. For ARCHIVING records it is their rank: see `archive`."""
     is_redriven: bool = False
     reason: str = ""
     """Why they are to become dead letters."""
@@ -69,7 +69,8 @@ class OpenRecords:
         self.acquired: dict[Span, None] = {}
         self.backing_off: list[Span] = []
         """In the order of their due times."""
-        self.archiving: dict[Span, None] = {}
+        self.archiving: list[Span] = []
+        """In the order in which they died."""
         self.counts = [0, 0, 0, 0, 0]
         """The number of records in each state."""
         self.in_lane: dict[int, int] = defaultdict(int)
@@ -99,6 +100,18 @@ class OpenRecords:
         self._unindex(span)
         span.state, span.due_ms, span.reason = state, due_ms, reason
         self._index(span, span.end - span.first)
+
+    def archive(self, span: Span, reason: str) -> None:
+        """Make a span the last of those that wait for their dead letters.
+
+        They are sorted by rank and then by offset. The rank is stored, and rises only when records die out of the
+        order of their offsets, so that neighbours which die one by one are still stored as one range."""
+        rank = 0
+        if self.archiving:
+            last = self.archiving[-1]
+            rank = last.due_ms if last.first < span.first else last.due_ms + 1
+        self.move(span, ARCHIVING, rank, reason)
+        self.changed.append((span.first, span.end))
 
     def acquire(self, span: Span, end: int) -> Span:
         """Return the records of a READY span below `end` as an ACQUIRED one. A rest keeps its place in `ready`."""
@@ -219,7 +232,7 @@ class OpenRecords:
         elif state == BACKING_OFF:
             insort(self.backing_off, span, key=_DUE)
         else:
-            self.archiving[span] = None
+            insort(self.archiving, span, key=_DUE)
             self.reason_characters += len(span.reason)
 
     def _unindex(self, span: Span) -> None:
@@ -234,7 +247,7 @@ class OpenRecords:
         elif state == BACKING_OFF:
             del self.backing_off[bisect_left(self.backing_off, _DUE(span), key=_DUE)]
         else:
-            del self.archiving[span]
+            del self.archiving[bisect_left(self.archiving, _DUE(span), key=_DUE)]
             self.reason_characters -= len(span.reason)
 
 

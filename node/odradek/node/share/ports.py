@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from random import Random
 from typing import NamedTuple
 
@@ -20,15 +20,32 @@ from odradek.storage.log_config import LogConfig
 
 
 @dataclass(slots=True)
-class DeadMessage:
+class LetterState:
+    """How far the dead letter of a record of an AMQP queue has come. Queues are named by their keys."""
+
+    reason: str
+    written_to: set[str] = field(default_factory=set)
+    """The queues that have the letter, and get none if the attempt is repeated."""
+    problem: str = ""
+    """Why the attempt must be repeated, or ""."""
+    waits_for: set[str] = field(default_factory=set)
+    """The queues that have not taken the letter. With none, only a change of the metadata can solve the problem."""
+
+
+class DeadMessage(NamedTuple):
     """A record of an AMQP queue on its way to the dead-letter exchange."""
 
     record: Record
-    reason: str
-    written_to: set[tuple[str, int]]
-    """The partitions that have its letter, and get none if the attempt is repeated."""
-    problem: str = ""
-    """Why it must be repeated."""
+    state: LetterState
+
+
+class LetterRound(NamedTuple):
+    """One walk through the dead messages of an AMQP queue. Its fields keep a letter from overtaking an earlier one."""
+
+    image: MetadataImage
+    """Routes all letters, so that a new binding serves the oldest first."""
+    failed: dict[str, str]
+    """The queues that have not taken a letter, and why. They get no later one."""
 
 
 class SharePorts(NamedTuple):
@@ -44,4 +61,4 @@ class SharePorts(NamedTuple):
     wall_ms: Callable[[], int]
     random: Random
     new_timer: NewTimer
-    dead_letter_exchange: Callable[[AmqpQueueRecord, list[DeadMessage]], Awaitable[None]]
+    dead_letter_exchange: Callable[[AmqpQueueRecord, list[DeadMessage], LetterRound], Awaitable[None]]

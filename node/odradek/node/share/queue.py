@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from itertools import groupby
+from operator import attrgetter
 from random import Random
 from typing import Final, NamedTuple
 
@@ -70,6 +71,7 @@ _SPANS_AT_ONCE_MAX: Final = 250
 _REASON_CHARACTERS_MAX: Final = 1_000_000
 """While the waiting dead letters' reasons are longer than this, further ones get the standard text."""
 _JITTER: Final = 0.25
+_FIRST: Final = attrgetter("first")
 _priority_of: Final = LANES_PER_PRIORITY.__rfloordiv__
 
 
@@ -313,12 +315,12 @@ class ShareQueue:
                 return span
             elif span.end > index.end_offset:  # a new leader's index is catching up
                 return None
-            elif not (index.has_expiries and self._expire_in(span, index, log.wall_ms)):
+            elif not (index.has_expiries and self.expire_in(span, index, log.wall_ms, self.is_awaited)):
                 return span
 
-    def _expire_in(self, span: Span, index: QueueIndex, now_ms: int) -> bool:
-        """Give up the expired records of a span. True if there were any."""
-        grace_ms = _STORING_MS if self.is_awaited and not span.deliveries else 0
+    def expire_in(self, span: Span, index: QueueIndex, now_ms: int, is_awaited: bool = False) -> bool:
+        """Give up the expired records of a span. True if there were any. May raise DiskError."""
+        grace_ms = _STORING_MS if is_awaited and not span.deliveries else 0
         if not (expired := index.expired(span.first, span.end, now_ms - grace_ms)):
             return False
         for first, end in index.aborted(span.first, span.end) if self.settings.reads_committed else ():
@@ -414,6 +416,8 @@ class ShareQueue:
             spans = self.open.overlapping(one.first, one.end)
             self._check_held(member_id, one, spans, is_strict)
             checked.append((one, spans))
+        if len(checked) > 1:
+            checked.sort(key=lambda pair: pair[0].rank)
         for one, spans in checked:
             is_partial = spans and (spans[0].first < one.first or spans[-1].end > one.end)
             for span in self.open.isolate(one.first, one.end) if is_partial else spans:
@@ -451,7 +455,7 @@ class ShareQueue:
             raise ShareError(ErrorCode.INVALID_RECORD_STATE, message)
 
     def held_by(self, member_id: str) -> list[Span]:
-        return [span for span in self.open.acquired if span.member_id == member_id]
+        return sorted((span for span in self.open.acquired if span.member_id == member_id), key=_FIRST)
 
     def release_all(self, member_id: str, now_ms: int, *, is_alone: bool) -> bool:
         """Release the records of a member whose session has ended, without back-off. True if it had any.
@@ -468,7 +472,7 @@ class ShareQueue:
     def release_gone(self, is_gone: Callable[[str], bool], now_ms: int) -> bool:
         """Release the records of members that have ended without a word. True if they had any."""
         gone = set(filter(is_gone, {span.member_id for span in self.open.acquired}))
-        for span in [one for one in self.open.acquired if one.member_id in gone]:
+        for span in sorted((one for one in self.open.acquired if one.member_id in gone), key=_FIRST):
             self._release(span, 0, now_ms)
         return bool(gone)
 
@@ -490,7 +494,7 @@ class ShareQueue:
         if log.monotonic_ms < self.next_unlock_ms:
             return False
         expired = [span for span in self.open.acquired if span.unlock_ms <= log.monotonic_ms]
-        for span in expired:
+        for span in sorted(expired, key=_FIRST):
             if span.lease == UNCLAIMED:
                 self._undo(span)
             else:
@@ -539,8 +543,7 @@ class ShareQueue:
             return
         if not reason or self.open.reason_characters > _REASON_CHARACTERS_MAX:
             reason = standard
-        self.open.move(span, ARCHIVING, reason=reason)
-        self.open.changed.append((span.first, span.end))
+        self.open.archive(span, reason)
 
     def discard(self, span: Span, reason: str) -> None:
         """Finish records that would be dead letters if the group had a topic for them."""

@@ -158,7 +158,10 @@ class Sweeper:
             while left is not None:
                 steps = _expire_some(queue, log.queue, left, now_ms)
                 left = await slices.run(slices.as_long_as(is_undisturbed, steps)) or None
-                if may_go_on():
+                if not may_go_on():
+                    return
+                letters.write_soon(queue)
+                if left is not None or not letters.problem:  # stuck letters must not put off the next expiry
                     await letters.written(queue)
         except DiskError as error:
             log.log_dir.on_error(error)
@@ -167,6 +170,7 @@ class Sweeper:
 def _expire_some(queue: ShareQueue, index: QueueIndex, offsets: range, now_ms: int) -> Steps[range]:
     """Expire untaken records until many wait for their letters, and return the offsets that are left."""
     at = offsets.start
+    swept = 0
     # The rest of the open records is for live messages, which must flow even if no letter can be written.
     while at < offsets.stop and (room := queue.settings.max_open // 4 - queue.open.counts[ARCHIVING]) > 0:
         end = min(offsets.stop, at + min(room, _EXPIRED_AT_ONCE))
@@ -177,7 +181,11 @@ def _expire_some(queue: ShareQueue, index: QueueIndex, offsets: range, now_ms: i
         for lane, overdue in by_lane.items():
             for first, end in ranges_of(overdue):
                 queue.open.add(Span(first, end, lane))
-                queue.expire(first, end, now_ms)
+        # In the order of their offsets, together with those that a fetch has taken ahead since `sweep_open`.
+        for span in queue.open.overlapping(swept, at):
+            if span.state == READY and not span.is_redriven:
+                queue.expire_in(span, index, now_ms)
+        swept = at
         if by_lane:
             queue.skipped.add_sweep(at, now_ms)
         yield

@@ -59,6 +59,8 @@ class Answer(IntEnum):
 
 
 _KEEPING: Final = (Answer.RENEW, Answer.HOLD)
+_RANKED: Final = (Answer.RELEASE, Answer.REJECT)
+"""These can make dead letters, whose order is that of the answers."""
 
 
 class Verdict(NamedTuple):
@@ -116,6 +118,7 @@ class _Acknowledgement:
     """The leader epoch for which it was last sent."""
     give_up_s: float = 0.0
     """Set at its first failure."""
+    rank: int = 0
 
 
 class Settler:
@@ -146,6 +149,8 @@ class Settler:
         self.backlog = 0
         """How many ids the worker has named without having been sent their results."""
         self._renewal: asyncio.TimerHandle | None = None
+        self._last_ranked: dict[PartitionId, tuple[int, int]] = {}
+        """The rank and the offset of the last answer that has a rank."""
         self._is_finished = False
         self.may_be_replaced = False
         """If so, the stream claims no lock by itself: a later stream may have given the message back unseen."""
@@ -166,13 +171,24 @@ class Settler:
                     one.settlement = verdict.answer
                 if verdict.answer is Answer.ACCEPT:
                     self._accepting += one.count
-                self._enqueue(
-                    _Acknowledgement(one, one.count, verdict, is_asked=True, may_be_applied=is_repeated)
+                settlement = _Acknowledgement(
+                    one, one.count, verdict, is_asked=True, may_be_applied=is_repeated
                 )
+                if verdict.answer in _RANKED:
+                    settlement.rank = self._next_rank(one)
+                self._enqueue(settlement)
             self._report(range(unknown_from, asked.stop), verdict.answer, _NOT_HELD)
             yield
         if self.freed_credit:
             self._wake()
+
+    def _next_rank(self, one: HeldRun) -> int:
+        """Answers have one rank for as long as their offsets ascend, so that they can share a batch."""
+        rank, offset = self._last_ranked.get(one.partition, (0, 0))
+        if one.first_offset < offset:
+            rank += 1
+        self._last_ranked[one.partition] = rank, one.first_offset
+        return rank
 
     def skip(self, gap: HeldRun) -> None:
         """Finish acquired offsets that have no records."""
@@ -348,10 +364,9 @@ class Settler:
         request, now_s = ShareAcknowledgeRequest(share_session_epoch=ANY_EPOCH), after(0)
         topics: dict[bytes, list[ShareAcknowledgeRequest.AcknowledgePartition]] = defaultdict(list)
         for (topic_id, index), sent in by_partition.items():
-            sent.sort(key=attrgetter("run.first_offset"))
             batches: list[ShareAcknowledgeRequest.AcknowledgementBatch] = []
             previous = None
-            for one in sent:
+            for one in sorted(sent, key=attrgetter("run.first_offset")):
                 first, last = one.run.first_offset, one.run.first_offset + one.count - 1
                 run, verdict = one.run, one.verdict
                 if one.may_be_applied and verdict.answer is Answer.ACCEPT:
@@ -361,10 +376,11 @@ class Settler:
                 claim = (0, 0) if is_sure and not is_repeated else (run.delivery_count, run.epoch)
                 if self.may_be_replaced and not one.is_asked:
                     claim = 0, 0
-                if (verdict, claim) == previous and first <= batches[-1].last_offset + 1:
+                if (verdict, claim, one.rank) == previous and first <= batches[-1].last_offset + 1:
                     batches[-1].last_offset = max(batches[-1].last_offset, last)
                 else:
-                    (answer, delay_ms, reason), _ = previous = verdict, claim
+                    previous = verdict, claim, one.rank
+                    answer, delay_ms, reason = verdict
                     request.is_renew_ack = answer in _KEEPING
                     batch = request.AcknowledgementBatch(
                         first_offset=first,
@@ -374,6 +390,7 @@ class Settler:
                     batch.own_type = int(answer) if answer in KAFKA_TYPES else 0
                     batch.claimed_count, batch.claimed_epoch = claim
                     batch.delay_ms, batch.reason = delay_ms, reason
+                    batch.rank = one.rank
                     batches.append(batch)
                 yield
             topics[topic_id].append(

@@ -187,7 +187,7 @@ class ShareRange(Struct):
     lane: int = int16("0+")
     deliveries: int = int16("0+")
     due_ms: int = int64("0+", tag=0)
-    """The wall time before which they are not delivered."""
+    """The wall time before which they are not delivered. With a `reason`, the rank of their dead letters."""
     is_redriven: bool = boolean("0+", tag=1)
     reason: str = string("0+", tag=2)
     """Why they are to become dead letters. Empty for records that are to be delivered."""

@@ -201,6 +201,7 @@ class ShareAcknowledgeRequest(Message, key=79, versions="1-2", flexible="0+"):
         own_type: int = int8("2+", tag=10002)
         claimed_count: int = int16("2+", tag=10003)
         claimed_epoch: int = int32("2+", tag=10004)
+        rank: int = int64("2+", tag=10005)
 
 
 class ShareAcknowledgeResponse(Message, key=79, versions="1-2", flexible="0+"):
