@@ -6,6 +6,8 @@ import os
 import signal
 import subprocess
 import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pika
@@ -145,6 +147,28 @@ def test_consumers_at_different_nodes_share_a_burst(cluster):
 
     # A consumer takes part once its node's fetch waits at the leader, and no reply tells when that is.
     assert any(is_shared() for _ in range(10))
+
+
+@pytest.mark.ci
+def test_one_of_the_exclusive_consumers_that_start_together_wins(cluster):
+    queue = cluster.queue()
+    connections = [cluster.channel(node).connection for node in NODES]
+    together = threading.Barrier(len(NODES))
+
+    def reply_code(channel):
+        together.wait()
+        try:
+            channel.basic_consume(queue, print, exclusive=True)
+        except pika.exceptions.ChannelClosedByBroker as closed:
+            return closed.reply_code
+        return 200
+
+    with ThreadPoolExecutor(len(NODES)) as threads:
+        for _ in range(5):
+            channels = [connection.channel() for connection in connections]
+            codes = list(threads.map(reply_code, channels))
+            assert sorted(codes) == [200, 403, 403]
+            channels[codes.index(200)].close()
 
 
 @pytest.mark.ci

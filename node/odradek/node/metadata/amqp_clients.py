@@ -7,11 +7,14 @@ closes its AMQP connections when it finds itself fenced.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from typing import Final
 
 from odradek.node.metadata.image import MetadataImage
 
 _ID: Final = re.compile(r"amqp:(\d{1,10}):(\d{1,19}):")
+EXCLUSIVE: Final = ":exclusive"
+"""Ends the member id of an exclusive consumer."""
 
 
 def client_id_of(node_id: int, broker_epoch: int, number: int) -> str:
@@ -20,6 +23,13 @@ def client_id_of(node_id: int, broker_epoch: int, number: int) -> str:
 
 def is_amqp(client_id: str) -> bool:
     return _ID.match(client_id) is not None
+
+
+def rivals_of(consumer_id: str, member_ids: Iterable[str]) -> list[str]:
+    """Return the members of a queue's group beside which an AMQP consumer must not run."""
+    if consumer_id.endswith(EXCLUSIVE):
+        return [one for one in member_ids if one != consumer_id]
+    return [one for one in member_ids if one.endswith(EXCLUSIVE)]
 
 
 def is_gone(image: MetadataImage, client_id: str) -> bool:

@@ -116,7 +116,9 @@ class Deliveries:
             raise
         own, shared = (Credit(), Credit()) if method.no_ack else (Credit(self._prefetch), self._shared)
         deliver, on_cancelled = partial(self._deliver, consuming), partial(self._on_cancelled, consuming)
-        consuming.consumer = AmqpConsumer(own, shared, self._takes_deliveries, deliver, on_cancelled, self)
+        is_open = partial(self._takes_deliveries, membership)
+        consuming.consumer = AmqpConsumer(own, shared, is_open, deliver, on_cancelled, self)
+        membership.stay(self.wake, on_cancelled)
         self._consumers[tag] = consuming
         self._link.consumer_count += 1
         consuming.subscription.add(consuming.consumer)
@@ -143,8 +145,8 @@ class Deliveries:
             self._reply_tag = None
         return queue
 
-    def _takes_deliveries(self) -> bool:
-        return self._link.takes_deliveries() and not self._is_stopped
+    def _takes_deliveries(self, membership: QueueMembership) -> bool:
+        return membership.is_admitted and self._link.takes_deliveries() and not self._is_stopped
 
     def wake(self) -> None:
         if self._writable is not None:

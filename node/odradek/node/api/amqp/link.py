@@ -47,6 +47,9 @@ class ClientLink(FrameSocket):
     def forget_channel(self, number: int) -> None: ...
 
     def takes_deliveries(self) -> bool:
+        if not self.node.lease.is_held():  # its consumers may count as gone, and an exclusive one be replaced
+            self.pause_while("lease", self._awaits_lease)
+            return False
         return self.is_open and not (self.is_choked or self._is_throttled)
 
     def hold(self, size: int) -> None:
@@ -84,7 +87,13 @@ class ClientLink(FrameSocket):
     def before_frames(self) -> None:
         # Other nodes may have stopped waiting for this one to learn of their bindings.
         if self.is_open and not self.node.lease.is_held():
-            self.pause_while("lease", lambda: self.is_open and not self.node.lease.is_held())
+            self.pause_while("lease", self._awaits_lease)
+
+    def _awaits_lease(self) -> bool:
+        if not self.node.lease.is_held():
+            return self.is_open
+        self.on_writable()  # which wakes the consumers
+        return False
 
     def after_frames(self, seconds: float) -> None:
         published, self.published_bytes = self.published_bytes, 0

@@ -59,6 +59,8 @@ class ShareMember:
         self._on_assigned = on_assigned
         self.assigned: list[PartitionId] = []
         self.group_topic_ids: list[bytes] = []
+        self.confirmed_s = 0.0
+        """When the last heartbeat that the coordinator has accepted was sent. The member's session began no earlier."""
         self._epoch = _JOIN
         self._interval_s = RETRY_PAUSE_S
         self._is_assignment_known = False
@@ -119,19 +121,24 @@ class ShareMember:
             is_answered = await self._heartbeat()
             on_heartbeat()
 
-    async def leave(self) -> None:
-        """Leave the group, if the coordinator can be reached. `stay` must have been cancelled."""
-        if self._asking is not None and not self.is_replaced:
-            await self._asking  # a join that arrived after the leave would last for a session timeout
-            await self._send(_LEAVE)
-            self._asking = None
+    async def leave(self) -> bool:
+        """Leave the group, and return False if the coordinator cannot be reached. `stay` must have been cancelled."""
+        if self._asking is None or self.is_replaced:
+            return True
+        await self._asking  # a join that arrived after the leave would last for a session timeout
+        if ErrorCode((await self._send(_LEAVE)).error_code).retriable:
+            return False
+        self._asking = None
+        return True
 
     async def _heartbeat(self) -> bool:
         """Send a heartbeat, and return whether the member is in the group or that is full. Raises ConsumeError."""
+        sent_s = after(0)
         self._asking = asyncio.create_task(self._send(self._epoch))
         response = await asyncio.shield(self._asking)
         error, self.group_topic_ids = ErrorCode(response.error_code), response.topic_ids
         if error is ErrorCode.NONE:
+            self.confirmed_s = sent_s
             self._epoch, self._interval_s = response.member_epoch, response.heartbeat_interval_ms / 1000
             if response.assignment is not None:
                 topics = response.assignment.topic_partitions

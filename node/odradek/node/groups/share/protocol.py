@@ -1,13 +1,19 @@
-"""Answers ShareGroupHeartbeat: the parts of `modern/protocol` that are particular to share groups."""
+"""Answers ShareGroupHeartbeat: the parts of `modern/protocol` that are particular to share groups.
+
+A join also decides between AMQP consumers that exclude each other: the first is admitted, and a refused one changes
+nothing. A member's id says whether it is exclusive, so the members' records are all that must be stored.
+"""
 
 from __future__ import annotations
 
-from odradek.node.coordinator.result import MachineContext, Result
+from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.groups.commands import GroupHeartbeat, HeartbeatResult
 from odradek.node.groups.consumer.protocol import SubscribingProtocol
 from odradek.node.groups.group import GroupError
-from odradek.node.groups.modern.group import MemberAssignment, ModernMember
+from odradek.node.groups.history import RebalanceCause
+from odradek.node.groups.modern.group import JOINING, MemberAssignment, ModernMember
 from odradek.node.groups.share.group import ShareGroup
+from odradek.node.metadata.amqp_clients import is_amqp, is_gone, rivals_of
 from odradek.proto.kafka.errors import ErrorCode
 
 
@@ -28,6 +34,24 @@ class ShareProtocol(SubscribingProtocol[ShareGroup]):
         if command.only_existing:
             raise GroupError(ErrorCode.GROUP_ID_NOT_FOUND, f"Share group {command.group_id} not found.")
         return self._empty_group(command.group_id, now)
+
+    def _heartbeat(
+        self,
+        group: ShareGroup,
+        command: GroupHeartbeat,
+        prepared: object,
+        token: Token,
+        now: MachineContext,
+        out: Result[object],
+    ) -> None:
+        is_new = command.epoch == JOINING and command.member_id not in group.members
+        rivals = rivals_of(command.member_id, group.members) if is_new and is_amqp(command.member_id) else []
+        if not all(is_gone(now.image, one) for one in rivals):
+            raise GroupError(ErrorCode.UNRELEASED_INSTANCE_ID, f"Queue {group.group_id} is in exclusive use.")
+        super()._heartbeat(group, command, prepared, token, now, out)
+        if rivals:  # they would count again if their node were unfenced
+            gone = [group.members[one] for one in rivals]
+            self.remove(group, gone, RebalanceCause.MEMBER_LEFT, "ended with its node", now, out)
 
     def _response(
         self,
