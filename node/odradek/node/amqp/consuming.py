@@ -163,10 +163,13 @@ async def get_one(
     deadline, found, wait_s = after(_GET_TIMEOUT_S), asyncio.Event(), _GET_S
 
     def on_message(deliveries: list[Delivery]) -> None:
-        deliver(subscription, deliveries[0], ready - 1)
+        deliver(subscription, deliveries[0], counts.ready - 1)
         found.set()
 
-    while not found.is_set() and (ready := (await service.queues.count(queue, is_use=True)).ready):
+    while not found.is_set():
+        counts = await service.queues.count(queue, is_use=True)
+        if counts.ready == counts.backing_off:
+            break
         if after(0) >= deadline:
             raise unavailable(f"the queue '{queue.name}' has messages, but none could be delivered")
         if queue.key not in service.ports.image().amqp_queues:

@@ -201,11 +201,18 @@ class QueueRequests:
     async def count(
         self, queue: AmqpQueueRecord, *, is_use: bool = False, has_left: bool = False
     ) -> ShareCounts:
-        """Count the messages of a queue, after its leader has expired those that are due."""
+        """Count the messages of a queue, after its leader has expired those that are due.
+
+        `ready` includes `backing_off`, because RabbitMQ's clients expect a requeued message there."""
         total = ShareCounts()
         for one in await self._manage(queue, action=ShareAction.DESCRIBE, is_use=is_use, has_left=has_left):
             total.ready += one.counts.ready
-            total.delayed += one.counts.delayed + one.counts.backing_off
+            total.delayed += one.counts.delayed
+            if queue.target_group:
+                total.delayed += one.counts.backing_off
+            else:
+                total.ready += one.counts.backing_off
+                total.backing_off += one.counts.backing_off
             total.archiving += one.counts.archiving
             total.problem = total.problem or one.counts.problem
         return total

@@ -166,7 +166,10 @@ def _view(share: SharePartition, queue: ShareQueue) -> Steps[LogMoment]:
     """Return the log up to the high watermark, after the queue has caught up with its start and with the time."""
     while share.queue is queue:
         view, end, waiting = share.view(), share.partition.replica.high_watermark, queue.open.backing_off
-        queue.end_backoffs(view.wall_ms)
+        if queue.settings.passes_failing:  # only a fetch ends those back-offs
+            waiting = []
+        else:
+            queue.end_backoffs(view.wall_ms)
         if not (share.follow_log_start(view) or (waiting and waiting[0].due_ms <= view.wall_ms)):
             return view._replace(
                 end_offset=end if view.queue_index is None else min(end, view.queue_index.end_offset)
@@ -194,6 +197,10 @@ async def _count(
     if expires and view.queue_index is not None:
         await slices.run(sweep_open(queue, view.queue_index, decided, view.wall_ms))
     states, waiting = list(open_records.counts), open_records.backing_off
+    if queue.settings.passes_failing:
+        due = queue.failing.count_due(view.wall_ms)
+        states[READY] += due
+        states[BACKING_OFF] -= due
     dead, expired = sum(place.count for place in progress.letters), progress.expired
     first_open = open_records.spans[0].first if open_records.spans else -1
     first_ready = min((spans[0].first for spans in _ready(queue)), default=-1)

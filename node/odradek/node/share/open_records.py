@@ -48,6 +48,8 @@ class Span:
     lease: int = NO_LEASE
     leased_until_ms: int = NEVER
     """Monotonic. The lock of a Receive stream also ends then: see `claims`."""
+    blames: int = 0
+    """See `failing`. Only a span of one record has any."""
 
     @property
     def unlock_ms(self) -> int:

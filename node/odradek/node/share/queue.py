@@ -29,6 +29,7 @@ from odradek.node.share.acknowledgements import (
     Acknowledgement,
     ShareError,
 )
+from odradek.node.share.failing import FailingMessages
 from odradek.node.share.open_records import (
     ACQUIRED,
     ARCHIVING,
@@ -105,6 +106,7 @@ class ShareQueue:
         self.progress = progress
         self.settings = settings
         self.open = OpenRecords()
+        self.failing = FailingMessages(self.open, random)
         self.cursors = _LaneCursors(progress)
         self.skipped = Skipped(sweeps=list(zip(progress.sweeps[::2], progress.sweeps[1::2], strict=True)))
         self.has_progressed = False
@@ -211,7 +213,9 @@ class ShareQueue:
         self, member_id: str, most: int, log: LogMoment, risk_max: int = FURTHER_RETRIAL
     ) -> list[Span]:
         """Lock up to `most` records for a member, those of the highest priority first. May raise DiskError."""
-        if self.open.backing_off:
+        if self.open.backing_off and self.settings.passes_failing:
+            self.failing.retry_one(log.wall_ms, log.end_offset, may_begin_round=not self._others_wait(log))
+        elif self.open.backing_off:
             self.end_backoffs(log.wall_ms)
         self.next_ms, self._fruitless_us = NEVER, 0
         free = self.settings.max_locks - self.open.counts[ACQUIRED]
@@ -244,6 +248,20 @@ class ShareQueue:
             if room <= 0:
                 break
         return found
+
+    def _others_wait(self, log: LogMoment) -> bool:
+        """Whether records still wait that did so when the last round of failing messages began."""
+        end, began_ms = self.failing.round_end, self.failing.round_ms
+        if any(ready[0].first < end for ready in self.open.ready.values()):
+            return True
+        if self.open.counts[BACKING_OFF] >= self.settings.max_open // 2:
+            return False  # the failing messages may leave no room to take others
+        if log.queue_index is None:
+            return self.progress.first_offset < end
+        return any(
+            self.cursors[lane].offset < min(lane_end, end) or 0 < self._lane_due_ms.get(lane, 0) <= began_ms
+            for lane, lane_end in log.queue_index.lanes.items()
+        )
 
     def _acquire_in(self, lane: int, member_id: str, most: int, log: LogMoment, found: list[Span]) -> int:
         """Lock up to `most` records of a lane, add their spans to `found`, and return how many they are."""
@@ -418,6 +436,7 @@ class ShareQueue:
             checked.append((one, spans))
         if len(checked) > 1:
             checked.sort(key=lambda pair: pair[0].rank)
+        returned = []
         for one, spans in checked:
             is_partial = spans and (spans[0].first < one.first or spans[-1].end > one.end)
             for span in self.open.isolate(one.first, one.end) if is_partial else spans:
@@ -432,12 +451,16 @@ class ShareQueue:
                 elif one.kind == RELEASE:
                     span.suspicion = 0  # its worker has survived it
                     self._release(span, one.delay_ms, log.wall_ms, one.reason)
+                    if self.settings.passes_failing and span.state == READY:
+                        returned.append(span)
                 elif one.kind == REJECT:
                     self._fail(span, REJECTED, one.reason, log.wall_ms)
                 elif one.kind == PUT_BACK:
                     self._undo(span)
                 else:
                     self.open.remove(span)
+        if returned:
+            self.failing.on_returned(returned, log.wall_ms)
 
     def _check_held(self, member_id: str, one: Acknowledgement, spans: list[Span], is_strict: bool) -> None:
         at, may_have_holes = one.first, one.kind == GAP

@@ -11,6 +11,7 @@ from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.image import MetadataImage, ResourceType
+from odradek.proto.amqp.tables import read_table, value_of
 from odradek.proto.queue_configs import is_queue
 from odradek.proto.routes import Bindings, parse_bindings
 
@@ -35,6 +36,8 @@ class ShareSettings(NamedTuple):
     bindings: Mapping[str, Bindings]
     is_queue: bool
     amqp: AmqpQueueRecord | None = None
+    passes_failing: bool = False
+    """Whether other messages pass one that keeps failing: see `failing`."""
 
 
 def share_settings(config: NodeConfig, image: MetadataImage, group_id: str) -> ShareSettings:
@@ -69,4 +72,11 @@ def share_settings(config: NodeConfig, image: MetadataImage, group_id: str) -> S
         return settings
     # An AMQP consumer may requeue a message without end, and hold as many as it likes.
     max_deliveries = value("odradek.share.max.deliveries") or COUNTED_DELIVERIES_MAX + 1
-    return settings._replace(amqp=amqp, max_deliveries=max_deliveries, max_locks=settings.max_open)
+    # As in RabbitMQ, a classic queue and one with a delivery limit keep their order while a message is retried.
+    is_quorum = value_of(read_table(amqp.arguments).get("x-queue-type")) == "quorum"
+    return settings._replace(
+        amqp=amqp,
+        max_deliveries=max_deliveries,
+        max_locks=settings.max_open,
+        passes_failing=is_quorum and max_deliveries >= COUNTED_DELIVERIES_MAX,
+    )
