@@ -1,0 +1,416 @@
+"""Each call that changes a topic or a group does what its caller meant, or is refused and changes nothing.
+
+A row of `TABLE` has the APIs that it tries, the call, and the outcome for an AMQP queue, for a queue of
+`odradek queue create`, and for the schemas' topic. An outcome is an error, or the changes that the call makes.
+`metadata/guards` has the rules.
+"""
+
+from typing import NamedTuple
+from unittest.mock import MagicMock, patch
+
+import pytest
+from tests.sim.amqp.staged import listening
+from tests.sim.guards import calls
+from tests.sim.guards.calls import GROUP, TOPIC, other_group, other_topic, own
+from tests.sim.guards.clients import RPCS, Clients, Refused
+from tests.sim.guards.targets import DELAY_S, OTHER_TOPIC, AmqpQueue, NativeQueue, SchemasTopic
+from tests.sim.settings.stage import Stage
+
+from odradek.node.api.console.policy import READING
+from odradek.node.api.http import routes
+from odradek.node.api.kafka.table import TABLE as KAFKA_APIS
+from odradek.node.api.registry.routes import ROUTES as REGISTRY_ROUTES
+from odradek.node.groups.commands import DeleteGroup
+from odradek.node.groups.shard import GroupShard
+from odradek.node.metadata.image import ResourceType
+from odradek.proto.schemas.worker import SchemaWorker
+
+
+class Row(NamedTuple):
+    apis: str
+    what: str
+    call: calls.Call
+    amqp: str | dict
+    native: str | dict
+    schemas: str | dict
+
+
+def serves(values):
+    return {"served": " ".join(sorted(values.split()))}
+
+
+def sets(settings):
+    return dict(one.split("=") for one in settings.split())
+
+
+UNTOUCHED = {
+    AmqpQueue: "delayed later waiting",
+    NativeQueue: "delayed later waiting",
+    SchemasTopic: "later stored",
+}
+
+# Changes. A queue serves its waiting and its delayed message and a later one, unless the row says otherwise.
+SAME = {}
+ADDED = serves("waiting delayed later new")
+TAKEN = serves("delayed later")
+EMPTIED = serves("later")
+NO_QUEUE = {"served": "no queue", "group": None}
+TOPIC_GONE = {"partitions": None, "served": ""}
+AMQP_GONE = TOPIC_GONE | NO_QUEUE
+MARKED = NO_QUEUE | sets("odradek.share.deleting=true")
+NO_CONFIGS = NO_QUEUE | dict.fromkeys(
+    (
+        "errors.deadletterqueue.copy.record.enable",
+        "errors.deadletterqueue.topic.name",
+        "odradek.share.backoff.ms",
+        "share.auto.offset.reset",
+        "share.isolation.level",
+    )
+)
+DEFAULT_TIMES = dict.fromkeys(("message.timestamp.after.max.ms", "message.timestamp.before.max.ms"))
+CLASSIC = {"group": "classic"}
+SHARE = {"group": "share"}
+SECOND = {"other_group": "share"}
+
+# Errors.
+CONFIG = "INVALID_CONFIG"
+EXISTS = "TOPIC_ALREADY_EXISTS"
+GENERATION = "ILLEGAL_GENERATION"
+INTERNAL = "INVALID_TOPIC_EXCEPTION"
+INVALID = "INVALID_REQUEST"
+NO_GROUP = "GROUP_ID_NOT_FOUND"
+NO_MEMBER = "UNKNOWN_MEMBER_ID"
+NO_MESSAGE = "RESOURCE_NOT_FOUND"
+NO_SUBJECT = "40401"
+NOT_NEEDED = "ELECTION_NOT_NEEDED"
+POLICY = "POLICY_VIOLATION"
+PROTOCOL = "INCONSISTENT_GROUP_PROTOCOL"
+UNFETCHABLE = "UNKNOWN_SERVER_ERROR"
+"""With a message. Java's share consumer logs this error, and would throw for another that it does not know."""
+
+TXN = "INIT_PRODUCER_ID, ADD_PARTITIONS_TO_TXN, PRODUCE"
+ALTER = "INCREMENTAL_ALTER_CONFIGS"
+RETENTION = "retention.ms=1 segment.ms=1"
+QUEUE_ONLY = "odradek.queue.enable=true"
+
+# fmt: off
+TABLE = (
+    # Kafka: records and transactions
+    Row("PRODUCE", "plain", calls.produce,                                      ADDED, ADDED, INTERNAL),
+    Row("PRODUCE", "idempotent, twice", calls.produce_idempotently,             ADDED, ADDED, INTERNAL),
+    Row(f"{TXN}, END_TXN", "commit", calls.commit_transaction,                  ADDED, ADDED, INTERNAL),
+    Row("END_TXN", "abort", calls.abort_transaction,                            SAME, SAME, INTERNAL),
+    Row("END_TXN", "without records", calls.commit_empty_transaction,           SAME, SAME, SAME),
+    Row("PRODUCE", "until the timeout", calls.leave_transaction_open,           SAME, SAME, INTERNAL),
+    Row("WRITE_TXN_MARKERS", "abort", calls.abort_by_marker,                    SAME, SAME, INTERNAL),
+    Row("WRITE_TXN_MARKERS", "no transaction", calls.write_stray_marker,        SAME, SAME, SAME),
+    Row("DELETE_RECORDS", "", calls.delete_records,                             TAKEN, TAKEN, INTERNAL),
+    # Kafka: topics
+    Row("CREATE_TOPICS", "", calls.create_topic,                                EXISTS, EXISTS, INTERNAL),
+    Row("DELETE_TOPICS", "by name", calls.delete_topic_by_name,                 AMQP_GONE, TOPIC_GONE, INTERNAL),
+    Row("DELETE_TOPICS", "by id", calls.delete_topic_by_id,                     AMQP_GONE, TOPIC_GONE, INTERNAL),
+    Row("CREATE_PARTITIONS", "", calls.create_partitions,           "INVALID_PARTITIONS", {"partitions": 2}, INTERNAL),
+    Row("ALTER_PARTITION_REASSIGNMENTS", "", calls.move_partition,              SAME, SAME, SAME),
+    Row("ALTER_REPLICA_LOG_DIRS", "", calls.move_to_log_dir,                    SAME, SAME, SAME),
+    Row("ELECT_LEADERS", "unclean", calls.elect_unclean_leader,                 NOT_NEEDED, NOT_NEEDED, NOT_NEEDED),
+    # Kafka: configs of the topic
+    Row(ALTER, "compaction", calls.alter(TOPIC, "cleanup.policy=compact"),      CONFIG, CONFIG, CONFIG),
+    Row(ALTER, "retention.ms", calls.alter(TOPIC, RETENTION),                   CONFIG, sets(RETENTION), CONFIG),
+    Row(ALTER, "retention.bytes", calls.alter(TOPIC, "retention.bytes=1000000"),
+                                                                    CONFIG, sets("retention.bytes=1000000"), CONFIG),
+    Row(ALTER, "default retention", calls.alter(TOPIC, "retention.bytes"),      CONFIG, SAME, CONFIG),
+    Row(ALTER, "no queue", calls.alter(TOPIC, "odradek.queue.enable=false"),    CONFIG, CONFIG, CONFIG),
+    Row(ALTER, "restore", calls.alter(TOPIC, "internal.restore.id=any"),        CONFIG, CONFIG, CONFIG),
+    Row(ALTER, "unfinished", calls.alter(TOPIC, "odradek.queue.keep.unfinished=false"),
+            sets("odradek.queue.keep.unfinished=false"), sets("odradek.queue.keep.unfinished=false"), CONFIG),
+    Row(ALTER, "timestamps", calls.alter(TOPIC, "message.timestamp.type=LogAppendTime"),
+            sets("message.timestamp.type=LogAppendTime"), sets("message.timestamp.type=LogAppendTime"), SAME),
+    Row("ALTER_CONFIGS", "topic", calls.replace(TOPIC, "segment.ms=1"),         CONFIG, CONFIG, CONFIG),
+    Row("ALTER_CONFIGS", "topic of a queue", calls.replace(TOPIC, QUEUE_ONLY),  CONFIG, DEFAULT_TIMES, CONFIG),
+    Row("ALTER_CONFIGS", "whole topic", calls.write_back(TOPIC, "segment.ms=1"),
+                                                                    sets("segment.ms=1"), sets("segment.ms=1"), CONFIG),
+    # Kafka: configs of the group
+    Row(ALTER, "bindings", calls.alter(GROUP, "odradek.share.bindings=other:a"),
+            CONFIG, sets("odradek.share.bindings=other:a"), sets("odradek.share.bindings=other:a")),
+    Row(ALTER, "dead letters", calls.alter(GROUP, "errors.deadletterqueue.topic.name=dlq.b"),
+            CONFIG, sets("errors.deadletterqueue.topic.name=dlq.b"), sets("errors.deadletterqueue.topic.name=dlq.b")),
+    Row(ALTER, "start", calls.alter(GROUP, "share.auto.offset.reset=latest"),
+            CONFIG, sets("share.auto.offset.reset=latest"), sets("share.auto.offset.reset=latest")),
+    Row(ALTER, "Kafka's limit", calls.alter(GROUP, "share.delivery.count.limit=2"),
+            CONFIG, sets("share.delivery.count.limit=2"), sets("share.delivery.count.limit=2")),
+    Row(ALTER, "locks", calls.alter(GROUP, "share.partition.max.record.locks=100"),
+            CONFIG, sets("share.partition.max.record.locks=100"), sets("share.partition.max.record.locks=100")),
+    Row(ALTER, "own limit", calls.alter(GROUP, "odradek.share.max.deliveries=2"),
+            *[sets("odradek.share.max.deliveries=2")] * 3),
+    Row("ALTER_CONFIGS", "group", calls.replace(GROUP, "share.session.timeout.ms=50000"),
+                                                                CONFIG, CONFIG, sets("share.session.timeout.ms=50000")),
+    Row("ALTER_CONFIGS", "nothing", calls.replace(GROUP, ""),                   CONFIG, CONFIG, SAME),
+    Row("ALTER_CONFIGS", "whole group", calls.write_back(GROUP, "share.session.timeout.ms=50000"),
+            *[sets("share.session.timeout.ms=50000")] * 3),
+    # Kafka: defaults of the cluster
+    Row(ALTER, "default time", calls.set_defaults("log.retention.ms=1 log.roll.ms=1"),      SAME, SAME, SAME),
+    Row(ALTER, "default size", calls.set_defaults("log.retention.bytes=1 log.roll.ms=1"),   SAME, EMPTIED, SAME),
+    Row(ALTER, "default compaction", calls.set_defaults("log.cleanup.policy=compact"),      INVALID, INVALID, INVALID),
+    Row(ALTER, "default compression", calls.set_defaults("compression.type=gzip"),          SAME, SAME, SAME),
+    # Kafka: groups
+    Row("DELETE_GROUPS", "", calls.delete_group,                                POLICY, MARKED, NO_GROUP),
+    Row("OFFSET_COMMIT", "", calls.commit_offset,                               NO_GROUP, NO_GROUP, CLASSIC),
+    Row("ADD_OFFSETS_TO_TXN, TXN_OFFSET_COMMIT", "", calls.commit_offset_in_transaction,
+                                                                                GENERATION, GENERATION, CLASSIC),
+    Row("OFFSET_DELETE", "", calls.delete_offset,                               NO_GROUP, NO_GROUP, NO_GROUP),
+    Row("JOIN_GROUP", "", calls.join_group,                                     PROTOCOL, PROTOCOL, CLASSIC),
+    Row("SYNC_GROUP", "", calls.sync_group,                                     NO_MEMBER, NO_MEMBER, NO_MEMBER),
+    Row("HEARTBEAT", "", calls.heartbeat,                                       NO_MEMBER, NO_MEMBER, NO_MEMBER),
+    Row("LEAVE_GROUP", "", calls.leave_group,                                   NO_MEMBER, NO_MEMBER, NO_MEMBER),
+    Row("CONSUMER_GROUP_HEARTBEAT", "", calls.join_as_consumer,             NO_GROUP, NO_GROUP, {"group": "consumer"}),
+    Row("STREAMS_GROUP_HEARTBEAT", "", calls.join_as_streams,               NO_GROUP, NO_GROUP, {"group": "streams"}),
+    # Kafka: share groups
+    Row("SHARE_GROUP_HEARTBEAT", "own", calls.subscribe(own),                   SAME, SAME, SHARE),
+    Row("SHARE_GROUP_HEARTBEAT", "other group", calls.subscribe(other_group),   INVALID, SECOND, SECOND),
+    Row("SHARE_GROUP_HEARTBEAT", "other topic", calls.subscribe(other_topic),   INVALID, SAME, SHARE),
+    Row("SHARE_FETCH, SHARE_ACKNOWLEDGE", "own", calls.fetch_and_accept(own),   TAKEN, TAKEN, SHARE),
+    Row("SHARE_FETCH", "other topic", calls.fetch_and_accept(other_topic),      UNFETCHABLE, SAME, SHARE),
+    Row("ALTER_SHARE_GROUP_OFFSETS", "end", calls.reset_share_offset(own, 3),   POLICY, EMPTIED, SHARE),
+    Row("ALTER_SHARE_GROUP_OFFSETS", "start", calls.reset_share_offset(own, 0),
+                                                            POLICY, serves("finished waiting delayed later"), SHARE),
+    Row("ALTER_SHARE_GROUP_OFFSETS", "other group", calls.reset_share_offset(other_group, 0), INVALID, SECOND, SECOND),
+    Row("ALTER_SHARE_GROUP_OFFSETS", "other topic", calls.reset_share_offset(other_topic, 0), INVALID, SAME, SHARE),
+    Row("DELETE_SHARE_GROUP_OFFSETS", "", calls.delete_share_offsets,       POLICY, {"served": "no topic"}, NO_GROUP),
+    # gRPC: records and transactions
+    Row("Publish", "", calls.publish,                                           ADDED, ADDED, INTERNAL),
+    Row("PublishStream", "", calls.publish_stream,                              ADDED, ADDED, INTERNAL),
+    Row("Produce", "", calls.produce_batch,                                     ADDED, ADDED, INTERNAL),
+    Row("Consume", "", calls.consume,                                           PROTOCOL, PROTOCOL, CLASSIC),
+    Row("InitTransactions, CommitTransaction", "", calls.end_transaction("CommitTransaction"), ADDED, ADDED, INTERNAL),
+    Row("AbortTransaction", "", calls.end_transaction("AbortTransaction"),      SAME, SAME, INTERNAL),
+    Row("TerminateTransaction", "", calls.terminate_transaction,                SAME, SAME, INTERNAL),
+    Row("SendOffsets", "", calls.send_offsets,                                  GENERATION, GENERATION, CLASSIC),
+    # gRPC: topics, configs and groups
+    Row("CreateTopic", "", calls.rpc("CreateTopic", lambda it: {"name": it.topic}),         EXISTS, EXISTS, INTERNAL),
+    Row("DeleteTopic", "", calls.rpc("DeleteTopic", lambda it: {"name": it.topic}),   AMQP_GONE, TOPIC_GONE, INTERNAL),
+    Row("CreatePartitions", "", calls.rpc("CreatePartitions", lambda it: {"topic": it.topic, "partition_count": 2}),
+                                                                    "INVALID_PARTITIONS", {"partitions": 2}, INTERNAL),
+    Row("DeleteRecords", "", calls.trim,                                        TAKEN, TAKEN, INTERNAL),
+    Row("AlterReassignments", "", calls.alter_reassignments,                    SAME, SAME, SAME),
+    Row("ElectLeaders", "", calls.elect_leaders,                                NOT_NEEDED, NOT_NEEDED, NOT_NEEDED),
+    Row("UpdateConfigs", "topic", calls.update_config(TOPIC, "retention.ms", "1"),
+                                                                                CONFIG, sets("retention.ms=1"), CONFIG),
+    Row("UpdateConfigs", "group", calls.update_config(GROUP, "odradek.share.bindings", "other:a"),
+            CONFIG, sets("odradek.share.bindings=other:a"), sets("odradek.share.bindings=other:a")),
+    Row("DeleteGroup", "", calls.rpc("DeleteGroup", lambda it: {"group_id": it.group}), INVALID, NO_CONFIGS, NO_GROUP),
+    Row("SetGroupOffsets", "", calls.set_group_offsets,                         INVALID, INVALID, CLASSIC),
+    Row("DeleteGroupOffsets", "", calls.delete_group_offsets,                   NO_GROUP, NO_GROUP, NO_GROUP),
+    Row("RemoveGroupMember", "", calls.rpc("RemoveGroupMember", lambda it: {"group_id": it.group, "member_id": "m"}),
+                                                                                NO_MEMBER, NO_MEMBER, NO_MEMBER),
+    # gRPC: queues
+    Row("CreateQueue", "own", calls.create_queue(own, max_deliveries=2),
+            sets("odradek.share.max.deliveries=2"), sets("odradek.share.max.deliveries=2"), CONFIG),
+    Row("CreateQueue", "other group", calls.create_queue(other_group),          INVALID, SECOND, CONFIG),
+    Row("CreateQueue", "dead letters", calls.create_queue(own, dead_letter_topic="dlq.all"), INVALID, SAME, CONFIG),
+    Row("BindQueue", "", calls.of_queue("BindQueue", add=["a"], validate_only=True),        INVALID, SAME, NO_GROUP),
+    Row("Receive", "other group", calls.receive(other_group),                   INVALID, SECOND, SECOND),
+    Row("Receive", "other topic", calls.receive(other_topic),                   INVALID, SAME, SHARE),
+    Row("PurgeQueue", "", calls.of_queue("PurgeQueue"),                         EMPTIED, EMPTIED, NO_GROUP),
+    Row("RedriveQueue", "", calls.of_queue("RedriveQueue"),                     SAME, SAME, NO_GROUP),
+    Row("CancelMessage", "", calls.of_message("CancelMessage", 1),              TAKEN, TAKEN, NO_GROUP),
+    Row("RedriveMessage", "finished", calls.of_message("RedriveMessage", 0),    NO_MESSAGE, NO_MESSAGE, NO_GROUP),
+    Row("DropMessage", "waiting", calls.of_message("DropMessage", 1),           NO_MESSAGE, NO_MESSAGE, NO_GROUP),
+    # gRPC: restores and migrations
+    Row("RestoreRecords", "", calls.restore_records,                            POLICY, POLICY, POLICY),
+    Row("RestoreGroup", "consumers", calls.restore_consumer_group,              NO_GROUP, NO_GROUP, CLASSIC),
+    Row("RestoreGroup", "migration", calls.migrate_share_group,                 POLICY, POLICY, POLICY),
+    Row("RestoreSettings", "", calls.restore_settings,                          CONFIG, CONFIG, CONFIG),
+    Row("RestoreQueueNotes", "", calls.restore_end_of_queue,                    SAME, SAME, SAME),
+    Row("RestoreAmqp", "", calls.restore_amqp_queue,                            POLICY, INVALID, INVALID),
+    # HTTP: the console calls the methods of gRPC
+    Row("POST /odradek.v1.METHOD", "group", calls.post("GroupService/DeleteGroup", lambda it: {"groupId": it.group}),
+                                                                                INVALID, NO_CONFIGS, NO_GROUP),
+    Row("POST /odradek.v1.METHOD", "topic", calls.post("TopicService/DeleteTopic", lambda it: {"name": it.topic}),
+                                                                                AMQP_GONE, TOPIC_GONE, INTERNAL),
+    # HTTP: the schema registry
+    Row("POST /subjects/SUBJECT/versions, PUT /config/SUBJECT?, DELETE /config/SUBJECT?", "", calls.register_schema,
+                                                                                SAME, SAME, serves("stored new later")),
+    Row("PUT /mode/SUBJECT?, DELETE /mode/SUBJECT?", "", calls.change_mode,     SAME, SAME, SAME),
+    Row("DELETE /subjects/SUBJECT", "", calls.delete_subject,                   NO_SUBJECT, NO_SUBJECT, EMPTIED),
+    Row("DELETE /subjects/SUBJECT/versions/VERSION", "", calls.delete_version,  NO_SUBJECT, NO_SUBJECT, EMPTIED),
+)
+# fmt: on
+
+ONLY_READ = """
+    API_VERSIONS CONSUMER_GROUP_DESCRIBE DESCRIBE_ACLS DESCRIBE_CLIENT_QUOTAS DESCRIBE_CLUSTER DESCRIBE_CONFIGS
+    DESCRIBE_DELEGATION_TOKEN DESCRIBE_GROUPS DESCRIBE_LOG_DIRS DESCRIBE_PRODUCERS DESCRIBE_QUORUM
+    DESCRIBE_SHARE_GROUP_OFFSETS DESCRIBE_TOPIC_PARTITIONS DESCRIBE_TRANSACTIONS DESCRIBE_USER_SCRAM_CREDENTIALS FETCH
+    FIND_COORDINATOR LIST_CONFIG_RESOURCES LIST_GROUPS LIST_OFFSETS LIST_PARTITION_REASSIGNMENTS LIST_TRANSACTIONS
+    OFFSET_FETCH OFFSET_FOR_LEADER_EPOCH SHARE_GROUP_DESCRIBE STREAMS_GROUP_DESCRIBE
+    GetSnapshot ListTokens
+    /console/decode /console/findings /console/session /console/settings
+"""
+"""So do the gRPC methods in the console's `READING`, the routes for GET, and `ONLY_READ_SCHEMAS`."""
+ONLY_READ_SCHEMAS = {"POST /subjects/SUBJECT", "POST /compatibility/subjects/SUBJECT/versions/VERSION?"}
+CHANGE_NO_TOPIC_OR_GROUP = """
+    ADD_RAFT_VOTER ALTER_CLIENT_QUOTAS ALTER_USER_SCRAM_CREDENTIALS CREATE_ACLS CREATE_DELEGATION_TOKEN DELETE_ACLS
+    EXPIRE_DELEGATION_TOKEN GET_TELEMETRY_SUBSCRIPTIONS PUSH_TELEMETRY REMOVE_RAFT_VOTER RENEW_DELEGATION_TOKEN
+    RETIRE_NODE SASL_AUTHENTICATE SASL_HANDSHAKE UNREGISTER_BROKER UNREGISTER_CONTROLLER UPDATE_FEATURES
+    AddVoter CreateAcls CreateToken DeleteAcls DeleteToken DeleteUser DisconnectUser InitProducerId RemoveVoter
+    RenewToken ReserveProducerIds RestoreUsers RetireNode SetMigrationNotes SetUser UnregisterController UnregisterNode
+    UpdateQuotas UpgradeFeatures
+    /console/login /console/logout
+"""
+ONLY_CREATE_MISSING_TOPICS = "METADATA"
+ONLY_OF_NODES = """
+    ALLOCATE_PRODUCER_IDS ALTER_PARTITION ANSWER_CONTROLLER APPEND_RESTORED ASSIGN_REPLICAS_TO_DIRS AWAIT_METADATA
+    BROKER_HEARTBEAT BROKER_REGISTRATION CHANGE_AMQP CLOSE_CONNECTIONS ENVELOPE EXPORT_SHARD FIND_QUORUM
+    MANAGE_SHARE_PARTITION POLL_CONTROLLER READ_INDEX REPORT_OFFSETS REPORT_TRAFFIC RESTORE_METADATA
+    RESTORE_SHARE_GROUP UPDATE_RAFT_VOTER UPDATE_SHARE_STATE
+"""
+SETTINGS = {
+    "odradek.http.api": "read-write",
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms": 1000,
+}
+
+
+async def _parse_here(worker, function, *arguments):
+    return function(*arguments)
+
+
+def _clients_of(stage):
+    # The registry's child process cannot run in virtual time.
+    with patch.object(SchemaWorker, "run", _parse_here), listening(stage):
+        stage.create(OTHER_TOPIC)
+        yield Clients(stage)
+
+
+@pytest.fixture(scope="module")
+def clients():
+    yield from _clients_of(Stage(SETTINGS))
+
+
+@pytest.fixture(scope="module")
+def clients_of_cluster():
+    """Two brokers, which pass the requests for groups on to a node that is only a controller."""
+    yield from _clients_of(Stage(SETTINGS, brokers=2))
+
+
+def error_of(row, target):
+    try:
+        row.call(target)
+    except Refused as refusal:
+        return refusal.reason
+    return None
+
+
+def check(clients, row):
+    outcomes = {AmqpQueue: row.amqp, NativeQueue: row.native, SchemasTopic: row.schemas}
+    targets = [kind(clients) for kind in outcomes]
+    before = [target.metadata() | {"served": UNTOUCHED[type(target)]} for target in targets]
+    clients.used.clear()
+    errors = [error_of(row, target) for target in targets]
+    used = set(clients.used)
+    for target in targets:
+        target.add_later()
+    clients.stage.wait(DELAY_S)
+    after = [target.metadata() | {"served": target.served()} for target in targets]
+    defaults = clients.node.image.config(ResourceType.BROKER, "")
+    clients.stage.configure("BROKER", "", dict.fromkeys(defaults))
+    for target in targets:
+        target.remove()
+
+    found = [_outcome(*each) for each in zip(errors, before, after, strict=True)]
+    assert found == list(outcomes.values()), found
+    assert used >= set(row.apis.split(", "))
+
+
+def _outcome(error, before, after):
+    """Return the error or the changes, or both if a refused call has made some. Configs go with their topic."""
+    names = {*before, *after} if after["partitions"] else after
+    changes = {name: after.get(name) for name in names if before.get(name) != after.get(name)}
+    return (error, changes) if error and changes else error or changes
+
+
+def rows(*apis):
+    """Run a test for the rows of these APIs, or for all. `make test` runs only those that delete a group."""
+    chosen = []
+    for row in TABLE:
+        api = row.apis.rpartition(", ")[2]
+        if not apis or api in apis:
+            marks = () if api in ("DELETE_GROUPS", "DeleteGroup") else pytest.mark.ci
+            chosen.append(pytest.param(row, id=f"{api} {row.what}".strip(), marks=marks))
+    return pytest.mark.parametrize("row", chosen)
+
+
+@rows()
+def test_a_call_does_what_was_meant_or_is_refused(clients, row):
+    check(clients, row)
+
+
+@rows(
+    "DELETE_GROUPS",
+    "DeleteGroup",
+    "DELETE_SHARE_GROUP_OFFSETS",
+    "ALTER_PARTITION_REASSIGNMENTS",
+    "DeleteTopic",
+)
+def test_a_forwarded_call_has_the_same_outcome(clients_of_cluster, row):
+    check(clients_of_cluster, row)
+
+
+@rows(
+    "OFFSET_COMMIT", "TXN_OFFSET_COMMIT", "JOIN_GROUP", "CONSUMER_GROUP_HEARTBEAT", "STREAMS_GROUP_HEARTBEAT"
+)
+def test_no_other_group_takes_the_name_of_an_amqp_queue_that_has_no_group_yet(clients, row):
+    target = AmqpQueue(clients)
+
+    async def lose_group():
+        command = DeleteGroup(target.group)
+        await clients.node.coordinators.write(
+            GroupShard, target.group, GroupShard.delete_group, command
+        ).wait()
+
+    clients.run(lose_group())
+    assert error_of(row, target) == row.amqp
+    assert target.metadata()["group"] is None
+    target.remove()
+
+
+def test_another_share_group_cannot_fetch_from_an_amqp_queue(clients):
+    target = AmqpQueue(clients)
+    with pytest.raises(Refused, match="bind a second AMQP queue"):
+        calls.fetch_and_accept(other_group)(target)
+    target.remove()
+
+
+def test_only_the_guarded_items_of_a_request_fail(clients):
+    amqp = AmqpQueue(clients)
+    native = NativeQueue(clients)
+    refused, deleted = clients.stage.ask("DELETE_GROUPS", groups_names=[amqp.group, native.group]).results
+    assert "use `odradek queue delete`" in refused.error_message
+    assert not deleted.error_code
+    topics = [{"topic_name": one.topic, "partitions": [{"start_offset": 0}]} for one in (amqp, native)]
+    response = clients.stage.ask("ALTER_SHARE_GROUP_OFFSETS", group_id=amqp.other_group, topics=topics)
+    assert [bool(one.partitions[0].error_code) for one in response.responses] == [True, False]
+    amqp.remove()
+    native.remove()
+
+
+def test_a_new_queue_does_not_inherit_the_bindings_of_one_that_kafka_deleted(clients):
+    target = NativeQueue(clients)
+    clients.grpc("BindQueue", queue=target.group, add=["old"])
+    calls.delete_group(target)
+    clients.grpc("CreateQueue", queue=target.group, dead_letter_topic="dlq.all")
+    target.add_later()
+    assert target.served() == "later"
+    target.remove()
+
+
+def test_every_api_has_a_row_or_needs_none(clients):
+    kafka = {api.key.name for api in KAFKA_APIS}
+    grpc = RPCS.keys() - {name.partition("/")[2] for name in READING}
+    registry = {f"{verb} /{path}" for verb, path, _, _ in REGISTRY_ROUTES if verb != "GET"}
+    console = {"POST /odradek.v1.METHOD", *clients.console._actions}
+    with patch.object(routes, "Scrapes"):
+        app = routes.create_app(MagicMock())
+    monitoring = {route.path for route in app.routes if route.methods != {"GET", "HEAD"}}
+    tried = {api for row in TABLE for api in row.apis.split(", ")}
+    listed = f"{ONLY_READ} {CHANGE_NO_TOPIC_OR_GROUP} {ONLY_CREATE_MISSING_TOPICS} {ONLY_OF_NODES}".split()
+    assert kafka | grpc | registry | console | monitoring == tried | {*listed} | ONLY_READ_SCHEMAS
+    assert {api.key.name for api in KAFKA_APIS if api.is_inter_broker} == {*ONLY_OF_NODES.split()}
