@@ -68,6 +68,7 @@ def test_the_command_shows_purges_and_deletes_a_queue(broker, client, odradek):
     properties = 'amqp.properties: {"headers": {"args": [1, null], "task": "add"}, "priority": 2}'
     assert properties in odradek("queue peek amqp-shop.jobs --full")
     assert "amqp" not in odradek("doctor --watch 0", exits.PARTLY), "it only warns of the open authorizer"
+    assert "may hold messages" in odradek("group list")
     assert "1 purged" in odradek("queue purge amqp-shop.jobs")
     client.call(1, "Basic.Consume", queue="jobs")
     assert "with its messages and bindings" in odradek("queue delete amqp-shop.jobs")

@@ -140,8 +140,12 @@ def elect_unclean_leader(target: Target) -> None:
     target.clients.kafka("ELECT_LEADERS", election_type=1, topic_partitions=partitions)
 
 
+def _name_of(target: Target, kind: ResourceType) -> str:
+    return {TOPIC: target.topic, GROUP: target.group, ResourceType.BROKER: ""}[kind]
+
+
 def _alter(target: Target, api: str, kind: ResourceType, configs: list[dict[str, Any]]) -> None:
-    name = {TOPIC: target.topic, GROUP: target.group, ResourceType.BROKER: ""}[kind]
+    name = _name_of(target, kind)
     target.clients.kafka(api, resources=[{"resource_type": kind, "resource_name": name, "configs": configs}])
 
 
@@ -166,8 +170,8 @@ def write_back(kind: ResourceType, settings: str) -> Call:
     """Change configs as a careful user of AlterConfigs does, who names the present ones too."""
 
     def call(target: Target) -> None:
-        own = target.clients.node.image.config(kind, target.topic if kind == TOPIC else target.group)
-        kept = [{"name": name, "value": value} for name, value in own.items()]
+        present = target.clients.node.image.config(kind, _name_of(target, kind))
+        kept = [{"name": name, "value": value} for name, value in present.items()]
         _alter(target, "ALTER_CONFIGS", kind, kept + _entries(settings))
 
     return call
@@ -382,7 +386,7 @@ def update_config(kind: ResourceType, name: str, value: str) -> Call:
     def call(target: Target) -> None:
         resource = {
             "type": f"CONFIG_RESOURCE_TYPE_{kind.name}",
-            "name": target.topic if kind == TOPIC else target.group,
+            "name": _name_of(target, kind),
         }
         change = {"name": name, "operation": config_pb.CONFIG_OPERATION_SET, "value": value}
         target.clients.grpc("UpdateConfigs", resource=resource, changes=[change])
@@ -423,6 +427,12 @@ def restore_records(target: Target) -> None:
 
 def restore_consumer_group(target: Target) -> None:
     group = {"group_id": target.group, "partitions": [_partition(target, offset=3)]}
+    target.clients.grpc("RestoreGroup", group=group)
+
+
+def restore_share_group(target: Target) -> None:
+    saved = {one.group_id: one for one in target.clients.grpc("GetSnapshot").snapshot.groups}
+    group = saved.get(target.group, {"group_id": target.group, "is_share_group": True})
     target.clients.grpc("RestoreGroup", group=group)
 
 

@@ -218,6 +218,7 @@ TABLE = (
     # gRPC: restores and migrations
     Row("RestoreRecords", "", calls.restore_records,                            POLICY, POLICY, POLICY),
     Row("RestoreGroup", "consumers", calls.restore_consumer_group,              NO_GROUP, NO_GROUP, CLASSIC),
+    Row("RestoreGroup", "own state", calls.restore_share_group,                 SAME, SAME, SHARE),
     Row("RestoreGroup", "migration", calls.migrate_share_group,                 POLICY, POLICY, POLICY),
     Row("RestoreSettings", "", calls.restore_settings,                          CONFIG, CONFIG, CONFIG),
     Row("RestoreQueueNotes", "", calls.restore_end_of_queue,                    SAME, SAME, SAME),

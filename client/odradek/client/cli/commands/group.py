@@ -194,6 +194,8 @@ async def _list(options: argparse.Namespace) -> int:
             report(error)
             code = exits.PARTLY
     show_rows(options, rows, ("group", "state", "protocol_type", "coordinator", "type"))
+    if options.output == "table" and any(row["type"] == "share" and row["state"] == "empty" for row in rows):
+        complain("note: an empty share group is a queue that may hold messages: see `odradek queue list`")
     return code
 
 

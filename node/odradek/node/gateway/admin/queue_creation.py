@@ -72,6 +72,8 @@ async def create_queue(call: ClientCall, request: pb.CreateQueueRequest) -> pb.C
     call.require("CreateQueue", Operation.READ, topic)
     if refusal := guards.share_subscription(call.ports.image(), name, topic):
         raise CallError(*refusal, field="topic")
+    if is_new and guards.is_reserved_for_share_group(call.ports.image(), name):
+        raise _invalid(f"'{name}' is an AMQP queue whose declaration has not ended: declare it again")
     if is_new:
         await finish_deletion(call, name)
     named = _named_configs(call, request, topic)

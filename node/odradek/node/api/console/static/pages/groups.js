@@ -13,10 +13,17 @@ import { Table } from "../ui/table.js";
 export const isShare = (group) => group.type === "GROUP_TYPE_SHARE";
 export const typeOf = (group) =>
   group.type === "GROUP_TYPE_UNSPECIFIED" ? "classic" : words(group.type, "GROUP_TYPE_");
-const stateOf = (group) => words(group.state, "GROUP_STATE_");
+
+/** An empty share group is a queue, which may hold messages. */
+function stateOf(group) {
+  const state = words(group.state, "GROUP_STATE_");
+  return isShare(group) && state === "empty" ? "queue without workers" : state;
+}
+
+const TONES = { stable: "good", empty: "", dead: "", "queue without workers": "" };
 
 export const GroupState = ({ group }) =>
-  html`<${Badge} tone=${{ stable: "good", empty: "", dead: "" }[stateOf(group)] ?? "warning"}>${stateOf(group)}<//>`;
+  html`<${Badge} tone=${TONES[stateOf(group)] ?? "warning"}>${stateOf(group)}<//>`;
 
 /** Returns the groups with their `memberCount` and `lag`. All have them, so that the table can sort by them. */
 async function loadGroups(topic, { signal, show }) {
