@@ -163,7 +163,7 @@ async def alter(
     await node.current()  # a client may have created the topic just now
     response, group_id = AlterShareGroupOffsetsResponse(), request.group_id
     offsets = await run(_checked_offsets(request, response, node.image))
-    if not offsets and await run(with_errors(response, _GUARDED)):
+    if not offsets and bool(await run(with_errors(response, _GUARDED))):
         return response  # without creating the group
     try:
         states = await _states(node, context, request, version, may_have_members=request.only_missing)
