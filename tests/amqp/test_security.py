@@ -159,32 +159,8 @@ def test_two_acls_give_a_virtual_host_and_no_way_out_of_it(node):
 
 
 @pytest.mark.ci
-def test_dead_letters_need_the_permission_of_the_queues_declarer(node):
-    node.odradek("acl add writer --operation all --topic amqp.mine --group amqp.mine")
-    with node.amqp("root") as root, node.amqp("writer") as client:
-        root.call(1, "Queue.Declare", queue="payments")
-        letters = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "payments", "x-message-ttl": 1}
-        assert refused(client, 2, "Queue.Declare", queue="mine", arguments=letters) == 403
-        node.odradek("acl add writer --operation write --topic amqp.payments")
-        client.call(1, "Queue.Declare", queue="mine", arguments=letters)
-        root.call(1, "Queue.Declare", queue="mine", arguments=letters)
-        node.odradek("acl delete writer --operation write --topic amqp.payments")
-        client.publish(1, "", "mine", b"purged")
-        wait_until(lambda: "lacks WRITE" in node.odradek("queue describe amqp.mine") + node.log_tail())
-        assert refused(root, 2, "Queue.Delete", queue="mine", if_empty=True) == 406
-        assert root.call(1, "Queue.Purge", queue="mine")["message_count"] == 0
-        node.odradek("queue purge amqp.mine --dead --yes")
-        root.call(1, "Basic.Consume", queue="payments")
-        root.publish(1, "", "mine", b"of the successor")
-        assert not root.has_input(1)
-        root.call(1, "Queue.Declare", queue="mine", arguments=letters)
-        assert root.expect(1, "Basic.Deliver").body == b"of the successor"
-
-
-@pytest.mark.ci
-def test_nobody_takes_over_letters_that_can_go_to_any_queue(node):
-    acl = "writer --operation all --topic amqp-any.mine"
-    node.odradek(f"acl add {acl}")
+def test_a_dead_letter_that_may_not_reach_its_queue_waits_for_the_operator(node):
+    node.odradek("acl add writer --operation all --topic amqp-any.mine")
     with node.amqp("root", "any") as root, node.amqp("writer", "any") as client:
         root.call(1, "Queue.Declare", queue="payments")
         root.call(1, "Basic.Consume", queue="payments")
@@ -192,10 +168,14 @@ def test_nobody_takes_over_letters_that_can_go_to_any_queue(node):
         client.call(1, "Queue.Declare", queue="mine", arguments=letters)
         client.call(1, "Exchange.Declare", exchange="mine", exchange_type="fanout")
         client.call(1, "Queue.Bind", queue="mine", exchange="mine")
-        client.publish(1, "mine", "payments", b"pay me")
-        node.odradek(f"acl delete {acl}")
-        root.call(1, "Queue.Declare", queue="mine", arguments=letters)
-        assert not root.has_input(3)
+        client.publish(1, "mine", "payments", b"purged")
+        wait_until(lambda: "lacks WRITE" in node.odradek("queue describe amqp-any.mine"))
+        assert refused(root, 2, "Queue.Delete", queue="mine", if_empty=True) == 406
+        assert root.call(1, "Queue.Purge", queue="mine")["message_count"] == 0
+        node.odradek("queue purge amqp-any.mine --dead --yes")
+        client.publish(1, "mine", "payments", b"permitted later")
+        node.odradek("acl add writer --operation write --topic amqp-any.payments")
+        assert root.expect(1, "Basic.Deliver").body == b"permitted later"
 
 
 @pytest.mark.ci
@@ -225,7 +205,7 @@ def test_a_client_needs_only_create_for_its_own_reply_queue(node):
 
 
 @pytest.mark.ci
-def test_write_on_an_exchange_reaches_generated_queues_and_no_others(node):
+def test_write_on_an_exchange_reaches_its_queues_only_through_it(node):
     node.odradek("acl add writer --operation write --topic amqp-events.e")
     with node.amqp("root", "events") as root, node.amqp("writer", "events") as client:
         root.call(1, "Exchange.Declare", exchange="e", exchange_type="direct")
@@ -234,7 +214,9 @@ def test_write_on_an_exchange_reaches_generated_queues_and_no_others(node):
             root.call(1, "Queue.Bind", queue=queue, exchange="e", routing_key=queue)
         client.publish(1, "e", generated, b"x")
         assert wait_until(lambda: root.call(1, "Basic.Get", queue=generated).body) == b"x"
-        assert refused(client, 1, "Basic.Publish", exchange="e", routing_key="named") == 403
+        client.publish(1, "e", "named", b"y")
+        assert wait_until(lambda: root.call(1, "Basic.Get", queue="named").body) == b"y"
+        assert refused(client, 1, "Basic.Publish", exchange="", routing_key="named") == 403
         assert refused(client, 2, "Basic.Publish", exchange="", routing_key=generated) == 403
         node.odradek("acl add reader --operation write --topic amqp-events.amq. --prefixed")
         with node.amqp("reader", "events") as replier:

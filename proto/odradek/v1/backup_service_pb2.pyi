@@ -206,7 +206,7 @@ class AmqpExchangeSnapshot(_message.Message):
     def __init__(self, key: _Optional[str] = ..., vhost: _Optional[str] = ..., name: _Optional[str] = ..., kind: _Optional[str] = ..., is_durable: _Optional[bool] = ..., is_auto_delete: _Optional[bool] = ..., is_internal: _Optional[bool] = ..., arguments: _Optional[bytes] = ...) -> None: ...
 
 class AmqpQueueSnapshot(_message.Message):
-    __slots__ = ("key", "vhost", "name", "is_durable", "is_auto_delete", "arguments", "has_dead_letters", "principal", "client_host", "target_topic", "target_group")
+    __slots__ = ("key", "vhost", "name", "is_durable", "is_auto_delete", "arguments", "has_dead_letters", "principal", "client_host", "target_topic", "target_group", "declarer_allowed", "declarer_denied")
     KEY_FIELD_NUMBER: _ClassVar[int]
     VHOST_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -218,6 +218,8 @@ class AmqpQueueSnapshot(_message.Message):
     CLIENT_HOST_FIELD_NUMBER: _ClassVar[int]
     TARGET_TOPIC_FIELD_NUMBER: _ClassVar[int]
     TARGET_GROUP_FIELD_NUMBER: _ClassVar[int]
+    DECLARER_ALLOWED_FIELD_NUMBER: _ClassVar[int]
+    DECLARER_DENIED_FIELD_NUMBER: _ClassVar[int]
     key: str
     vhost: str
     name: str
@@ -229,21 +231,25 @@ class AmqpQueueSnapshot(_message.Message):
     client_host: str
     target_topic: str
     target_group: str
-    def __init__(self, key: _Optional[str] = ..., vhost: _Optional[str] = ..., name: _Optional[str] = ..., is_durable: _Optional[bool] = ..., is_auto_delete: _Optional[bool] = ..., arguments: _Optional[bytes] = ..., has_dead_letters: _Optional[bool] = ..., principal: _Optional[str] = ..., client_host: _Optional[str] = ..., target_topic: _Optional[str] = ..., target_group: _Optional[str] = ...) -> None: ...
+    declarer_allowed: _containers.RepeatedScalarFieldContainer[str]
+    declarer_denied: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, key: _Optional[str] = ..., vhost: _Optional[str] = ..., name: _Optional[str] = ..., is_durable: _Optional[bool] = ..., is_auto_delete: _Optional[bool] = ..., arguments: _Optional[bytes] = ..., has_dead_letters: _Optional[bool] = ..., principal: _Optional[str] = ..., client_host: _Optional[str] = ..., target_topic: _Optional[str] = ..., target_group: _Optional[str] = ..., declarer_allowed: _Optional[_Iterable[str]] = ..., declarer_denied: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AmqpBindingSnapshot(_message.Message):
-    __slots__ = ("source", "destination", "is_to_exchange", "routing_key", "arguments")
+    __slots__ = ("source", "destination", "is_to_exchange", "routing_key", "arguments", "is_of_subscriber")
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     DESTINATION_FIELD_NUMBER: _ClassVar[int]
     IS_TO_EXCHANGE_FIELD_NUMBER: _ClassVar[int]
     ROUTING_KEY_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
+    IS_OF_SUBSCRIBER_FIELD_NUMBER: _ClassVar[int]
     source: str
     destination: str
     is_to_exchange: bool
     routing_key: str
     arguments: bytes
-    def __init__(self, source: _Optional[str] = ..., destination: _Optional[str] = ..., is_to_exchange: _Optional[bool] = ..., routing_key: _Optional[str] = ..., arguments: _Optional[bytes] = ...) -> None: ...
+    is_of_subscriber: bool
+    def __init__(self, source: _Optional[str] = ..., destination: _Optional[str] = ..., is_to_exchange: _Optional[bool] = ..., routing_key: _Optional[str] = ..., arguments: _Optional[bytes] = ..., is_of_subscriber: _Optional[bool] = ...) -> None: ...
 
 class UserSnapshot(_message.Message):
     __slots__ = ("name", "credentials")

@@ -47,14 +47,14 @@ class Delivery(NamedTuple):
 
 
 async def connect(
-    host: str, *, virtual_host: str = "/", heartbeat_s: int = 0, confirms: bool = True
+    host: str, *, virtual_host: str = "/", heartbeat_s: int = 0, confirms: bool = True, user: str = "guest"
 ) -> AmqpClient:
-    """Return a client whose channel is open. Raises `OSError` or `Closed`.
+    """Return a client whose channel is open. The password is the user's name. Raises `OSError` or `Closed`.
 
     A transaction needs `confirms=False`. The result of `publish` then never comes."""
     _, client = await asyncio.get_running_loop().create_connection(AmqpClient, host, PORT)
     try:
-        await client.open(virtual_host, heartbeat_s)
+        await client.open(virtual_host, heartbeat_s, user)
         if confirms:
             await client.call("Confirm.Select")
     except BaseException:
@@ -88,11 +88,13 @@ class AmqpClient(asyncio.Protocol):
 
     # The connection
 
-    async def open(self, virtual_host: str, heartbeat_s: int) -> None:
+    async def open(self, virtual_host: str, heartbeat_s: int, user: str) -> None:
         self._write(PROTOCOL_HEADER)
         await self._reply()
         properties = {"capabilities": CAPABILITIES}
-        tune = await self.call("Connection.StartOk", client_properties=properties, response="\0guest\0guest")
+        tune = await self.call(
+            "Connection.StartOk", client_properties=properties, response=f"\0{user}\0{user}"
+        )
         self.send("Connection.TuneOk", **dict(tune) | {"heartbeat": heartbeat_s})
         if heartbeat_s:
             self._beat(heartbeat_s)

@@ -2,9 +2,11 @@
 
 from functools import partial
 
+from tests.sim.amqp.teams import is_earlier_rule_reported
 from tests.sim.settings.of_groups import CREATES_LETTER_TOPIC, dead_letters
 from tests.sim.settings.of_topics import COMPACT, COMPACTED, SEGMENT_A_BATCH, throttle
 from tests.sim.settings.stage import Effect
+from tests.support.security.kafka_permissions import AUTHORIZER
 
 
 def copies_after_a_late_retry(stage, name):
@@ -76,6 +78,12 @@ def gets_replicas(stage, name):
     yield not stage.ask("CREATE_TOPICS", topics=[topic], timeout_ms=3000).topics[0].error_code
 
 
+def has_earlier_amqp_rule(stage, name):
+    """`tests/sim/amqp/test_permissions` has the effects on clients."""
+    yield
+    yield is_earlier_rule_reported(stage)
+
+
 def _of_cleaner(value):
     return Effect(value, is_compacted_soon, True, False, COMPACTED | {"internal.segment.bytes": 1000})
 
@@ -95,6 +103,7 @@ OF_BROKERS = {
     "max.connections": Effect(3, connections, 5, 2),
     "max.connections.per.ip": Effect(3, connections, 5, 2),
     "max.connections.per.ip.overrides": Effect("{client}:3", connections, 5, 2),
+    "odradek.amqp.authorization": Effect("queue", has_earlier_amqp_rule, False, True, file=AUTHORIZER),
     "odradek.reassignment.throttled.rate": throttle(1000, "leader"),
     "producer.id.expiration.ms": Effect(3000, copies_after_a_late_retry, 1, 2),
     "replica.alter.log.dirs.io.max.bytes.per.second": Effect(10, is_moved_soon, True, False),

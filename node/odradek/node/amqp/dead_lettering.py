@@ -1,11 +1,7 @@
 """Publishes the dead messages of a queue to its dead-letter exchange, with their history in the header `x-death`.
 
-`share/exchange_letters` finishes a message only after that. The letters are written with the permissions of the
-client that has declared the queue, or its arguments could reach any other.
-
-If letters go to the default exchange, the declaring user needs Write on the queue in `x-dead-letter-routing-key`, or
-without that argument on the new queue. Without it letters can reach any queue, so no other user can take over by
-redeclaring.
+`share/exchange_letters` finishes a message only after that. `permissions` decides which queues may get a
+letter.
 
 A letter skips the queues that would close a cycle. If that leaves none, the letter is dropped, or with
 `x-dead-letter-strategy=at-least-once` waits for another route.
@@ -17,14 +13,13 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from dataclasses import replace
 from typing import Final, NamedTuple
 
 from odradek.node.amqp.arguments import queue_options
 from odradek.node.amqp.errors import AmqpError
-from odradek.node.amqp.messages import AmqpMessage, changed, message_of
-from odradek.node.amqp.publishing import destinations_of
-from odradek.node.amqp.routing import ExchangeRouter, find_exchange
+from odradek.node.amqp.messages import AmqpMessage, Destination, changed, message_of
+from odradek.node.amqp.publishing import destinations_of_letter
+from odradek.node.amqp.routing import ExchangeRouter, ReachedQueue, find_exchange
 from odradek.node.amqp.writer import MessageWriter, RecordCopy
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
@@ -44,9 +39,6 @@ from odradek.proto.kafka.record_batch import Record
 _REASONS: Final = {EXPIRED: "expired", EXCEEDED: "delivery_limit"}
 _REJECTED: Final = "rejected"
 _PASSED_HEADER: Final = "amqp.passed"
-
-_Reached = tuple[AmqpQueueRecord, bool]
-"""A queue of a `Routed`, and whether a delay applies."""
 
 
 class _Letter(NamedTuple):
@@ -92,9 +84,6 @@ class _LetterBatch:
         self._must_arrive = options.keeps_unrouted
         self._exchange_name = options.dead_letter_exchange or ""
         self._exchange = find_exchange(this_round.image, queue.vhost, self._exchange_name)
-        self._context = replace(
-            ports.router.own, principal=queue.principal, client_host=queue.client_host, is_node=False
-        )
         self._by_partition: dict[tuple[str, int], list[_Letter]] = defaultdict(list)
 
     def add(self, dead: DeadMessage) -> None:
@@ -104,52 +93,69 @@ class _LetterBatch:
         letter, keys = letter_of(message, self._queue, reason, self._ports.wall_ms())
         passed = [] if reason == _REJECTED else _passed(record, self._queue)
         reached = self._route(letter, keys)
-        onward = [found for found in reached if found[0].key.encode() not in passed]
-        if self._must_arrive and not (onward or state.written_to):
-            state.problem = self._why_unrouted(reached)
-        for found in onward:
-            if found[0].key not in state.written_to:
-                self._add_copy(letter, state, found, passed)
+        onward = [found for found in reached if found.queue.key.encode() not in passed]
+        if not onward:
+            if self._must_arrive and not state.written_to:
+                state.problem = self._why_unrouted(reached)
+            return
+        assert self._exchange is not None
+        destinations, refused = destinations_of_letter(
+            self._ports, self._queue, record, self._exchange, onward, letter.routing_key
+        )
+        is_kept = bool(state.written_to)
+        for found, why in refused:
+            if found.queue.key in state.written_to:
+                continue
+            is_kept = True
+            if found.queue.target_topic:  # later letters may have other publishers, so they go on
+                state.problem = why
+            else:
+                self._fail(state, found.queue.key, why)
+        for key, to in destinations.items():
+            if key not in state.written_to:
+                is_kept |= self._add_copy(letter, state, key, to, passed)
+        if self._must_arrive and not is_kept:
+            state.problem = (
+                f"each queue behind the dead-letter exchange '{self._exchange_name}' refuses a letter"
+            )
 
-    def _route(self, letter: AmqpMessage, keys: list[str]) -> list[_Reached]:
+    def _route(self, letter: AmqpMessage, keys: list[str]) -> list[ReachedQueue]:
         if self._exchange is None:
             return []
         routed = self._router.route(self._round.image, self._exchange, keys, letter.content.headers)
         topics = self._ports.image().topics_by_name  # which lacks those that were deleted during the round
-        return [found for found in routed.queues.values() if found[0].topic in topics]
+        return [found for found in routed.queues.values() if found.queue.topic in topics]
 
-    def _why_unrouted(self, reached: list[_Reached]) -> str:
+    def _why_unrouted(self, reached: list[ReachedQueue]) -> str:
         if not reached:
             return f"the dead-letter exchange '{self._exchange_name}' leads to no queue"
         return (
-            f"a dead letter would cycle: its route leads back to the queue '{reached[0][0].name}',"
+            f"a dead letter would cycle: its route leads back to the queue '{reached[0].queue.name}',"
             " and no consumer has rejected it since it died there"
         )
 
     def _add_copy(
-        self, letter: AmqpMessage, state: LetterState, found: _Reached, passed: list[bytes]
-    ) -> None:
-        assert self._exchange is not None
-        key = found[0].key
+        self, letter: AmqpMessage, state: LetterState, key: str, to: Destination, passed: list[bytes]
+    ) -> bool:
+        """Return False if the copy is left out for good."""
         if key in self._round.failed:
             self._fail(state, key, self._round.failed[key])
-            return
+            return True
         try:
-            to = destinations_of(self._ports, self._context, self._exchange, [found], letter.routing_key)
-        except AmqpError as refusal:
-            self._fail(state, key, str(refusal))
-            return
-        try:
-            (copy,) = self._writer.copies_of(letter, to)
+            copies = self._writer.copies_of(letter, [to])
         except AmqpError as refusal:  # of this letter alone, so later ones go on
             state.problem = str(refusal)
-            return
+            return True
+        if not copies:
+            return False
+        (copy,) = copies
         if passed and not copy.to.is_alias:
             names = b" ".join(passed)
             now_ms, record_key, body, headers = copy.entry
             entry = now_ms, record_key, body, [*headers, (_PASSED_HEADER, names)]
             copy = RecordCopy(copy.to, entry, copy.size + len(names))
         self._by_partition[copy.to.topic, copy.to.partition].append(_Letter(state, key, copy))
+        return True
 
     def _fail(self, state: LetterState, queue_key: str, problem: str) -> None:
         state.problem = self._round.failed[queue_key] = problem

@@ -30,6 +30,8 @@ from odradek.proto.queue_headers import LANES_PER_PRIORITY, MAX_PRIORITY, lane_o
 from odradek.storage.log_config import LogConfig
 
 BODY_BYTES_MAX: Final = 16 * 1024 * 1024
+PUBLISHER_HEADER: Final = "amqp.publisher"
+"""Has the host and the principal of the publisher, for the permissions of a dead letter (`permissions`)."""
 _TTL_0_MS: Final = 100
 """A TTL of 0 means "only for a consumer that waits". The message must be stored before that can get it."""
 _CELERY_DELAYS: Final = b"celery_delayed_"
@@ -75,6 +77,10 @@ class Destination(NamedTuple):
     config: LogConfig
     is_alias: bool
     is_delayed: bool
+    is_optional: bool = False
+    """Whether a copy that the topic refuses is left out, instead of failing the message."""
+    publisher: bytes = b""
+    """The value of `PUBLISHER_HEADER`, if the record needs it."""
 
 
 def read_content(encoded: bytes) -> MessageContent:
@@ -136,6 +142,8 @@ def entry_of(message: AmqpMessage, to: Destination, now_ms: int) -> Entry:
         (ROUTING_KEY_HEADER, routing_key),
         (PROPERTIES_HEADER, content.encoded),
     ]
+    if to.publisher:
+        headers.append((PUBLISHER_HEADER, to.publisher))
     if config.queue_enable:
         if delay_ms > 0:
             headers.append((queue_headers.DELAY_MS, b"%d" % delay_ms))

@@ -1,4 +1,4 @@
-"""Finds where a message goes, and checks that its publisher may write there.
+"""Finds the partitions that get a published message or a dead letter.
 
 A message is copied to each of its queues when it is published. A declaration therefore waits until all live brokers
 know it, and a node without its lease routes nothing.
@@ -6,43 +6,76 @@ know it, and a node without its lease routes nothing.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
 from odradek.node.amqp.arguments import queue_options
-from odradek.node.amqp.errors import AmqpError, ReplyCode, named
-from odradek.node.amqp.messages import Destination
+from odradek.node.amqp.messages import PUBLISHER_HEADER, Destination
+from odradek.node.amqp.permissions import (
+    RefusedQueue,
+    declarer_of,
+    permitted_for_letter,
+    permitted_for_message,
+)
+from odradek.node.amqp.routing import ReachedQueue
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord, AmqpQueueRecord
-from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.partitioner import partition_for
+from odradek.proto.kafka.record_batch import Record
 
 
 def destinations_of(
     ports: CallPorts,
-    context: RequestContext,
+    publisher: RequestContext,
     exchange: AmqpExchangeRecord,
-    queues: Iterable[tuple[AmqpQueueRecord, bool]],
-    routing_key: bytes,
+    reached: Iterable[ReachedQueue],
+    routing_keys: Sequence[str],
 ) -> list[Destination]:
-    """Return the partitions of the queues of a `Routed`. Raises AmqpError, and then no queue gets the message."""
+    """Return where a client's message goes. The keys of `CC` and `BCC` follow its own. Raises AmqpError."""
+    permitted = permitted_for_message(ports, publisher, exchange, routing_keys, reached)
+    routing_key = routing_keys[0].encode(errors="surrogateescape")
+    return [_destination(ports, publisher, one, routing_key) for one in permitted]
 
-    def require(kind: str, name: str, key: str) -> None:
-        if denial := ports.access.refusal(context, "basic.publish", Operation.WRITE, Resource.TOPIC, key):
-            text = f"write access to {named(kind, name, exchange.vhost)} refused: {denial.message}"
-            raise AmqpError(ReplyCode.ACCESS_REFUSED, f"{text}, '{key}'")
 
-    if exchange.name:
-        require("exchange", exchange.name, exchange.key)
-    found = []
-    for queue, is_delayed in queues:
-        # No ACL can name a subscriber's generated queue in advance.
-        if not (exchange.name and queue.name.startswith("amq.")) or queue.target_topic:
-            require("queue", queue.name, queue.topic)
-        topic = ports.image().topics_by_name[queue.topic]
-        partition = partition_for(routing_key, len(topic.partitions)) if queue.target_topic else 0
-        options, config = queue_options(queue.arguments), ports.log_config(topic.name)
-        found.append(
-            Destination(topic.name, partition, options, config, bool(queue.target_topic), is_delayed)
-        )
-    return found
+def destinations_of_letter(
+    ports: CallPorts,
+    source: AmqpQueueRecord,
+    record: Record,
+    exchange: AmqpExchangeRecord,
+    reached: Iterable[ReachedQueue],
+    routing_key: bytes,
+) -> tuple[dict[str, Destination], list[RefusedQueue]]:
+    """Return where the dead letter of a record of `source` goes, by the key of the queue, and what it waits for."""
+    publisher = _publisher_of(record, declarer_of(ports, source))
+    permitted, refused = permitted_for_letter(ports, publisher, source, exchange, reached)
+    return {one.queue.key: _destination(ports, publisher, one, routing_key) for one in permitted}, refused
+
+
+def _publisher_of(record: Record, declarer: RequestContext) -> RequestContext:
+    """Return the client that has published a record. The declarer stands in if the record names none."""
+    noted = dict(record.headers).get(PUBLISHER_HEADER)
+    if not noted:
+        return declarer
+    host, _, principal = noted.decode(errors="replace").partition(" ")
+    return replace(declarer, principal=principal, client_host=host)
+
+
+def _destination(
+    ports: CallPorts, publisher: RequestContext, reached: ReachedQueue, routing_key: bytes
+) -> Destination:
+    queue = reached.queue
+    topic = ports.image().topics_by_name[queue.topic]
+    noted = ""
+    if queue.has_dead_letters and ports.access.is_enabled:
+        noted = f"{publisher.client_host} {publisher.principal}"
+    return Destination(
+        topic=topic.name,
+        partition=partition_for(routing_key, len(topic.partitions)) if queue.target_topic else 0,
+        options=queue_options(queue.arguments),
+        config=ports.log_config(topic.name),
+        is_alias=bool(queue.target_topic),
+        is_delayed=reached.is_delayed,
+        is_optional=reached.is_optional,
+        publisher=noted.encode(errors="replace"),
+    )

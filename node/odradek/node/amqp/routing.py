@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from odradek.node.amqp.arguments import DELAYED_TYPE, EXCHANGE_TYPES, exchange_options
 from odradek.node.metadata.amqp_clients import is_gone
@@ -33,11 +34,21 @@ def routing_type(exchange: AmqpExchangeRecord) -> str:
     return str(exchange_options(exchange.arguments).delayed_type) if is_delayed else exchange.kind
 
 
+class ReachedQueue(NamedTuple):
+    """A queue that a message reaches."""
+
+    queue: AmqpQueueRecord
+    is_delayed: bool
+    """Whether a delayed exchange is on the way there."""
+    is_optional: bool
+    """Whether the message goes on if this queue refuses it, because each way there has a subscriber's binding."""
+
+
 @dataclass(slots=True)
 class Routed:
-    """The queues that a message reaches, by key, each with whether a delayed exchange is on the way there."""
+    """The queues that a message reaches, by key."""
 
-    queues: dict[str, tuple[AmqpQueueRecord, bool]] = field(default_factory=dict)
+    queues: dict[str, ReachedQueue] = field(default_factory=dict)
     has_read_headers: bool = False
     """If not, each message with these routing keys reaches the same queues."""
 
@@ -138,27 +149,35 @@ class ExchangeRouter:
         """Each exchange sees the message once, and each queue gets it once.
 
         The alias of a deleted topic gets nothing, and neither does a queue that is only left to be deleted."""
-        routed, left, seen = Routed(), [(first, False)], {first.key}
+        routed = Routed()
+        if not first.name:
+            for key in routing_keys:
+                _add_queue(
+                    image, routed, resource_name(first.vhost, key), is_delayed=False, is_optional=False
+                )
+            return routed
+        left = deque([(first, False, False)])
+        seen = set()
         while left:
-            exchange, is_delayed = left.pop()
+            exchange, is_delayed, is_optional = left.pop()
+            if exchange.key in seen:
+                continue
+            seen.add(exchange.key)
             is_delayed |= exchange.kind == DELAYED_TYPE
-            if exchange.name:
-                kind = routing_type(exchange)
-                routed.has_read_headers |= kind == "headers"
-                bindings = self._matching(image, exchange.key, kind, routing_keys, headers)
-                queues = [one.destination for one in bindings if not one.is_to_exchange]
-                further = [_by_key(image, first, one.destination) for one in bindings if one.is_to_exchange]
-                alternate = None if bindings else exchange_options(exchange.arguments).alternate
-                further += [find_exchange(image, first.vhost, alternate)] if alternate else []
-            else:
-                queues, further = [resource_name(first.vhost, key) for key in routing_keys], []
-            for queue in filter(None, map(image.amqp_queues.get, queues)):
-                if image.topic(queue.topic) and not is_gone(image, queue.owner):
-                    routed.queues.setdefault(queue.key, (queue, is_delayed))
-            for one in further:
-                if one is not None and one.key not in seen:
-                    seen.add(one.key)
-                    left.append((one, is_delayed))
+            kind = routing_type(exchange)
+            routed.has_read_headers |= kind == "headers"
+            bindings = self._matching(image, exchange.key, kind, routing_keys, headers)
+            for one in bindings:
+                leads_to_optional = is_optional or one.is_of_subscriber
+                if not one.is_to_exchange:
+                    _add_queue(image, routed, one.destination, is_delayed, leads_to_optional)
+                elif further := _by_key(image, first, one.destination):
+                    # Subscribers' ways come last, so that an owner's way to the same exchange counts.
+                    add = left.appendleft if leads_to_optional else left.append
+                    add((further, is_delayed, leads_to_optional))
+            alternate = None if bindings else exchange_options(exchange.arguments).alternate
+            if alternate and (further := find_exchange(image, first.vhost, alternate)):
+                left.append((further, is_delayed, is_optional))
         return routed
 
     def _matching(
@@ -169,6 +188,15 @@ class ExchangeRouter:
         if (known := self._matchers.get(key)) is None or known[0] is not bindings:
             known = self._matchers[key] = bindings, _Matcher(kind, bindings.values())
         return known[1].matching(routing_keys, headers)
+
+
+def _add_queue(image: MetadataImage, routed: Routed, key: str, is_delayed: bool, is_optional: bool) -> None:
+    queue = image.amqp_queues.get(key)
+    if queue is None or not image.topic(queue.topic) or is_gone(image, queue.owner):
+        return
+    known = routed.queues.get(key)
+    if known is None or (known.is_optional and not is_optional):
+        routed.queues[key] = ReachedQueue(queue, is_delayed, is_optional)
 
 
 def _by_key(image: MetadataImage, neighbour: AmqpExchangeRecord, key: str) -> AmqpExchangeRecord | None:

@@ -9,11 +9,12 @@ import asyncio
 from base64 import urlsafe_b64encode
 from collections.abc import Awaitable
 from copy import copy
-from dataclasses import replace
 from typing import Final
 
+from odradek.common import slices
 from odradek.node.amqp import arguments
 from odradek.node.amqp.errors import AmqpError, ReplyCode, named, not_found, precondition_failed
+from odradek.node.amqp.permissions import checks_each_queue, declarer_of
 from odradek.node.amqp.routing import find_exchange, routing_type
 from odradek.node.amqp.service import AmqpService
 from odradek.node.metadata.amqp_clients import is_gone
@@ -169,7 +170,7 @@ class ClientTopology:
         _check_flags(asked, current, _QUEUE_FLAGS, what)
         compared = arguments.compared_of_queue
         arguments.check_equivalent(compared(asked.arguments), compared(current.arguments), what)
-        if current.has_dead_letters:
+        if current.has_dead_letters and checks_each_queue(self._ports):
             await self._replace_declarer(copy(current))
         return current, not exists and not current.target_topic
 
@@ -179,14 +180,22 @@ class ClientTopology:
         if not (options.dead_letter_exchange or options.dead_letter_routing_key):
             return  # their publishers have chosen any queue that they liked
         own, allows = self.context, self._ports.access.allows
-        declarer = replace(own, principal=queue.principal, client_host=queue.client_host)
+        declarer = declarer_of(self._ports, queue)
         needs = (
             (Operation.CREATE, Resource.TOPIC, queue.key),
             (Operation.WRITE, Resource.TOPIC, _letters_key(queue)),
         )
         if all(allows(own, *one) for one in needs) and not all(allows(declarer, *one) for one in needs):
-            queue.principal, queue.client_host = own.principal, own.client_host
+            await self._note_declarer(queue)
             await self._change("queue.declare", AmqpChange.SET_DECLARER, queue)
+
+    async def _note_declarer(self, queue: AmqpQueueRecord) -> None:
+        queue.principal = self.context.principal
+        queue.client_host = self.context.client_host
+        if queue.has_dead_letters:
+            grants = await slices.run(self._ports.access.write_grants(self.context))
+            queue.declarer_allowed = grants.allowed
+            queue.declarer_denied = grants.denied
 
     async def _create_queue(self, queue: AmqpQueueRecord, what: str) -> None:
         _check_room(
@@ -196,7 +205,10 @@ class ClientTopology:
         queue.has_dead_letters = options.dead_letter_exchange is not None
         if queue.has_dead_letters:
             self.require("queue.declare", Operation.WRITE, _letters_key(queue))
-        queue.principal, queue.client_host = self.context.principal, self.context.client_host
+            named_queue = self._ports.image().amqp_queues.get(_letters_key(queue))
+            if named_queue and named_queue.target_topic and not options.dead_letter_exchange:
+                self.require("queue.declare", Operation.WRITE, named_queue.target_topic)
+        await self._note_declarer(queue)
         if options.target_topic is not None or options.target_group is not None:
             await self._find_target(queue, options, what)
         if queue.owner:
@@ -349,16 +361,23 @@ class ClientTopology:
         what, image = f"a binding of {named('exchange', asked.source, self.vhost)}", self._ports.image()
         asked.arguments = arguments.of_binding(table, "" if asked.is_removed else routing_type(source), what)
         asked.source, asked.destination = source.key, destination.key
-        exists = asked.key in image.amqp_bindings
-        if isinstance(destination, AmqpQueueRecord) and (exists or not asked.is_removed):
+        asked.is_of_subscriber = not self._owns(source)
+        current = image.amqp_bindings.get(asked.key)
+        if isinstance(destination, AmqpQueueRecord) and (current or not asked.is_removed):
             self._check_owner(destination)
-        if exists == asked.is_removed:
-            if not asked.is_removed:
-                _check_room(
-                    len(image.amqp_bindings), self._ports.config().amqp_max_bindings, "bindings", "bindings"
-                )
+        if current is None and not asked.is_removed:
+            most = self._ports.config().amqp_max_bindings
+            _check_room(len(image.amqp_bindings), most, "bindings", "bindings")
+            await self._change(method, AmqpChange.BINDING, asked)
+        elif current and (asked.is_removed or current.is_of_subscriber != asked.is_of_subscriber):
             await self._change(method, AmqpChange.BINDING, asked)
         await self._queues.spread()
+
+    def _owns(self, exchange: AmqpExchangeRecord) -> bool:
+        """Whether the client may create an exchange and publish to it. Write alone is what several teams share."""
+        allows = self._ports.access.allows
+        needed = Operation.CREATE, Operation.WRITE
+        return all(allows(self.context, one, Resource.TOPIC, exchange.key) for one in needed)
 
     async def _change(self, method: str, kind: AmqpChange, row: AmqpRow) -> None:
         await self._audited(method, row, self._queues.change(kind, row))

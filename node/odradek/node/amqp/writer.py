@@ -12,8 +12,9 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from odradek.node.amqp.errors import precondition_failed
+from odradek.node.amqp.errors import AmqpError, precondition_failed
 from odradek.node.amqp.messages import AmqpMessage, Destination, entry_of
+from odradek.node.amqp.permissions import log_left_out
 from odradek.node.controller.elections import EligibleBrokers
 from odradek.node.gateway.call import CallPorts
 from odradek.node.gateway.named_producers import NamedProducer, producer_id_of
@@ -35,6 +36,13 @@ _OVERHEAD_BYTES: Final = 512
 """More than a record needs besides its body and properties, and about what it takes in memory while it waits."""
 _UNAVAILABLE: Final = (ErrorCode.LEADER_NOT_AVAILABLE, ErrorCode.NOT_ENOUGH_REPLICAS)
 """These errors say that a batch was not stored, and that its partition may be down for long."""
+_REFUSED_BY_SETTINGS: Final = (
+    ErrorCode.INVALID_RECORD,
+    ErrorCode.INVALID_TIMESTAMP,
+    ErrorCode.MESSAGE_TOO_LARGE,
+    ErrorCode.RECORD_LIST_TOO_LARGE,
+)
+"""The owner of a topic can cause these errors, so they do not fail an optional copy's message."""
 
 OnWritten = Callable[[list[int], int, str], None]
 """Takes the numbers of messages of which a copy has ended, the size of these copies, and why they failed, or ""."""
@@ -101,18 +109,30 @@ class MessageWriter:
         self._lines: dict[tuple[str, int, bool], _Line] = {}
 
     def copies_of(self, message: AmqpMessage, destinations: Sequence[Destination]) -> list[RecordCopy]:
-        """Raises AmqpError for a message that a topic would refuse, because that would fail its whole batch."""
+        """Raises AmqpError for a message that a topic would refuse, because that would fail its whole batch.
+
+        If the destination is optional, its copy is left out instead."""
         copies, now_ms = [], self._ports.wall_ms()
         size = len(message.body) + len(message.content.encoded) + len(message.routing_key) + _OVERHEAD_BYTES
         for to in destinations:
             # The record for an alias has the headers and the routing key more than once.
             most = size + 2 * (size - len(message.body)) if to.is_alias else size
-            if most > to.config.max_message_bytes:
-                limit = f"max.message.bytes={to.config.max_message_bytes} of the topic '{to.topic}'"
-                raise precondition_failed(
-                    f"message size {len(message.body)} and its properties exceed {limit}"
-                )
-            copies.append(RecordCopy(to, entry_of(message, to, now_ms), most))
+            if to.publisher:
+                most += len(to.publisher)
+            try:
+                if most > to.config.max_message_bytes:
+                    limit = f"max.message.bytes={to.config.max_message_bytes} of the topic '{to.topic}'"
+                    raise precondition_failed(
+                        f"message size {len(message.body)} and its properties exceed {limit}"
+                    )
+                # Whoever creates a topic can leave it in this state, in which it makes producers wait.
+                if to.is_optional and to.is_alias and self._ports.image().is_being_restored(to.topic):
+                    raise precondition_failed("it is being restored")
+                copies.append(RecordCopy(to, entry_of(message, to, now_ms), most))
+            except AmqpError as refusal:
+                if not to.is_optional:
+                    raise
+                log_left_out(to.topic, str(refusal))
         return copies
 
     def write(
@@ -178,13 +198,16 @@ class MessageWriter:
                 entries: list[Entry] = []
                 numbers: dict[OnWritten, list[int]] = {}
                 sizes: dict[OnWritten, int] = {}
+                to = waiting[0][0].to
                 while waiting and (not entries or waiting[0][0].size <= room):
+                    if waiting[0][0].to.is_optional != to.is_optional:
+                        break
                     (_, entry, size), on_written, number, came_s = waiting.popleft()
                     entries.append(entry)
                     numbers.setdefault(on_written, []).append(number)
                     sizes[on_written], room = sizes.get(on_written, 0) + size, room - size
                 deadline = max(came_s, stored_s) + WRITE_TIMEOUT_S
-                if not (failure := await self._write(line, entries, sum(sizes.values()), deadline)):
+                if not (failure := await self._write(line, to, entries, sum(sizes.values()), deadline)):
                     stored_s = self._now_s()
                 line.ended += len(entries)
                 if failure and line.is_dead:
@@ -196,9 +219,11 @@ class MessageWriter:
         finally:
             del self._lines[line.to.topic, line.to.partition, line.is_dead]
 
-    async def _write(self, line: _Line, entries: list[Entry], size: int, deadline: float) -> str:
+    async def _write(
+        self, line: _Line, to: Destination, entries: list[Entry], size: int, deadline: float
+    ) -> str:
         """Store one batch, and return why that has failed, or ""."""
-        to, bits = line.to, LETTER_PRODUCER_BITS if line.is_dead else 0
+        bits = LETTER_PRODUCER_BITS if line.is_dead else 0
         producer = NamedProducer(self._producer_id | bits, self._next_number)
         self._next_number += len(entries)
         error, reason, pause_s = ErrorCode.REQUEST_TIMED_OUT, "", _PAUSE_S_MIN
@@ -207,7 +232,11 @@ class MessageWriter:
             # A letter is tried again later, and the letters for other queues wait for this one meanwhile.
             is_put_off = line.is_dead and attempts == 1 and error in _UNAVAILABLE
             if after(0) >= deadline or not error.retriable or is_put_off:
-                return f"the topic '{to.topic}' answers {error.name}: {reason}".rstrip(": ")
+                failure = f"the topic '{to.topic}' answers {error.name}: {reason}".rstrip(": ")
+                if not (to.is_optional and error in _REFUSED_BY_SETTINGS):
+                    return failure
+                log_left_out(to.topic, failure)
+                break
             partition = self._ports.image().partition(to.topic, to.partition)
             budget = self._budgets[-1 if partition is None else partition.leader]
             await budget.take(size)

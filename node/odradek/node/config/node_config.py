@@ -184,6 +184,7 @@ class NodeConfig:
     open_files_max = _Setting("odradek.storage.open.files.max", int)
 
     grpc_required = _Setting("odradek.grpc.required", bool)
+    amqp_authorization = _Setting("odradek.amqp.authorization", str)
     amqp_required = _Setting("odradek.amqp.required", bool)
     amqp_max_queues = _Setting("odradek.amqp.max.queues", int)
     amqp_max_bindings = _Setting("odradek.amqp.max.bindings", int)

@@ -61,6 +61,8 @@ def set_declarer(image: MetadataImage, asked: AmqpQueueRecord) -> list[Record]:
     if (queue := copy(image.amqp_queues.get(asked.key))) is None or queue.arguments != asked.arguments:
         return []
     queue.principal, queue.client_host = asked.principal, asked.client_host
+    queue.declarer_allowed = asked.declarer_allowed
+    queue.declarer_denied = asked.declarer_denied
     return [queue]
 
 
@@ -84,10 +86,11 @@ def change_exchange(image: MetadataImage, exchange: AmqpExchangeRecord) -> Steps
 
 def change_binding(image: MetadataImage, binding: AmqpBindingRecord) -> Steps[list[Record]]:
     """Raises ItemError for a new binding if one of its ends has just been deleted."""
-    if (binding.key in image.amqp_bindings) != binding.is_removed:
-        return []
+    current = image.amqp_bindings.get(binding.key)
     if binding.is_removed:
-        return (yield from removals(image, [binding]))
+        return (yield from removals(image, [current])) if current else []
+    if current and current.is_of_subscriber == binding.is_of_subscriber:
+        return []
     for key, is_exchange in (binding.source, True), (binding.destination, binding.is_to_exchange):
         is_predeclared = is_exchange and key.partition(".")[2].startswith("amq.")
         if not is_predeclared and key not in (image.amqp_exchanges if is_exchange else image.amqp_queues):

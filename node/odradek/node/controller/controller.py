@@ -10,12 +10,14 @@ import asyncio
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from random import Random
 from typing import Protocol, TypeVar
 
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.controller import (
+    amqp_authorization,
     amqp_topology,
     brokers,
     configs,
@@ -338,7 +340,19 @@ class Controller:
 
     async def run(self, operation: Operation[R], timeout_ms: int = TIMEOUT_MS) -> R:
         """Run a function from metadata image to records and response. Return the response once the records commit."""
-        return await self._operations.run(operation, timeout_ms)
+        return await self._operations.run(partial(self._with_amqp_authorization, operation), timeout_ms)
+
+    def _with_amqp_authorization(
+        self, operation: Operation[R], image: MetadataImage
+    ) -> Steps[ControllerResult[R]]:
+        """Run an operation, and store AMQP's rule for permissions with it if that is due.
+
+        The operation's own records come second, so a value that it stores itself stays."""
+        result = operation(image)
+        if not isinstance(result, ControllerResult):
+            result = yield from result
+        decided = yield from amqp_authorization.decision(image, self._policy.node(image), result.records)
+        return ControllerResult([*decided, *result.records], result.response) if decided else result
 
     async def _run_or_try(
         self,

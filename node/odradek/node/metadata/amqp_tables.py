@@ -11,7 +11,7 @@ from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.node.metadata.persistent_map import PersistentMap
-from odradek.proto.kafka.schema import Message, boolean, octets, string
+from odradek.proto.kafka.schema import Message, array, boolean, octets, string
 
 FROM_EXCHANGE: Final = "from "
 TO_EXCHANGE: Final = "to exchange "
@@ -34,12 +34,15 @@ class AmqpQueueRecord(Message, versions="0", flexible="0+"):
     has_dead_letters: bool = boolean("0+")
     principal: str = string("0+")
     client_host: str = string("0+")
-    """With `principal`, the client that has declared it. Dead letters are written with its permissions."""
+    """With `principal`, the client that has declared it. Some dead letters need its permissions."""
     was_consumed: bool = boolean("0+")
     """Whether an auto-delete queue has had a consumer."""
     target_topic: str = string("0+")
     target_group: str = string("0+")
     is_removed: bool = boolean("0+")
+    declarer_allowed: list[str] = array(string, "0+", tag=0)
+    declarer_denied: list[str] = array(string, "0+", tag=1)
+    """The declarer's `WriteGrants` at the declaration. Release 0.4.0 drops them, and then only its ACLs count."""
 
     @property
     def topic(self) -> str:
@@ -74,6 +77,8 @@ class AmqpBindingRecord(Message, versions="0", flexible="0+"):
     routing_key: str = string("0+")
     arguments: bytes = octets("0+")
     is_removed: bool = boolean("0+")
+    is_of_subscriber: bool = boolean("0+", tag=0)
+    """Whether the client that made it last was no owner of the source. Release 0.4.0 drops this field."""
 
     @property
     def key(self) -> BindingKey:

@@ -12,6 +12,7 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from odradek.common.addresses import is_loopback
+from odradek.common.slices import finish
 from odradek.node.config import ListenerSecurity, NodeConfig
 from odradek.node.config.definitions import is_password, plain_name
 from odradek.node.config.listeners import (
@@ -21,6 +22,14 @@ from odradek.node.config.listeners import (
     NON_KAFKA_LISTENERS,
     PRIVATE_LISTENERS,
 )
+from odradek.node.controller.amqp_authorization import (
+    AMQP_AUTHORIZATION,
+    AT_EACH_QUEUE,
+    AT_EXCHANGE,
+    UNDECIDED,
+    has_acls_and_routes,
+)
+from odradek.node.metadata.image import MetadataImage
 from odradek.proto.kafka.config_types import trim
 
 if TYPE_CHECKING:
@@ -67,6 +76,23 @@ def findings(
     yield from _permissions(
         config, any(one.authenticates_clients for one in listeners if one.name not in NON_KAFKA_LISTENERS)
     )
+
+
+def amqp_findings(config: NodeConfig, image: MetadataImage) -> Iterator[SecurityFinding]:
+    """Yields a finding if AMQP has the rule for permissions of release 0.4.0."""
+    rule = config.amqp_authorization
+    if rule == UNDECIDED and finish(has_acls_and_routes(image)):
+        rule = AT_EACH_QUEUE
+    if rule == AT_EACH_QUEUE and config.is_broker and config.value("authorizer.class.name"):
+        yield SecurityFinding(
+            "permissions", AMQP_AUTHORIZATION,
+            "AMQP keeps the permission rule of release 0.4.0: a publisher needs Write on each bound queue, so a new"
+            " subscriber can stop an exchange's publishers and retries.",
+            "Check that the publishers of each exchange may reach all queues that are bound to it"
+            " (`odradek queue exchanges`). When all nodes are upgraded, run"
+            f" `odradek config set cluster {AMQP_AUTHORIZATION}={AT_EXCHANGE}`.",
+            "note",
+        )  # fmt: skip
 
 
 def _open(listeners: list[ListenerSecurity]) -> Iterator[SecurityFinding]:

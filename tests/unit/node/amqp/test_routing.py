@@ -42,7 +42,7 @@ class World(ImageWorld):
     def reached(self, exchange, key="", headers=()):
         first = find_exchange(self.image, "/", exchange)
         routed = self.router.route(self.image, first, [key], table(dict(headers)))
-        return {queue.name for queue, _ in routed.queues.values()}
+        return {one.queue.name for one in routed.queues.values()}
 
 
 def matches(pattern, words):

@@ -153,9 +153,10 @@ class ChannelPublisher:
         if found.is_internal:
             text = f"cannot publish to internal {named('exchange', name, topology.vhost)}"
             raise AmqpError(ReplyCode.ACCESS_REFUSED, text)
-        routed = self._service.router.route(image, found, [key, *content.copies], content.headers)
+        keys = [key, *content.copies]
+        routed = self._service.router.route(image, found, keys, content.headers)
         destinations = destinations_of(
-            self._service.ports, topology.context, found, routed.queues.values(), routing_key
+            self._service.ports, topology.context, found, routed.queues.values(), keys
         )
         if not (routed.has_read_headers or content.copies):
             if len(self._routes) == _ROUTES_MAX:
@@ -166,16 +167,17 @@ class ChannelPublisher:
     def _copies(self, message: AmqpMessage, destinations: list[Destination], bits: int) -> list[RecordCopy]:
         """Return the records of a message. One that reaches no queue is returned if it is mandatory."""
         self._service.counts["published"] += 1
-        if not destinations:
+        copies = self._service.writer.copies_of(message, destinations)
+        if not copies:
             self._service.counts["unroutable"] += 1
-        if not destinations and bits & _MANDATORY:
+        if not copies and bits & _MANDATORY:
             exchange, routing_key, content, body = message
             code, most = ReplyCode.NO_ROUTE, self._link.frame_bytes_max
             method = method_frame(self._number, commands.Basic.Return, code, code.name, exchange, routing_key)
             self._link.send(
                 b"".join([method, *frames.content_frames(self._number, content.encoded, body, most)])
             )
-        return self._service.writer.copies_of(message, destinations)
+        return copies
 
     # -- confirms
 

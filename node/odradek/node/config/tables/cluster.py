@@ -91,6 +91,10 @@ ROWS = (
         doc="ID of this node, which must be unique in the cluster."),
     Row("num.partitions", "INT", "1", ">=1", SUPPORTED,
         doc="Number of partitions of a new topic, unless the client specifies a number."),
+    Row("odradek.amqp.authorization", "STRING", "auto", "auto|exchange|queue", SUPPORTED, CLUSTER_WIDE,
+        doc="Whether an AMQP publisher needs the Write permission on its exchange, as in RabbitMQ, or also on each"
+        " queue that its message reaches. Once the cluster has both ACLs and bindings, it replaces `auto` with"
+        " `exchange`, or with `queue` if they come from release 0.4.0."),
     Row("odradek.amqp.default.host", "STRING", "127.0.0.1", "nonempty", SUPPORTED,
         doc="Host on which a node listens if it serves AMQP without odradek.amqp.listener being set. The container"
         " image sets 0.0.0.0, because a published port does not reach the container's loopback. If no Kafka"

@@ -12,14 +12,15 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from odradek.common.rate_limited_log import RateLimitedLog
+from odradek.common.slices import Steps
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.topic_names import INTERNAL_TOPIC_NAMES
 from odradek.node.requests.api import Api, Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.audit import Audit
-from odradek.node.security.authorization.acls import CLUSTER_NAME
-from odradek.node.security.authorization.authorizer import BY_DEFAULT, EVERYTHING, Authorizer
+from odradek.node.security.authorization.acls import CLUSTER_NAME, WILDCARD
+from odradek.node.security.authorization.authorizer import BY_DEFAULT, EVERYTHING, Authorizer, WriteGrants
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import ZERO_UUID
 
@@ -86,6 +87,11 @@ class Access:
         return bool(
             self.authorizer.operations(principal, host, Resource.TOPIC, topic) >> Operation.DESCRIBE & 1
         )
+
+    def write_grants(self, context: RequestContext) -> Steps[WriteGrants]:
+        if not self.is_enabled:
+            return WriteGrants([WILDCARD], [])
+        return (yield from self.authorizer.write_grants(context.principal, context.client_host))
 
     def fast_path_allows(self, api: Api, context: RequestContext, name: str) -> bool:
         """Whether a fast path may serve the request. It leaves denials, and all that is audited, to the router."""

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache
 from ipaddress import ip_address, ip_network
 from itertools import chain
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from odradek.common.slices import Steps
 from odradek.node.config import ConfigError, NodeConfig
@@ -42,6 +42,20 @@ _IMPLIED: Final[Mapping[int, int]] = {
     Op.ALTER_CONFIGS: 1 << Op.DESCRIBE_CONFIGS,
 }
 """The operations that allowing an operation also allows, as Read does Describe. A denial implies nothing."""
+GRANTS_MAX: Final = 100
+
+
+class WriteGrants(NamedTuple):
+    """The topics that the ACLs let a client write at one moment, as names, or prefixes followed by `*`."""
+
+    allowed: list[str]
+    denied: list[str]
+
+    def covers(self, topic: str) -> bool:
+        def matches(pattern: str) -> bool:
+            return topic.startswith(pattern[:-1]) if pattern.endswith(WILDCARD) else topic == pattern
+
+        return any(map(matches, self.allowed)) and not any(map(matches, self.denied))
 
 
 class Authorizer:
@@ -75,6 +89,29 @@ class Authorizer:
     def may_write_any_topic(self, principal: str, host: str) -> Steps[bool]:
         """Whether an ACL allows WRITE on topics that no denial covers. An idempotent producer needs no more."""
         return self._permits_any(principal, host, "", 1 << Op.WRITE)
+
+    def write_grants(self, principal: str, host: str) -> Steps[WriteGrants]:
+        """Copy what the ACLs allow a client to write. Beyond `GRANTS_MAX` patterns, the copy allows less."""
+        if principal in self.super_users:
+            return WriteGrants([WILDCARD], [])
+        grants = WriteGrants([], [])
+        acls = self._image().acls
+        for (resource_type, pattern_type, name), row in zip(acls, acls.values(), strict=True):
+            yield
+            # Elsewhere in a name, `*` is an ordinary character, which no topic has.
+            is_wildcard = (pattern_type, name) == (LITERAL, WILDCARD)
+            if resource_type != Resource.TOPIC or (WILDCARD in name and not is_wildcard):
+                continue
+            allowed, denied = _scan(principal, host, row)
+            pattern = name + WILDCARD if pattern_type == PREFIXED else name
+            if denied >> Op.WRITE & 1:
+                grants.denied.append(pattern)
+            elif allowed >> Op.WRITE & 1:
+                grants.allowed.append(pattern)
+        if len(grants.denied) > GRANTS_MAX:
+            return WriteGrants([], [])
+        widest_first = sorted(grants.allowed, key=lambda one: (not one.endswith(WILDCARD), len(one), one))
+        return WriteGrants(widest_first[:GRANTS_MAX], sorted(grants.denied))
 
     def may_use_any_topic(self, principal: str, host: str, prefix: str) -> Steps[bool]:
         """Whether the principal may do anything to some topic, existing or not, whose name begins with `prefix`."""

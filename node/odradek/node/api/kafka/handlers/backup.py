@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from odradek.common.slices import Steps, collect, run
+from odradek.node.controller import amqp_authorization
 from odradek.node.controller.features import AMQP_LEVEL
 from odradek.node.controller.operations import ControllerError
 from odradek.node.controller.producer_ids import allocate_block
@@ -227,6 +228,10 @@ async def restore_metadata(
             records += yield from collect(_amqp_records(image, request))
         except DecodeError as error:
             raise ControllerError(ErrorCode.INVALID_REQUEST, str(error)) from None
+        # A backup of a cluster with the rule `exchange` has that setting, which is restored before these rows.
+        records += yield from amqp_authorization.decision(
+            image, node.node_config, records, for_new=amqp_authorization.AT_EACH_QUEUE
+        )
         records += allocate_block(image, -1, count).records if count else ()
         return ControllerResult(records, RestoreMetadataResponse(first_producer_id=first))
 

@@ -152,7 +152,10 @@ def _broker_entries(node: Node) -> list[ConfigEntry]:
 
 
 def _security_findings(node: Node) -> ConfigEntry:
-    found = findings.findings(node.node_config, node.certificates.loaded, node.wall_ms())
+    found = [
+        *findings.findings(node.node_config, node.certificates.loaded, node.wall_ms()),
+        *findings.amqp_findings(node.node_config, node.image),
+    ]
     return _report(findings.SETTING, json.dumps([one._asdict() for one in found]))
 
 

@@ -1,0 +1,75 @@
+"""Chooses the value of `odradek.amqp.authorization` for a cluster whose operator has not. Pure.
+
+The two rules of `amqp/permissions` differ only in a cluster that has both ACLs and *routes*: bindings, alternate
+exchanges or dead-letter exchanges. So the controller stores `exchange` in the log entry that first gives a cluster
+both. A cluster that has both without a stored value got them from release 0.4.0, and keeps that release's rule,
+`queue`.
+The value is an ordinary cluster setting, which 0.4.0 keeps without using it, and which backups include.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from itertools import chain
+from typing import Final
+
+from odradek.common.slices import Steps
+from odradek.node.config import NodeConfig
+from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord
+from odradek.node.metadata.image import MetadataImage, ResourceType
+from odradek.node.metadata.records import ConfigRecord, Record
+from odradek.node.metadata.tables import AclAction, AclsRecord
+from odradek.proto.amqp.tables import read_table, value_of
+
+AMQP_AUTHORIZATION: Final = "odradek.amqp.authorization"
+UNDECIDED: Final = "auto"
+AT_EXCHANGE: Final = "exchange"
+AT_EACH_QUEUE: Final = "queue"
+_DECIDING: Final = (AclsRecord, AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord)
+
+
+def decision(
+    image: MetadataImage, config: NodeConfig, records: Sequence[Record], for_new: str = AT_EXCHANGE
+) -> Steps[list[Record]]:
+    """Return the record, if any, that must be committed together with `records`.
+
+    `for_new` is the value for a cluster that has both ACLs and routes only with `records`."""
+    if config.amqp_authorization != UNDECIDED or not any(isinstance(one, _DECIDING) for one in records):
+        return []
+    if (yield from has_acls_and_routes(image)):
+        value = AT_EACH_QUEUE
+    elif (image.acls or any(map(_adds_acl, records))) and (
+        yield from _has_route(chain(records, _rows(image)))
+    ):
+        value = for_new
+    else:
+        return []
+    return [ConfigRecord.of(ResourceType.BROKER, "", {AMQP_AUTHORIZATION: value})]
+
+
+def has_acls_and_routes(image: MetadataImage) -> Steps[bool]:
+    return bool(image.acls) and (yield from _has_route(_rows(image)))
+
+
+def _rows(image: MetadataImage) -> Iterable[Record]:
+    return chain(image.amqp_bindings.values(), image.amqp_queues.values(), image.amqp_exchanges.values())
+
+
+def _adds_acl(record: Record) -> bool:
+    return isinstance(record, AclsRecord) and record.action != AclAction.REMOVE and bool(record.entries)
+
+
+def _has_route(records: Iterable[Record]) -> Steps[bool]:
+    for record in records:
+        if _is_route(record):
+            return True
+        yield
+    return False
+
+
+def _is_route(record: Record) -> bool:
+    if isinstance(record, AmqpQueueRecord):
+        return record.has_dead_letters
+    if isinstance(record, AmqpExchangeRecord):
+        return bool(value_of(read_table(record.arguments).get("alternate-exchange")))
+    return isinstance(record, AmqpBindingRecord) and not record.is_removed

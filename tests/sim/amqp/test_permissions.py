@@ -1,0 +1,279 @@
+"""A binding is checked when it is made and a publisher at the exchange, so that one team cannot stop another."""
+
+from itertools import count
+
+import pytest
+from tests.sim.amqp.client import Closed
+from tests.sim.amqp.teams import Teams, secured_stage
+
+from odradek.node.amqp.messages import PUBLISHER_HEADER
+from odradek.proto.amqp.properties import PROPERTIES_HEADER, ROUTING_KEY_HEADER
+from odradek.proto.queue_headers import TTL_MS
+
+TO_ANY_QUEUE = {"x-message-ttl": 100, "x-dead-letter-exchange": ""}
+TO_RETRY = {"x-message-ttl": 100, "x-dead-letter-exchange": "retry"}
+LARGE = bytes(5000)
+_numbers = count()
+
+
+@pytest.fixture(scope="module")
+def stage():
+    with secured_stage() as shared:
+        yield shared
+
+
+@pytest.fixture
+def teams(stage):
+    """Ann owns the exchange `events` and its queue `audit`. Bob may only publish to that exchange."""
+    teams = Teams(stage, f"v{next(_numbers)}")
+    ann = teams.user("ann", "ALL events", "ALL audit")
+    ann.declare_exchange("events", "fanout")
+    ann.declare("audit")
+    ann.bind("audit", "events")
+    teams.grant("bob", "WRITE events")
+    yield teams
+    for topic in stage.ask("METADATA", topics=None).topics:  # idle queues would slow the later tests
+        if topic.name.startswith("amqp-"):
+            stage.ask("DELETE_TOPICS", 5, topic_names=[topic.name], timeout_ms=3000)
+
+
+def add_retries(teams):
+    """Let Ann declare `wait`, whose letters reach `jobs` through the exchange `retry`."""
+    ann = teams.user("ann", "ALL retry", "ALL wait", "ALL jobs")
+    ann.declare_exchange("retry", "fanout")
+    ann.declare("jobs")
+    ann.bind("jobs", "retry")
+    ann.declare("wait", TO_RETRY)
+    teams.grant("bob", "WRITE wait")
+
+
+def add_delay_queue(teams, declarer, arguments=TO_ANY_QUEUE):
+    """Let Bob reach the queue `wait` through the exchange `later`, with any routing key."""
+    declarer.declare("wait", arguments)
+    teams.root.declare_exchange("later", "fanout")
+    teams.root.bind("wait", "later")
+    teams.grant("bob", "WRITE later")
+
+
+# Publishers
+
+
+def test_a_publisher_needs_write_on_the_exchange_and_nothing_behind_it(teams):
+    eve = teams.user("eve", "READ events", "ALL mail.*")
+    eve.declare("mail.in")
+    eve.bind("mail.in", "events")
+    assert teams.publish("bob", "events") == "ack"
+    assert teams.publish("eve", "events") == 403
+    assert teams.take("audit") == teams.take("mail.in") == [b"m"]
+
+
+def test_a_binding_and_an_alternate_exchange_are_checked_when_they_are_made(teams):
+    teams.grant("eve", "ALL mail.*")
+    teams.client("eve").declare_exchange("mail.out", "fanout")
+    teams.client("eve").declare("mail.in")
+    with pytest.raises(Closed, match="lacks READ"):
+        teams.client("eve").bind("mail.in", "events")
+    with pytest.raises(Closed, match="lacks WRITE"):
+        teams.client("eve").bind("audit", "mail.out")
+    detour = {"alternate-exchange": "events"}
+    with pytest.raises(Closed, match="lacks WRITE"):
+        teams.client("eve").declare_exchange("mail.other", "fanout", arguments=detour)
+    teams.root.declare_exchange("mail.other", "fanout", arguments=detour)
+    assert teams.publish("eve", "mail.other") == "ack"
+    assert teams.take("audit") == [b"m"]
+
+
+def test_the_default_exchange_needs_write_on_each_name_even_without_a_queue(teams):
+    teams.root.declare("own")
+    teams.grant("bob", "WRITE own", "WRITE amq.*")
+    for name in "audit", "missing":
+        assert teams.publish("bob", "", name) == 403
+        assert teams.publish("bob", "", "own", headers={"CC": [name]}) == 403
+        assert teams.publish("bob", "", "own", headers={"BCC": [name]}) == 403
+    assert teams.take("own") == teams.take("audit") == []
+    for name in "own", "amq.gen-gone", "amq.rabbitmq.reply-to.gone":
+        assert teams.publish("bob", "", name) == "ack"
+
+
+@pytest.mark.parametrize("binder", ["ann", "root"])
+def test_an_owners_alias_needs_write_on_its_topic(teams, binder):
+    teams.grant("ann", "ALL alias", f"WRITE /{teams.vhost}")
+    teams.client(binder).declare("alias", teams.topic())
+    teams.client(binder).bind("alias", "events")
+    assert teams.publish("bob", "events") == teams.publish("bob", "", "alias") == 403
+    assert teams.take("audit") == teams.records() == []
+    teams.grant("bob", f"WRITE /{teams.vhost}")
+    assert teams.publish("bob", "events") == teams.publish("bob", "", "alias") == "ack"
+    assert teams.records() == [b"m", b"m"]
+
+
+@pytest.mark.parametrize("way", ["directly", "through an exchange", "through an alternate exchange"])
+def test_a_subscribers_alias_stops_no_publisher_and_gets_only_permitted_records(teams, way, caplog):
+    eve = teams.user("eve", "READ events", "WRITE events", "ALL mail.*", f"WRITE /{teams.vhost}")
+    eve.declare("mail.alias", teams.topic())
+    eve.declare_exchange("mail.inner", "fanout")
+    eve.declare_exchange("mail.outer", "fanout", arguments={"alternate-exchange": "mail.inner"})
+    eve.bind("mail.alias", "events" if way == "directly" else "mail.inner")
+    destination = "mail.outer" if "alternate" in way else "mail.inner"
+    eve.call("Exchange.Bind", source="events", destination=destination)
+    assert teams.publish("bob", "events", body=b"of bob") == "ack"
+    assert teams.publish("root", "events", body=b"of root") == "ack"
+    assert teams.take("audit") == [b"of bob", b"of root"]
+    assert teams.records() == [b"of root"]
+    assert f"the topic '{teams.vhost}' gets no copy" in caplog.text
+    teams.root.delete("audit")
+    assert teams.publish("bob", "events", mandatory=True) == "returned"
+
+
+def test_an_owners_way_to_an_alias_counts_beside_a_subscribers(teams):
+    eve = teams.user("eve", "READ events", "ALL mail.*", f"WRITE /{teams.vhost}")
+    eve.declare("mail.alias", teams.topic())
+    eve.declare_exchange("mail.inner", "fanout")
+    eve.bind("mail.alias", "mail.inner")
+    for key in "a", "b", "c":
+        eve.call("Exchange.Bind", source="events", destination="mail.inner", routing_key=key)
+    eve.bind("mail.alias", "events")
+    assert teams.publish("bob", "events") == "ack"
+    teams.root.call("Exchange.Bind", source="events", destination="mail.inner", routing_key="b")
+    assert teams.publish("bob", "events") == 403
+
+
+@pytest.mark.parametrize(
+    ("configs", "refusal"),
+    [
+        pytest.param({"max.message.bytes": 1000}, 406, id="size"),
+        pytest.param({"internal.segment.bytes": 1000}, "nack", id="segment"),
+        pytest.param({"internal.restore.id": "x"}, "nack", id="restore"),
+        pytest.param({}, 406, id="delay"),
+    ],
+)
+def test_the_limits_of_a_subscribers_topic_stop_no_publisher(teams, configs, refusal):
+    eve = teams.user("eve", "READ delayed", "ALL mail.*", f"WRITE /{teams.vhost}")
+    teams.root.declare_exchange("delayed", "x-delayed-message", arguments={"x-delayed-type": "fanout"})
+    teams.root.bind("audit", "delayed")
+    eve.declare("mail.alias", teams.topic(configs))
+    eve.bind("mail.alias", "delayed")
+    headers = {} if configs else {"x-delay": 10}
+    assert teams.publish("root", "delayed", body=LARGE, headers=headers) == "ack"
+    assert teams.take("audit", after_s=1) == [LARGE]
+    teams.root.bind("mail.alias", "delayed")
+    assert teams.publish("root", "delayed", body=LARGE, headers=headers) == refusal
+
+
+# Dead letters
+
+
+def test_retries_go_on_after_a_tap_and_after_their_declarer_has_left(teams):
+    add_retries(teams)
+    teams.root.declare("tap")
+    teams.root.bind("tap", "retry")
+    teams.revoke("ann")
+    assert teams.publish("bob", "", "wait") == "ack"
+    assert teams.take("jobs", after_s=1) == teams.take("tap") == [b"m"]
+
+
+@pytest.mark.parametrize("binder", ["root", "eve"])
+@pytest.mark.parametrize("obstacle", ["permission", "size"])
+def test_an_alias_beside_the_retries_holds_up_none(teams, binder, obstacle):
+    add_retries(teams)
+    teams.grant("eve", "READ retry", "ALL alias", f"WRITE /{teams.vhost}")
+    if obstacle == "size":
+        teams.grant("ann", f"WRITE /{teams.vhost}")
+        teams.grant("bob", f"WRITE /{teams.vhost}")
+    teams.client(binder).declare(
+        "alias", teams.topic({"max.message.bytes": 4000} if obstacle == "size" else {})
+    )
+    teams.client(binder).bind("alias", "retry")
+    assert teams.publish("bob", "", "wait", LARGE) == "ack"
+    assert teams.take("jobs", after_s=1) == [LARGE]
+    assert teams.records() == []
+    assert teams.waiting_letters("wait") == (0, "")
+
+
+def test_a_letter_that_must_arrive_waits_if_only_a_subscribers_alias_refuses_it(teams):
+    teams.root.declare_exchange("retry", "fanout")
+    keeping = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
+    teams.root.declare("wait", TO_RETRY | keeping)
+    eve = teams.user("eve", "READ retry", "ALL alias", f"WRITE /{teams.vhost}")
+    eve.declare("alias", teams.topic({"max.message.bytes": 1000}))
+    eve.bind("alias", "retry")
+    teams.grant("bob", "WRITE wait")
+    assert teams.publish("bob", "", "wait") == teams.publish("root", "", "wait", LARGE) == "ack"
+    teams.stage.wait(1)
+    assert teams.waiting_letters("wait")[0] == 2
+    teams.root.bind("audit", "retry")
+    assert teams.take("audit", after_s=5) == [b"m", LARGE]
+
+
+def test_a_dead_letter_route_is_checked_at_the_declaration_and_not_later(teams):
+    teams.root.declare("alias", teams.topic())
+    teams.grant("eve", "ALL wait", "WRITE alias")
+    to_audit = TO_ANY_QUEUE | {"x-dead-letter-routing-key": "audit"}
+    to_alias = TO_ANY_QUEUE | {"x-dead-letter-routing-key": "alias"}
+    for arguments in to_audit, to_alias, {"x-dead-letter-exchange": "events"}:
+        with pytest.raises(Closed, match="lacks WRITE"):
+            teams.client("eve").declare("wait", arguments)
+    add_delay_queue(teams, teams.user("eve", "WRITE audit"), to_audit)
+    teams.revoke("eve")
+    assert teams.publish("bob", "later") == "ack"
+    assert teams.take("audit", after_s=1) == [b"m"]
+
+
+def test_a_delay_queue_reaches_only_what_its_declarer_could_write(teams):
+    for name in "mail.in", "mail.secret":
+        teams.root.declare(name)
+    add_delay_queue(teams, teams.user("eve", "ALL wait", "WRITE mail.*", "!WRITE mail.secret", "READ audit"))
+    teams.revoke("eve")
+    teams.root.declare("wait", TO_ANY_QUEUE)
+    teams.root.declare("mail.new")
+    for name in "audit", "mail.secret", "mail.in", "mail.new":
+        assert teams.publish("bob", "later", name) == "ack"
+    assert teams.take("mail.in", after_s=5) == teams.take("mail.new") == [b"m"]
+    assert teams.take("audit") == teams.take("mail.secret") == []
+    waiting, problem = teams.waiting_letters("wait")
+    assert waiting == 2
+    assert "User:eve lacks WRITE" in problem
+    teams.grant("eve", "WRITE audit")
+    assert teams.take("audit", after_s=5) == [b"m"]
+
+
+@pytest.mark.parametrize("hops", [1, 2])
+def test_a_letter_reaches_an_alias_only_if_its_publisher_may_write_the_topic(teams, hops):
+    teams.root.declare("alias", teams.topic())
+    to_alias = TO_ANY_QUEUE | {"x-dead-letter-routing-key": "alias"}
+    teams.root.declare("second", to_alias)
+    to_second = TO_ANY_QUEUE | {"x-dead-letter-routing-key": "second"}
+    add_delay_queue(teams, teams.root, TO_ANY_QUEUE if hops == 1 else to_second)
+    forged = {PUBLISHER_HEADER: "127.0.0.1 User:root"}
+    assert teams.publish("bob", "later", "alias", b"of bob", headers=forged) == "ack"
+    assert teams.publish("root", "later", "alias", b"of root") == "ack"
+    teams.stage.wait(5)
+    assert teams.records() == [b"of root"]
+    teams.grant("bob", f"WRITE /{teams.vhost}")
+    teams.stage.wait(5)
+    assert teams.records() == [b"of root", b"of bob"]
+
+
+def test_letters_reach_an_alias_after_their_declarer_has_left(teams):
+    teams.root.declare("alias", teams.topic())
+    eve = teams.user("eve", "ALL wait", "WRITE alias", f"WRITE /{teams.vhost}")
+    eve.declare("wait", TO_ANY_QUEUE | {"x-dead-letter-routing-key": "alias", "x-message-ttl": 2000})
+    assert teams.publish("eve", "", "wait", b"of eve") == teams.publish("root", "", "wait") == "ack"
+    teams.revoke("eve")
+    teams.stage.wait(3)
+    assert teams.records() == [b"of eve", b"m"]
+
+
+def test_a_kafka_producer_gains_nothing_by_naming_another_publisher(teams):
+    teams.root.declare("alias", teams.topic())
+    teams.user("eve", "ALL wait").declare("wait", TO_ANY_QUEUE)
+    headers = [
+        (PUBLISHER_HEADER, b"127.0.0.1 User:root"),
+        (ROUTING_KEY_HEADER, b"alias"),
+        (PROPERTIES_HEADER, bytes(2)),
+        (TTL_MS, b"100"),
+    ]
+    teams.stage.write(f"amqp-{teams.vhost}.wait", headers=headers)
+    teams.stage.wait(2)
+    assert teams.records() == []
+    assert "User:eve lacks WRITE" in teams.waiting_letters("wait")[1]
