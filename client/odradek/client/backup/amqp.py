@@ -13,16 +13,32 @@ from typing import Final
 
 from odradek.client.backup.archive import BackupError
 from odradek.client.backup.calls import Calls
-from odradek.client.backup.settings import GROUP, group_settings
+from odradek.client.backup.settings import BROKER, GROUP, group_settings
 from odradek.proto.amqp.names import resource_name
 from odradek.v1 import backup_service_pb2 as pb
 
 _ROWS_AT_ONCE: Final = 200
+_AUTHORIZATION: Final = "odradek.amqp.authorization"
 
 
 def queue_topics(snapshot: pb.ClusterSnapshot) -> set[str]:
     """Return the names of the topics and groups that belong to AMQP queues."""
     return {one.key for one in snapshot.amqp.queues if not one.target_topic}
+
+
+def _authorization(snapshot: pb.ClusterSnapshot) -> str:
+    """Return the cluster's stored rule for AMQP's permissions, or ""."""
+    of_cluster = (one.values for one in snapshot.settings if one.resource_type == BROKER and not one.name)
+    return next((values.get(_AUTHORIZATION, "") for values in of_cluster), "")
+
+
+def _opens_queues(source: pb.ClusterSnapshot, target: pb.ClusterSnapshot) -> bool:
+    """Whether the ACLs of a backup have guarded each queue, and those of the cluster will guard only exchanges."""
+    if not source.acls or not target.has_authorizer or _authorization(source) == "exchange":
+        return False
+    if stored := _authorization(target):
+        return stored == "exchange"
+    return bool(target.amqp.bindings) and not target.acls  # the restored ACLs will then decide it
 
 
 class RestoredAmqp:
@@ -36,6 +52,7 @@ class RestoredAmqp:
         self.rows = pb.AmqpSnapshot()
         self._settings = pb.RestoreSettingsRequest()
         self._target = target.amqp
+        self._opens_queues = _opens_queues(source, target)
         chosen = names or {one.name: one.name for one in source.topics}
         settings, own, bound = group_settings(source), queue_topics(source), set()
         for queue in source.amqp.queues:
@@ -86,6 +103,11 @@ class RestoredAmqp:
         for exchange in self.rows.exchanges:
             if exchanges.get(exchange.key, exchange) != exchange:
                 yield f"the exchange {exchange.key} exists, and keeps its other type, flags or arguments"
+        if self._opens_queues and self.rows.bindings:
+            yield (
+                "the backup's AMQP publishers needed Write on each bound queue, and here need it only on the exchange:"
+                f" to keep that rule, first run `odradek config set cluster {_AUTHORIZATION}=queue`"
+            )
 
     async def restore(self, calls: Calls) -> None:
         """Call it when the topics exist, and before their restore ends. Raises OdradekError."""

@@ -19,6 +19,7 @@ MIGRATION: Final = "migrate "
 QUEUE_ENABLE: Final = "odradek.queue.enable"
 UNLIMITED: Final = {"retention.ms": "-1", "retention.bytes": "-1"}
 TOPIC: Final = 2
+BROKER: Final = 4
 GROUP: Final = 32
 _MIN_ISR: Final = "min.insync.replicas"
 _OF_RECORDS: Final = (
