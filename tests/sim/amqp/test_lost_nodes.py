@@ -73,3 +73,20 @@ def test_exclusive_queues_go_with_their_connection_when_their_only_replica_was_f
         stage.other.thaw()
         stage.wait(5)
         assert queues_with_a_topic(stage) == set()
+
+
+def test_the_time_that_a_declaration_waits_for_a_silent_node_does_not_count_towards_x_expires():
+    """A common delay queue expires a second after its message, which would otherwise be deleted with it."""
+    with staged(replicas=1) as stage:
+        client = StagedClient(stage, pause_s=0)
+        client.declare("work")
+        stage.reassign("amqp.work", 1)
+        client.consume("work")
+        arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work"}
+        arguments |= {"x-message-ttl": 2000, "x-expires": 3000}
+        stage.other.freeze()
+        stage.scheduler.after(2_000_000, stage.other.thaw)
+        client.declare("delay", arguments)
+        client.publish("", "delay", b"task")
+        stage.wait(3)
+        assert [one.body for one in client.deliveries] == [b"task"]

@@ -25,15 +25,24 @@ _OUTSIDE = (type, ModuleType, CodeType, logging.Logger, int, float, type(None))
 _OUTSIDE += (Simulation, Cluster, Node, SimDisk, HostLoop, Scheduler, Machine, Network, SimTransport)
 _CONTAINERS = (dict, list, set, deque, tuple, frozenset)
 _CACHE_LIMITS = {
-    "coordinator.runtime._DELETED_TOPICS_KEPT": 2,
-    "groups.pending.ENDED_MAX": 3,
-    "metadata.delta.INTERNED_PARTITIONS_MAX": 8,
-    "quorum.feed.RECENT_BYTES_MAX": 500,
-    "requests.request_order.SUBJECTS_MAX": 10,
+    "node.coordinator.runtime._DELETED_TOPICS_KEPT": 2,
+    "node.groups.pending.ENDED_MAX": 3,
+    "node.metadata.delta.INTERNED_PARTITIONS_MAX": 8,
+    "node.quorum.feed.RECENT_BYTES_MAX": 500,
+    "node.requests.request_order.SUBJECTS_MAX": 10,
+    "storage.queue.run_file._CACHED_PAGES": 2,
 }
 """These tables forget only when they are full. They are made so small that this month's traffic fills them."""
-_KEEP_NAMES = ("CoordinatorRuntime", "FetchPartition")
-"""The last deleted topics, and the fetch sessions that wait for their eviction, as in Kafka."""
+_KEEP_NAMES = (
+    "CoordinatorRuntime",  # the last deleted topics
+    "FetchPartition",  # the fetch sessions that wait for their eviction, as in Kafka
+    "Pages.RunFile",  # the pages that were read last
+    "SessionRoute",  # the group of a connection's last request
+    "TopologyMethods",  # the queue that an AMQP channel has declared last
+    "ChannelPublisher.Destination",  # the last routes of an AMQP channel
+    "ClientTopology",  # the last few exclusive queues of an AMQP connection
+)
+"""The holders that may keep a limited number of old names."""
 _GROWS = "items in LeaderEpochCache"
 """As in Kafka, a compacted log has an entry for each leader that ever wrote to it."""
 _NOISE = 20
@@ -50,7 +59,7 @@ def _is_ours(one):
     return str(type(one).__module__).startswith("odradek.")
 
 
-def _objects(node):
+def objects_of(node):
     """All that a node's process reaches, each with the names of our classes on the way to it."""
     loop = node.machine.loop
     roots = [node.broker, *loop.tasks, *loop.scheduler.timers(loop)]
@@ -79,7 +88,7 @@ class Memory:
     def __enter__(self):
         for path, limit in _CACHE_LIMITS.items():
             module, _, name = path.rpartition(".")
-            self._month.patches.setattr(import_module(f"odradek.node.{module}"), name, limit)
+            self._month.patches.setattr(import_module(f"odradek.{module}"), name, limit)
         gc.disable()
         return self
 
@@ -96,7 +105,7 @@ class Memory:
 
     def keep(self, node):
         """Keep the objects of a process that is about to stop, because its cycles end with it."""
-        self._ended.append([one for one, _ in _objects(node)])
+        self._ended.append([one for one, _ in objects_of(node)])
 
     def check_cycles(self):
         self.age()
@@ -114,10 +123,10 @@ class Memory:
         overdue, held = month.lifetimes.overdue(), {}
         self.age()
         for node in month.cluster.nodes:
-            for one, holder in _objects(node):
+            for one, holder in objects_of(node):
                 if type(one) is str or type(one) is bytes:
                     names = names_in(one) if type(one) is str else [one]
-                    if holder[-1] not in _KEEP_NAMES and not overdue.isdisjoint(names):
+                    if not overdue.isdisjoint(names) and not ".".join(holder).endswith(_KEEP_NAMES):
                         held[".".join(holder[-6:])] = one[:40]
                 elif _is_ours(one):
                     counts[type(one).__name__] += 1

@@ -92,8 +92,8 @@ def _lift_limit(patch, name):
 
 
 def month_table_grows_until_the_next_restart(patch):
-    _lift_limit(patch, "requests.request_order.SUBJECTS_MAX")
+    _lift_limit(patch, "node.requests.request_order.SUBJECTS_MAX")
 
 
 def month_replicated_table_grows_for_ever(patch):
-    _lift_limit(patch, "groups.pending.ENDED_MAX")
+    _lift_limit(patch, "node.groups.pending.ENDED_MAX")

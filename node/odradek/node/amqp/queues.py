@@ -7,6 +7,7 @@ a leader, and raise AmqpError in the end.
 from __future__ import annotations
 
 import asyncio
+import weakref
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
@@ -21,7 +22,7 @@ from odradek.node.gateway.admin.queues import offsets_by_topic, queue_exists
 from odradek.node.gateway.call import CallError, CallPorts, ClientCall
 from odradek.node.metadata.amqp_clients import is_gone
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
-from odradek.node.metadata.image import EMPTY_IMAGE
+from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.node.metadata.tables import AmqpRow
 from odradek.node.metadata.topic_names import AMQP_SEGMENT_BYTES
 from odradek.node.requests.router import after
@@ -73,7 +74,8 @@ class QueueRequests:
         self._data_format = data_format
         self._router = ports.router
         self._node_id = node_id
-        self._spread = EMPTY_IMAGE
+        self._spread = _weak_tables(EMPTY_IMAGE)
+        """The AMQP tables that all brokers are known to have."""
 
     # -- the metadata
 
@@ -96,12 +98,12 @@ class QueueRequests:
         """Wait until all live brokers know the queues, exchanges and bindings that this node knows.
 
         A client may declare a queue here, and have the reply to its next request published at any other node."""
-        image, known = self._ports.image(), self._spread
-        tables = ("amqp_queues", "amqp_exchanges", "amqp_bindings")
-        if any(getattr(image, table) is not getattr(known, table) for table in tables):
+        image = self._ports.image()
+        tables = _weak_tables(image)
+        if any(table() is not known() for table, known in zip(tables, self._spread, strict=True)):
             others = (one.broker_id for one in image.live_brokers if one.broker_id != self._node_id)
             await asyncio.gather(*(self._await_index(one, image.applied_index) for one in others))
-            self._spread = image
+            self._spread = tables
 
     async def _await_index(self, node_id: int, index: int) -> None:
         deadline = after(_TIMEOUT_S)
@@ -260,6 +262,11 @@ class QueueRequests:
             if after(_PAUSE_S) >= deadline:
                 raise unavailable(f"the cluster answers {error.name}: {part(response).error_message or ''}")
             await asyncio.sleep(_PAUSE_S)
+
+
+def _weak_tables(image: MetadataImage) -> list[weakref.ref[object]]:
+    """Return references to the AMQP tables that do not keep an outdated table in memory."""
+    return [weakref.ref(table) for table in (image.amqp_queues, image.amqp_exchanges, image.amqp_bindings)]
 
 
 def _check(response: Any, what: str) -> None:

@@ -53,6 +53,8 @@ class ClientTopology:
         self._queues = service.queues
         self._owned: dict[str, bool] = {}
         """The keys of its exclusive queues, each with whether the outcome of its creation is known."""
+        self._owned_max = 0
+        """Above this size, `_owned` is cleared of the queues that are gone."""
 
     # -- finding
 
@@ -142,8 +144,10 @@ class ClientTopology:
             await asyncio.wait(self.service.closing, timeout=_CLOSING_S)
         for _ in range(_DECLARATIONS_MAX):
             queue, is_new = await self._declare_queue(asked, table)
+            # Counting is a use, so that the time which the declaration took does not shorten `x-expires`.
+            needs_count = not is_new or arguments.queue_options(queue.arguments).expires_ms is not None
             try:
-                ready, _, consumers = (0, 0, 0) if is_new else await self.counts(queue)
+                ready, _, consumers = await self.counts(queue) if needs_count else (0, 0, 0)
             except AmqpError as failure:
                 if failure.code is not ReplyCode.NOT_FOUND or queue.target_topic:
                     raise
@@ -217,12 +221,13 @@ class ClientTopology:
         await self._audited("queue.declare", queue, self._queues.create(queue))
         if queue.owner:
             self._owned[queue.key] = True
-            if len(self._owned) > 2 * len(self._ports.image().amqp_queues):
+            if len(self._owned) > self._owned_max:
                 self._forget_deleted()
 
     def _forget_deleted(self) -> None:
         queues = self._ports.image().amqp_queues
         self._owned = {key: is_sure for key, is_sure in self._owned.items() if key in queues or not is_sure}
+        self._owned_max = 2 * len(self._owned)
 
     async def _find_target(
         self, alias: AmqpQueueRecord, options: arguments.QueueArguments, what: str

@@ -49,7 +49,7 @@ def _stable_hash(key: object) -> int:
 class PersistentMap(Mapping[K, V], Generic[K, V]):
     """An immutable mapping. `updated` returns a changed copy that shares structure with the original."""
 
-    __slots__ = ("_root", "_size")
+    __slots__ = ("__weakref__", "_root", "_size")
 
     def __init__(self, entries: Mapping[K, V] | Iterable[tuple[K, V]] = ()) -> None:
         self._root: Node = {}

@@ -51,7 +51,8 @@ class ChannelPublisher:
         self._pieces: list[bytes] = []
         self._missing_bytes = self._partial_bytes = 0
         self._routes: dict[tuple[bytes, bytes], list[Destination]] = {}
-        self._routed_by: object = None  # the image that `_routes` are of
+        self._routed_at = -1
+        """The `applied_index` of the image that `_routes` are of. An idle channel must not keep that image."""
         self._last_number = self._confirms_from = 0
         self._unstored: OrderedDict[int, int] = OrderedDict()
         """By the number of a message, how many of its copies are being written."""
@@ -113,8 +114,9 @@ class ChannelPublisher:
             raise AmqpError(ReplyCode.FRAME_ERROR, f"cannot decode a content header: {error}") from None
         if "user_id" in content.properties or "reply_to" in content.properties:
             content = self._with_sender(content)
-        if (image := self._link.node.image) is not self._routed_by:
-            self._routed_by, self._routes = image, {}
+        if (applied_index := self._link.node.image.applied_index) != self._routed_at:
+            self._routed_at = applied_index
+            self._routes = {}
         destinations = None if content.copies else self._routes.get((exchange, routing_key))
         if destinations is None:
             destinations = self._route(exchange, routing_key, content)

@@ -1,0 +1,36 @@
+"""A connection that stays open does not keep its node's memory of queues that are gone."""
+
+import pytest
+from tests.sim.amqp.staged import StagedClient, listening
+from tests.sim.month.memory import objects_of
+from tests.sim.settings.stage import Stage
+
+from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+
+
+@pytest.fixture
+def stage():
+    with listening(Stage()) as started:
+        yield started
+
+
+def test_an_idle_publisher_and_the_last_declaration_keep_no_old_metadata(stage):
+    client = StagedClient(stage)
+    client.declare("kept")
+    client.declare("gone", {"x-expires": 1000})
+    client.publish("", "kept", b"x")
+    stage.wait(10)
+    stage.node.machine.loop.drop_ended_tasks()
+    queues = {one.name for one, _ in objects_of(stage.node) if isinstance(one, AmqpQueueRecord)}
+    assert queues == {"kept"}
+
+
+def test_a_connection_forgets_its_deleted_exclusive_queues_however_many_queues_others_have(stage):
+    client = StagedClient(stage)
+    for number in range(4):
+        client.declare(f"other{number}")
+    for number in range(8):
+        client.declare(f"reply{number}", exclusive=True)
+        client.delete(f"reply{number}")
+    of_connections = [one for one, holders in objects_of(stage.node) if "ClientTopology" in holders]
+    assert len({one for one in of_connections if type(one) is str and one.startswith("amqp.reply")}) <= 2
