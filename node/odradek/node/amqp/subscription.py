@@ -55,6 +55,8 @@ _FETCH_BYTES_MAX: Final = 1024 * 1024
 _PAUSE_S: Final = 0.05
 _ORDER_S: Final = 1.0
 """How long a fetch waits for requeued messages to be back, so that it does not overtake them."""
+_LAST_ANSWER_S: Final = 1.0
+"""How long a fetch goes on at a leader that was replaced. Its answer may be on its way, with locks that outlast it."""
 _IDLE_S: Final = 1.0
 _UNPAUSED_STEPS: Final = 64
 
@@ -97,6 +99,7 @@ class QueueSubscription:
         self._partitions: dict[int, list[ShareFetchRequest.FetchTopic]] = {}
         self._fetchers: dict[int, asyncio.Task[None]] = {}
         self._asking: set[int] = set()
+        self._metadata_changes = 0
         self._idle_timer: asyncio.TimerHandle | None = None
         self._is_ended = False
         self.follow_leaders()
@@ -181,10 +184,18 @@ class QueueSubscription:
                 by_leader.setdefault(partition.leader, []).append((topic.topic_id, index))
         self._partitions = {leader: fetch_topics(led) for leader, led in by_leader.items() if leader >= 0}
         for leader in self._fetchers.keys() - self._partitions.keys():
-            self._fetchers.pop(leader).cancel()
+            if leader in self._asking:
+                self._loop.call_later(_LAST_ANSWER_S, self._stop_fetching, leader)
+            else:
+                self._stop_fetching(leader)
         for leader in self._partitions.keys() - self._fetchers.keys():
             self._fetchers[leader] = self._loop.create_task(self._fetch_from(leader))
+        self._metadata_changes += 1
         finish(self._settler.renew())
+
+    def _stop_fetching(self, leader: int) -> None:
+        if leader in self._fetchers and leader not in self._partitions:
+            self._fetchers.pop(leader).cancel()
 
     def _check_idle(self, is_due: bool = False) -> None:
         if is_due:
@@ -230,6 +241,7 @@ class QueueSubscription:
             if not (reserves := has_backlog and is_shared):
                 _return_credit(grants)
             self._asking.add(leader)
+            metadata_changes = self._metadata_changes
             try:
                 response = await self._ask(leader, most, 0 if reserves else WAIT_MS)
                 claim.hold(RECORD_COPIES * sum(len(one.records or b"") for _, one in _parts(response)))
@@ -246,6 +258,11 @@ class QueueSubscription:
                 claim.release()
             has_backlog = len(deliveries) >= most
             del response, deliveries  # an idle queue holds no records
+            if metadata_changes != self._metadata_changes:  # the locks may have to be claimed at a new leader
+                finish(self._settler.renew())
+            if leader not in self._partitions:
+                del self._fetchers[leader]
+                return
             if error:
                 await self._on_error(error)
             elif most > _FEW:

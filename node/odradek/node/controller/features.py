@@ -65,6 +65,9 @@ release would let clients change, and the notes of `odradek migrate`."""
 DERIVED_EPOCHS_LEVEL: Final = 16
 """From this level of `odradek.data.version` on, a member of a group may have a later epoch than its record. An earlier
 release would fence it when it becomes the coordinator."""
+HORIZON_LEVEL: Final = 16
+"""From this level of `odradek.data.version` on, an AMQP queue's state may say how far its leader delivers without a
+write. An earlier release would deliver further, and its successor would not flag those messages as redelivered."""
 _DATA_LEVELS: Final = {GROUP_VERSION: GROUPS_LEVEL, STREAMS_VERSION: GROUPS_LEVEL, SHARE_VERSION: SHARE_LEVEL}
 
 

@@ -52,6 +52,7 @@ class Replica:
         "adding",
         "announced",
         "directories",
+        "elected_ms",
         "epoch_start_offset",
         "followers",
         "has_enough_replicas",
@@ -65,6 +66,7 @@ class Replica:
         "node_id",
         "offsets",
         "partition_epoch",
+        "predecessor",
         "proposal",
     )
 
@@ -94,6 +96,9 @@ class Replica:
         self.announced = offsets.high_watermark
         """The high watermark that the waiting requests have been told. `Replicas.advance` raises it."""
         # The state of a leader:
+        self.predecessor = -1
+        """The broker that this replica followed until `elected_ms`, or -1."""
+        self.elected_ms = 0
         self.epoch_start_offset = 0
         """Where the log ended when this replica became leader. A follower with less cannot be in sync."""
         self.followers: dict[int, FollowerProgress] = {}
@@ -152,6 +157,9 @@ class Replica:
             f"epochs {self.leader_epoch}, {self.partition_epoch} back to {image}"
         )
         is_new = not self.is_leader or image.leader_epoch > self.leader_epoch
+        if not self.is_leader:
+            self.predecessor = self.leader
+            self.elected_ms = now_ms
         if is_new:
             self.followers = {}
             self.proposal = None

@@ -336,15 +336,13 @@ class Server:
         if self._amqp is not None:  # first, because its clients' last requests need the cluster
             await self._amqp.stop()
         lifecycle = self._node.lifecycle
-        if (
-            lifecycle is not None
-            and lifecycle.is_serving
-            and self._config.controlled_shutdown_enable
-            and not await lifecycle.leave(LEAVE_TIMEOUT_MS)
-        ):
-            log.warning(
-                "shutting down, although other nodes did not take over all partitions of this node in time"
-            )
+        if lifecycle is not None and lifecycle.is_serving and self._config.controlled_shutdown_enable:
+            if await lifecycle.leave(LEAVE_TIMEOUT_MS):
+                await self._node.shares.hand_over_all()  # while the new leaders can still ask for it
+            else:
+                log.warning(
+                    "shutting down, although other nodes did not take over all partitions of this node in time"
+                )
         if self._quorum is not None and not self._quorum.is_alone:
             await self._quorum.hand_over()
         for listener in self._listeners:
@@ -352,6 +350,7 @@ class Server:
             listener.stop_reading()
         await self._node.consume.stop()
         await self._close_grpc_listener()
+        await self._node.shares.hand_over_all()  # of the partitions that this node still leads
         self._maintenance.stop()
         self._cleaner.stop()
         try:

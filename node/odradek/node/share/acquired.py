@@ -29,6 +29,8 @@ class AcquiredBatches:
         self.room = room
         self.count = 0
         self.risk = HARMLESS
+        self.unsure_end = 0
+        """A consumer may have had the records below it, whatever their delivery count."""
         self.is_complete = True
         """False if records were put back, for lack of room or because they are not in the page cache."""
         self._most = most
@@ -53,6 +55,8 @@ class AcquiredBatches:
 
         `whole_batches` also acquires the rest of the last batch, as far as it is next in line. May raise DiskError."""
         failure, void_first, reached = None, -1, 0
+        if queue.progress.unsure_end:
+            self.unsure_end = queue.unsure.end_among(spans, log.queue_index)
         for span in spans:
             at, end, deliveries, count = span.first, span.end, span.deliveries, self.count
             while at < end and self.is_complete:

@@ -7,8 +7,8 @@ have reached it, and end soon without counting as a delivery. Until the worker i
 queue's lock duration: the loss of a node does not say that the worker is dead, and it may be too busy to reconnect.
 
 A claim also gets a record that nobody has had since that delivery. That covers the locks that were not stored yet, for
-whose claims a new leader waits `CLAIMS_WAIT_MS`. A lock may last for hours, and the answer to its fetch may get lost.
-So it has a shorter *lease* until the stream first mentions it.
+whose claims a new leader waits `CLAIMS_WAIT_MS`, unless it has got a `handover`. A lock may last for hours, and the
+answer to its fetch may get lost. So it has a shorter *lease* until the stream first mentions it.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from odradek.node.share.acknowledgements import Acknowledgement, ShareError
-from odradek.node.share.open_records import ACQUIRED, ARCHIVING, STORED, UNCLAIMED, UNSTORED
+from odradek.node.share.open_records import ACQUIRED, ARCHIVING, NO_LEASE, STORED, UNCLAIMED, UNSTORED
 from odradek.node.share.queue import LEASE_MS, LogMoment, ShareQueue
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.queue_headers import DEFAULT_LANE
@@ -43,6 +43,16 @@ def store_old_locks(queue: ShareQueue, now_ms: int) -> tuple[bool, int]:
         else:
             next_ms = now_ms + STORE_AFTER_MS // 2
     return has_old, next_ms
+
+
+def store_all_locks(queue: ShareQueue) -> None:
+    """Prepare a leader's last write, after which its successor need not wait for claims."""
+    for span in queue.open.acquired:
+        if span.lease == UNSTORED:
+            queue.open.changed.append((span.first, span.end))
+        elif span.lease == NO_LEASE:  # a Kafka client's lock ends with its leader
+            queue.doubt(span.lane, span.end)
+    queue.progress.has_streams = False
 
 
 def on_loaded(queue: ShareQueue, now_ms: int) -> set[str]:

@@ -44,7 +44,6 @@ class ShareRemark:
     has_records = False
     lock_epoch = -1
     """The leader epoch in which a stream has acquired its records."""
-    unsure_end = 0
 
 
 class ShareRequest:
@@ -337,7 +336,6 @@ class ShareRequest:
                 if session.stream_number or self.remarks:
                     remark = self._remark(partition.key)
                     remark.failure, remark.lock_epoch = None, partition.partition.replica.leader_epoch
-                    remark.unsure_end = partition.queue.progress.unsure_end if partition.queue else 0
                 if acquired.risk >= TRIAL:  # it comes alone. A stream looks after its own, at all leaders
                     session.trial_in = None if session.stream_number else partition
                     break

@@ -20,6 +20,7 @@ from typing import Any, Final, Protocol
 
 from odradek.common import slices
 from odradek.common.slices import Steps
+from odradek.node.controller.features import DATA_VERSION, HORIZON_LEVEL
 from odradek.node.metadata.amqp_clients import is_gone
 from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.partition.partition import LocalPartition
@@ -38,6 +39,7 @@ from odradek.node.share.acknowledgements import (
 )
 from odradek.node.share.acquired import READ_BYTES_MAX, AcquiredBatches
 from odradek.node.share.dead_letters import DeadLetters
+from odradek.node.share.horizon import DeliveryHorizon
 from odradek.node.share.open_records import READY, Span
 from odradek.node.share.ports import SharePorts
 from odradek.node.share.progress import CANCELLED_BASE, ShareProgress
@@ -93,7 +95,7 @@ class SharePartition:
     """One share group's view of a partition that this broker leads, during one leader epoch.
 
     `request_store` asks for a call of `next_update`, and `linger` for one that may wait for other changes. `on_closed`
-    is called once, when this object must not be used."""
+    is called once, when this object must not be used, with the updates of its `handover`."""
 
     def __init__(
         self,
@@ -103,7 +105,7 @@ class SharePartition:
         settings: ShareSettings,
         request_store: Callable[[SharePartition], None],
         linger: Callable[[SharePartition], None],
-        on_closed: Callable[[SharePartition], None],
+        on_closed: Callable[[SharePartition, list[SharePartitionUpdate]], None],
     ) -> None:
         self.ports = ports
         self.group_id = group_id
@@ -145,6 +147,8 @@ class SharePartition:
         self._owner = self.version = 0
         """Counts the writes since the load."""
         self._streams: set[str] = set()
+        self._has_had_streams = False
+        self._horizon: DeliveryHorizon | None = None
         self._accepted: AcceptedRecords  # set with `queue`
         self._confirmed_ms = self._read_ms = 0
         self._owned_from_ms = self._viewed_ms = 0
@@ -155,7 +159,6 @@ class SharePartition:
         self._must_write = self._is_indexing = self._will_serve = False
         ports.replicas.watchers.add(self, partition)
         self._timer.schedule(self._used_ms + _IDLE_MS)
-        request_store(self)
 
     def __repr__(self) -> str:
         return f"share group {self.group_id!r} in {self.partition}"
@@ -179,20 +182,40 @@ class SharePartition:
             self.serve_soon()
 
     def close(self, error: ErrorCode) -> None:
-        """Drop the state and its locks, and fail all that waits for it."""
+        """Drop the state, and fail all that waits for it. Only a `handover` saves the locks that are not stored."""
         if self.error:
             return
+        last_updates = self._last_updates() if error is ErrorCode.NOT_LEADER_OR_FOLLOWER else []
+        self._horizon = None
         self.error, self.queue, self.empty_until_ms = error, None, 0
         self._timer.cancel()
         self._reader.forget()
         self.dead_letters.stop()
         self.ports.replicas.watchers.remove(self, self.partition)
-        self._on_closed(self)
+        self._on_closed(self, last_updates)
         self._lock_timer.close()
         del self._timer, self.dead_letters  # they refer to this object
         self._fail_waiting(error)
         for fetch in [*self.fetches, *self.watchers]:
             fetch.attempt(self)
+
+    def _last_updates(self) -> list[SharePartitionUpdate]:
+        queue, (topic_id, index) = self.queue, self.key
+        if queue is None or not self._has_had_streams or topic_id not in self.ports.image().topics_by_id:
+            return []
+        updates = [] if self._unconfirmed is None else [self._unconfirmed]
+        if queue.progress.has_streams or queue.is_changed:
+            last = SharePartitionUpdate(
+                kind=ShareUpdateKind.WRITE,
+                topic_id=topic_id,
+                partition=index,
+                owner=self._owner,
+                version=self.version + 1,
+            )
+            claims.store_all_locks(queue)
+            queue.take_update(last)
+            updates.append(last)
+        return updates
 
     def view(self, now_ms: int = -1) -> LogMoment:
         """Return the log's offsets and the time, and start to index the records that are new.
@@ -274,6 +297,8 @@ class SharePartition:
         elif self.queue.is_changed and self._must_write:
             self.version += 1
             update.kind, self._unconfirmed = ShareUpdateKind.WRITE, update
+            if self._horizon is not None:
+                self._horizon.advance(self._view)
             self.queue.take_update(update)
         else:
             update.kind = ShareUpdateKind.CHECK
@@ -289,6 +314,8 @@ class SharePartition:
 
     def on_stored(self) -> None:
         self._unconfirmed, sent, self._sent = None, self._sent, []
+        if self._horizon is not None:
+            self._horizon.on_stored()
         if self._waiting or self._must_write:  # a repeated WRITE has taken the place of their request
             self._linger(self)
         self.owned_until_ms, self._confirmed_ms = self._checked_ms + _OWNED_MS, self._timer.monotonic_ms()
@@ -302,10 +329,11 @@ class SharePartition:
 
     def on_fenced(self) -> None:
         """Drop the state, because it was reset or has another owner. Load it again if a fetch wants it."""
-        if self.queue is None or not (self.pauses or self.fetches or self.watchers):
+        is_wanted = self.queue is not None and (self.pauses or self.fetches or self.watchers)
+        self.queue = self._unconfirmed = self._horizon = None
+        if not is_wanted:
             self.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
             return
-        self.queue = self._unconfirmed = None
         self.dead_letters.stop()
         self._request_store(self)
         self._fail_waiting(ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -349,7 +377,13 @@ class SharePartition:
             self._owned_from_ms = self._timer.monotonic_ms() + _OWNED_MS + 1
         if progress.has_streams:
             self._owned_from_ms = self._timer.monotonic_ms() + claims.CLAIMS_WAIT_MS
-            progress.unsure_end = partition.replica.log_end_offset
+            queue.unsure.add_unstored(partition.replica.log_end_offset)
+            queue.has_progressed = self._has_had_streams = True
+        queue.unsure.forget_below(queue.start_offset)
+        progress.horizon = []
+        # A leader of release 0.4.0 may deliver beyond a stored horizon without any write that would remove it.
+        if self.settings.amqp and self.ports.image().features.get(DATA_VERSION, 0) >= HORIZON_LEVEL:
+            self._horizon = DeliveryHorizon(queue)
         queue.streams = self._streams
         self._note_streams()
         queue.release_gone(partial(is_gone, self.ports.image()), self.ports.wall_ms())
@@ -407,6 +441,9 @@ class SharePartition:
             if not spans:
                 return None
             assert self.queue is not None
+            if self._horizon is not None and not self._horizon.admits(spans):
+                self._await_horizon(self.queue, spans)
+                return None
             acquired = AcquiredBatches(most, room, is_first)
             self._reader.ahead_end = self._view.end_offset if self._used_ms < self._read_ms + _BUSY_MS else 0
             if self._read_ms != now_ms:
@@ -431,6 +468,12 @@ class SharePartition:
                 return None
         self._timer.schedule(self._used_ms)
         return None
+
+    def _await_horizon(self, queue: ShareQueue, locked: list[Span]) -> None:
+        for span in locked:
+            queue.put_back(span.first, span.end)
+        queue.has_progressed = True
+        self.verify()
 
     def _has_waited(self, arrived_ms: int, now_ms: int) -> bool:
         """Whether a fetch has waited for a slow confirmation. That still serves it, but only as it comes."""
@@ -571,9 +614,7 @@ class SharePartition:
         self._reader.forget()
         is_busy = queue is not None and bool(queue.open.acquired or queue.open.archiving)
         if now_ms >= self._used_ms + _IDLE_MS and not (is_busy or self.fetches or self.watchers):
-            self._streams.clear()
-            self._note_streams()
-            if queue is None or not queue.is_changed:
+            if queue is None or self._has_had_streams or not queue.is_changed:
                 self.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
                 return None
             self._write_soon()
@@ -647,6 +688,7 @@ class SharePartition:
         """Note that a member is a Receive stream, until `release_all`."""
         if member_id not in self._streams:
             self._streams.add(member_id)
+            self._has_had_streams = True
             self._note_streams()
         self.on_heard(member_id)
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate, ShareRange
 from odradek.proto.kafka.schema import Message, Struct, array, boolean, int32, int64, uuid
+from odradek.storage.queue.lanes import Cursor
 from odradek.storage.queue.skipped import Skipped
 
 CANCELLED_BASE: Final = 1 << 62
@@ -76,11 +77,24 @@ class ShareProgress(Message, versions="0", flexible="0+"):
     waiting_offset: int = int64("0+", tag=1)
     """At the last count, no untaken record below it was a message of the group."""
     unsure_end: int = int64("0+", tag=8)
-    """A stream may have had the records below it from a leader that ended before it could store that."""
+    """All `unsure` records are below it. Release 0.4.0 knows only this field, and drops `unsure` when it writes."""
     last_failure_ms: int = int64("0+", tag=9)
     """When a record was last rejected or used up its deliveries. Like the next two, it is wall ms, or 0 for never."""
     last_expiry_ms: int = int64("0+", tag=10)
     last_loss_ms: int = int64("0+", tag=11)
+    unsure: list[int] = array(int64, "0+", tag=20)
+    """In the form of `cursors`, the records that a consumer may have had without a counted delivery."""
+    horizon: list[int] = array(int64, "0+", tag=21)
+    """In the same form, the records that the leader may deliver before its next write. If empty, it may deliver all."""
+
+
+def cursors_of(fields: list[int]) -> dict[int, Cursor]:
+    """Return the cursors of a field of `ShareProgress` by lane."""
+    return {fields[at]: Cursor(*fields[at + 1 : at + 4]) for at in range(0, len(fields), 4)}
+
+
+def flattened(cursors: dict[int, Cursor]) -> list[int]:
+    return [field for lane, cursor in cursors.items() for field in (lane, *cursor)]
 
 
 def store_skipped(skipped: Skipped, progress: ShareProgress, update: SharePartitionUpdate) -> None:

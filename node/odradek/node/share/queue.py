@@ -17,6 +17,7 @@ from operator import attrgetter
 from random import Random
 from typing import Final, NamedTuple
 
+from odradek.node.metadata.amqp_clients import is_amqp
 from odradek.node.share.acknowledgements import (
     ABANDON,
     ABANDON_SEVERAL,
@@ -42,9 +43,10 @@ from odradek.node.share.open_records import (
     OpenRecords,
     Span,
 )
-from odradek.node.share.progress import ShareProgress, store_skipped
+from odradek.node.share.progress import ShareProgress, cursors_of, store_skipped
 from odradek.node.share.settings import COUNTED_DELIVERIES_MAX, ShareSettings
 from odradek.node.share.suspects import FURTHER_RETRIAL, RETRIALS_MAX, risk_of
+from odradek.node.share.unsure import UnsureRecords
 from odradek.proto.kafka.codec import encode
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate
@@ -91,8 +93,8 @@ class _LaneCursors(dict[int, Cursor]):
     """The cursors of the lanes that have moved. Any other lane's is at the first offset."""
 
     def __init__(self, progress: ShareProgress) -> None:
-        flat, self._progress = progress.cursors, progress
-        super().__init__({flat[at]: Cursor(*flat[at + 1 : at + 4]) for at in range(0, len(flat), 4)})
+        super().__init__(cursors_of(progress.cursors))
+        self._progress = progress
 
     def __missing__(self, lane: int) -> Cursor:
         return Cursor(self._progress.first_offset)
@@ -109,6 +111,7 @@ class ShareQueue:
         self.failing = FailingMessages(self.open, random)
         self.cursors = _LaneCursors(progress)
         self.skipped = Skipped(sweeps=list(zip(progress.sweeps[::2], progress.sweeps[1::2], strict=True)))
+        self.unsure = UnsureRecords(progress)
         self.has_progressed = False
         """Whether `progress` or a cursor has changed since `take_update`."""
         self.next_ms = NEVER
@@ -489,6 +492,10 @@ class ShareQueue:
             if not span.lease:
                 self._abandon(span, now_ms, is_alone=is_alone)
             elif span.lease != UNCLAIMED:  # a later stream may be on its way to those
+                if is_amqp(
+                    member_id
+                ):  # a node that is fenced closes its sessions without a word on its locks
+                    self.doubt(span.lane, span.end)
                 self._undo(span)
         return bool(held)
 
@@ -508,6 +515,11 @@ class ShareQueue:
         else:
             self._release(span, delay_ms, now_ms)
 
+    def doubt(self, lane: int, end: int) -> None:
+        """Note that a consumer may have had the records that a lane has taken below `end`."""
+        self.unsure.add(lane, self.cursors[lane]._replace(offset=end))
+        self.has_progressed = True
+
     def _undo(self, span: Span) -> None:
         self.put_back(span.first, span.end)
         self.open.changed.append((span.first, span.end))
@@ -519,6 +531,7 @@ class ShareQueue:
         expired = [span for span in self.open.acquired if span.unlock_ms <= log.monotonic_ms]
         for span in sorted(expired, key=_FIRST):
             if span.lease == UNCLAIMED:
+                self.doubt(span.lane, span.end)
                 self._undo(span)
             else:
                 self._release(span, -1, log.wall_ms)

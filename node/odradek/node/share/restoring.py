@@ -61,6 +61,9 @@ def restored_state(
     pages = {one.first - CANCELLED_BASE: one.due_ms for one in state.ranges if one.first >= CANCELLED_BASE}
     queue.skipped.cancelled, queue.skipped.changed_pages = pages, set(pages)
     queue.truncate(end_offset)
+    for stored in state.ranges:
+        if stored.holder:
+            queue.doubt(stored.lane, min(stored.end, end_offset))
     written = SharePartitionUpdate()
     queue.take_update(written)
     new.progress = written.progress

@@ -14,6 +14,7 @@ from odradek.node.runtime.deferred import Deferred
 from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.node.security.authorization.access import Access
 from odradek.node.share.acknowledgements import ShareError
+from odradek.node.share.handover import Handovers
 from odradek.node.share.partition import SharePartition
 from odradek.node.share.ports import SharePorts
 from odradek.node.share.sessions import PartitionKey, ShareSession, ShareSessions
@@ -42,6 +43,7 @@ class ShareService:
         self.unsent: dict[Callable[[], None], int] = {}
         """Callbacks that release the records of a fetch whose acknowledgements are slow to store, with deadlines."""
         self.timer = ports.new_timer(self._on_due)
+        self._handovers = Handovers(ports)
         self._is_stopped = False
 
     def loaded(self, group_id: str, key: PartitionKey) -> SharePartition | None:
@@ -72,7 +74,7 @@ class ShareService:
         if (found := self.loaded(group_id, key)) is not None:  # by another request, during a pause
             return found
         if group_id not in self.groups:
-            self.groups[group_id] = GroupStore(self.ports, group_id, self.groups.pop)
+            self.groups[group_id] = GroupStore(self.ports, group_id, self._handovers, self.groups.pop)
         return self.groups[group_id].open(partition)
 
     def close_session(self, session: ShareSession) -> list[Deferred[ErrorCode]]:
@@ -137,7 +139,24 @@ class ShareService:
         begin((expire() for expire in late + self.deadlines.pop_due(now_ms)), _UNPAUSED_STEPS)
         return min(filter(None, [self.deadlines.next_deadline_ms(), *self.unsent.values()]), default=None)
 
+    async def hand_over(self, group_id: str, key: PartitionKey) -> None:
+        """Serve a new leader: return when this broker has stored its last changes of a share partition."""
+        if self.loaded(group_id, key) is not None:  # this broker has yet to hear of the election
+            await self.ports.router.catch_up()
+        if (partition := self.loaded(group_id, key)) is not None:
+            partition.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        await self._handovers.written(group_id, *key)
+
+    async def hand_over_all(self) -> None:
+        """Serve no more, and store the last changes of all share partitions."""
+        self._close_all()
+        await self._handovers.all_written()
+
     def stop(self) -> None:
+        self._handovers.stop()
+        self._close_all()
+
+    def _close_all(self) -> None:
         self._is_stopped = True
         for group in list(self.groups.values()):
             for partition in list(group.partitions.values()):

@@ -20,11 +20,16 @@ from odradek.node.groups.share.updates import write_at_once
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.requests.router import PAUSE_MS_MAX, PAUSE_MS_MIN, NoAnswerError
 from odradek.node.share.acknowledgements import ShareError
+from odradek.node.share.handover import Handovers
 from odradek.node.share.partition import SharePartition
 from odradek.node.share.ports import SharePorts
 from odradek.node.share.settings import share_settings
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.between_nodes import UpdateShareStateRequest, UpdateShareStateResponse
+from odradek.proto.kafka.messages.between_nodes import (
+    SharePartitionUpdate,
+    UpdateShareStateRequest,
+    UpdateShareStateResponse,
+)
 
 LINGER_MS: Final = 10
 _TIMEOUT_S: Final = 5.0
@@ -43,12 +48,17 @@ log = logging.getLogger(__name__)
 class GroupStore:
     """The loaded share partitions of one group, by topic id and partition. `on_empty` is called when none is left."""
 
-    def __init__(self, ports: SharePorts, group_id: str, on_empty: Callable[[str], object]) -> None:
+    def __init__(
+        self, ports: SharePorts, group_id: str, handovers: Handovers, on_empty: Callable[[str], object]
+    ) -> None:
         self.partitions: dict[tuple[bytes, int], SharePartition] = {}
         self.settings = share_settings(ports.config(), ports.image(), group_id)
         self._ports = ports
         self._group_id = group_id
+        self._handovers = handovers
         self._on_empty = on_empty
+        self._receiving: dict[SharePartition, asyncio.Task[None]] = {}
+        """The partitions that wait for the last write of their previous leader before they load."""
         self._pending: dict[SharePartition, None] = {}
         self._lingering: dict[SharePartition, None] = {}
         self._linger_timer: asyncio.TimerHandle | None = None
@@ -66,7 +76,15 @@ class GroupStore:
             self._ports, self._group_id, partition, self.settings, self._add, self._linger, self._remove
         )
         self.partitions[partition.topic_id, partition.index] = opened
+        if self._handovers.may_be_under_way(self._group_id, partition):
+            self._receiving[opened] = asyncio.create_task(self._load_after_handover(opened))
+        self._add(opened)
         return opened
+
+    async def _load_after_handover(self, opened: SharePartition) -> None:
+        await self._handovers.received(self._group_id, opened.partition)
+        del self._receiving[opened]
+        self._add(opened)
 
     def configure(self) -> None:
         """Read the group's settings again."""
@@ -75,6 +93,8 @@ class GroupStore:
             one.configure(self.settings)
 
     def _add(self, partition: SharePartition) -> None:
+        if partition in self._receiving:
+            return
         self._pending[partition] = None
         if not self._is_busy:
             self._is_busy = True
@@ -95,7 +115,11 @@ class GroupStore:
                     self._add(partition)
             self._lingering, self._linger_timer = {}, None
 
-    def _remove(self, closed: SharePartition) -> None:
+    def _remove(self, closed: SharePartition, last_updates: list[SharePartitionUpdate]) -> None:
+        if last_updates:
+            self._handovers.write(self._group_id, last_updates)
+        if (receiving := self._receiving.pop(closed, None)) is not None:
+            receiving.cancel()
         del self.partitions[closed.partition.topic_id, closed.partition.index]
         self._pending.pop(closed, None)
         if not self.partitions:

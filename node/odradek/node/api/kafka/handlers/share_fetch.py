@@ -30,6 +30,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
     ManageSharePartitionResponse,
+    ShareAction,
     UpdateShareStateRequest,
 )
 from odradek.proto.kafka.messages.share import (
@@ -184,7 +185,7 @@ def _fetched(
         answer.records = acquired.records()
         if served.request.stream_number:
             answer.lock_epoch, answer.risk = remark.lock_epoch, acquired.risk
-            answer.unsure_end = remark.unsure_end
+            answer.unsure_end = acquired.unsure_end
         answer.acquired_records = [
             ShareFetchResponse.AcquiredRecords(first_offset=first, last_offset=end - 1, delivery_count=count)
             for first, end, count in acquired.ranges(served.batch_size)
@@ -206,6 +207,9 @@ def update_state(node: Node, context: RequestContext, request: UpdateShareStateR
 async def manage_partition(
     node: Node, context: RequestContext, request: ManageSharePartitionRequest, version: int
 ) -> ManageSharePartitionResponse:
+    if request.action == ShareAction.DROP_ONE + 1:
+        await node.shares.hand_over(request.group_id, (request.topic_id, request.partition))
+        return ManageSharePartitionResponse()
     if request.is_use:
         await node.amqp.upkeep.on_use(request.group_id, has_left=request.has_left)
     try:
