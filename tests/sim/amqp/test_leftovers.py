@@ -1,10 +1,14 @@
-"""A connection that stays open does not keep its node's memory of queues that are gone."""
+"""A node lets go of AMQP queues and connections that are gone. The simulated month checks that at large."""
+
+import gc
+import weakref
 
 import pytest
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.month.memory import objects_of
 from tests.sim.settings.stage import Stage
 
+from odradek.node.api.amqp.connection import AmqpConnection
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 
 
@@ -34,3 +38,18 @@ def test_a_connection_forgets_its_deleted_exclusive_queues_however_many_queues_o
         client.delete(f"reply{number}")
     of_connections = [one for one, holders in objects_of(stage.node) if "ClientTopology" in holders]
     assert len({one for one in of_connections if type(one) is str and one.startswith("amqp.reply")}) <= 2
+
+
+def test_the_connection_of_a_consumer_is_freed_without_the_garbage_collector(stage, request):
+    """A real node does not collect old objects."""
+    request.addfinalizer(gc.enable)
+    gc.disable()
+    client = StagedClient(stage)
+    client.declare("jobs")
+    client.consume("jobs")
+    client.publish("", "jobs", b"task")
+    (connection,) = [weakref.ref(one) for one, _ in objects_of(stage.node) if isinstance(one, AmqpConnection)]
+    client.close()
+    stage.wait(10)
+    stage.node.machine.loop.drop_ended_tasks()
+    assert connection() is None

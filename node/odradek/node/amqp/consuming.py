@@ -91,8 +91,12 @@ class QueueMembership:
 
     async def _stay(self, on_admitted: Callable[[], None], on_refused: Callable[[], None]) -> None:
         while True:
-            with suppress(ConsumeError, TimeoutError):
+            try:
                 await self._keep_session()
+            except (ConsumeError, TimeoutError):
+                pass
+            except asyncio.CancelledError:
+                return  # a cancelled task would keep the traceback, whose timeout refers to the task
             self.is_admitted = False
             while not self.is_admitted:
                 await asyncio.sleep(RETRY_PAUSE_S)
