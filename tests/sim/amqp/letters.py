@@ -45,6 +45,14 @@ def publish_numbers(stage, client, routing_key, numbers, *, exchange="", size=0,
     assert all(one.result() for one in confirms)
 
 
+def holding(stage, queue, count):
+    """Return a new client that has received so many messages of a queue, and these."""
+    client = StagedClient(stage)
+    client.consume(queue)
+    stage.until(lambda: len(client.deliveries) == count)
+    return client, list(client.deliveries)
+
+
 class Inbox:
     """Declares a queue and consumes it. `numbers` has what has arrived."""
 

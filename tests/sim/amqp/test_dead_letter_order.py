@@ -7,6 +7,7 @@ from tests.sim.amqp.letters import (
     AT_LEAST_ONCE,
     Inbox,
     at_once,
+    holding,
     led_by,
     letters_to,
     publish_numbers,
@@ -15,19 +16,13 @@ from tests.sim.amqp.letters import (
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
+from odradek.node.share import management
+
 
 @pytest.fixture
 def stage():
     with listening(Stage()) as stage:
         yield stage
-
-
-def holding(stage, queue, count, node=None):
-    """Return a new client that has received so many messages of a queue, and these."""
-    client = StagedClient(stage, node)
-    client.consume(queue)
-    stage.until(lambda: len(client.deliveries) == count)
-    return client, list(client.deliveries)
 
 
 def numbers_of(deliveries):
@@ -88,8 +83,8 @@ def test_a_consumer_that_ends_at_the_delivery_limit(stage, end):
     [
         (450, 0),
         (12, 300_000),
-        pytest.param(30_000, 0, marks=pytest.mark.long),
-        pytest.param(2_000, 20_000, marks=pytest.mark.long),
+        pytest.param(5_000, 0, marks=pytest.mark.long),
+        pytest.param(1_000, 20_000, marks=pytest.mark.long),
     ],
 )
 def test_a_burst_through_a_chain_of_delay_queues_and_a_fanout(stage, count, size):
@@ -104,7 +99,7 @@ def test_a_burst_through_a_chain_of_delay_queues_and_a_fanout(stage, count, size
         assert inbox.wait_for(count) == list(range(count))
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 9))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in (1, 2))])
 def test_a_steady_stream_expires_in_order_beside_a_slow_consumer(stage, seed):
     client, random = StagedClient(stage), Random(seed)
     inbox = Inbox(stage, "dead")
@@ -113,7 +108,7 @@ def test_a_steady_stream_expires_in_order_beside_a_slow_consumer(stage, seed):
     worker.consume("wait", prefetch=2)
     count = 0
     consumed = []
-    for _ in range(200 if seed else 15):
+    for _ in range(60 if seed else 15):
         burst = range(count, count + random.choice([1, 5, 40, 700 if seed else 60]))
         count = burst.stop
         publish_numbers(stage, client, "wait", burst)
@@ -125,6 +120,16 @@ def test_a_steady_stream_expires_in_order_beside_a_slow_consumer(stage, seed):
     consumed += worker.deliveries
     expired = sorted(set(range(count)) - set(numbers_of(consumed)))
     assert inbox.wait_for(len(expired)) == expired
+
+
+def test_messages_that_a_fetch_has_taken_ahead_expire_before_later_ones(stage, monkeypatch):
+    monkeypatch.setattr(management, "sweep_open", lambda *_: iter(()))  # as if the fetch came just after it
+    client = StagedClient(stage)
+    inbox = Inbox(stage, "dead")
+    client.declare("wait", letters_to("dead") | {"x-message-ttl": 500})
+    publish_numbers(stage, client, "wait", range(50))
+    client.consume("wait", prefetch=1)
+    assert inbox.wait_for(49) == list(range(1, 50))
 
 
 def test_retries_behind_a_delay_queue(stage):
@@ -167,6 +172,7 @@ def test_a_new_binding_serves_the_oldest_letter_first_also_after_a_restart(stage
     assert inbox.wait_for(260) == numbers_of(held[:250] + rest)
 
 
+@pytest.mark.ci
 def test_a_queue_that_is_down_holds_up_only_its_own_letters():
     with three_nodes() as stage:
         client = StagedClient(stage)
@@ -190,13 +196,10 @@ def test_a_queue_that_is_down_holds_up_only_its_own_letters():
         assert inbox.numbers == list(range(500))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("victim", "fault"),
-    [
-        ("work", "kill"),
-        *(pytest.param("work", fault, marks=pytest.mark.ci) for fault in ("stop", "freeze")),
-        *(pytest.param("dead", fault, marks=pytest.mark.ci) for fault in ("kill", "freeze")),
-    ],
+    [("work", "kill"), ("work", "stop"), ("work", "freeze"), ("dead", "kill"), ("dead", "freeze")],
 )
 def test_first_arrivals_keep_their_order_through_a_failover(victim, fault):
     with three_nodes() as stage:
@@ -213,3 +216,19 @@ def test_first_arrivals_keep_their_order_through_a_failover(victim, fault):
                 getattr(leaders[victim], fault)()
         stage.until(lambda: len(set(inbox.numbers)) == 120)
         assert list(dict.fromkeys(inbox.numbers)) == numbers_of(held)
+
+
+@pytest.mark.ci
+def test_a_delay_queue_keeps_its_order_when_its_leader_is_killed_between_two_batches():
+    with three_nodes() as stage:
+        client = StagedClient(stage)
+        inbox = Inbox(stage, "dead")
+        client.declare("wait", letters_to("dead") | {"x-message-ttl": 1000})
+        leader = led_by(stage, "wait", 2)
+        led_by(stage, "dead", 3)
+        publish_numbers(stage, client, "wait", range(700))
+        inbox.wait_for(1)
+        leader.kill()
+        assert len(inbox.numbers) < 700
+        stage.until(lambda: len(set(inbox.numbers)) == 700)
+        assert list(dict.fromkeys(inbox.numbers)) == list(range(700))

@@ -102,7 +102,8 @@ def _stuck_letters(queue: Queue) -> Iterator[DoctorFinding]:
             "warning", "queue", name,
             f"Queue {name} cannot write its dead letters: {printable(stuck[0].dead_letter_error)}"
             f" (waiting: {queue.counts.dead_pending}).",
-            "Repair the queues behind its dead-letter exchange, and let the user who declared it write to them."
+            "Bind a queue that takes them to its dead-letter exchange, or repair the queues that are bound."
+            f" {_advice_on_letters(queue)}"
             if queue.amqp else "Create or repair its dead-letter topic. The letters are then written.",
             "OdradekDeadLettersStuck",
         )  # fmt: skip

@@ -499,7 +499,7 @@ async def _peek(options: argparse.Namespace) -> int:
 
 
 async def _tell_stuck(admin: Admin, name: str) -> bool:
-    """Warn of dead messages whose letters cannot be written, which peek and redrive miss. True if there are any."""
+    """Warn of dead messages whose letters cannot be written. True if there are any."""
     queue = await admin.describe_queue(name)
     stuck = [one for one in queue.partitions if one.counts.dead_pending and one.dead_letter_error]
     if stuck:
@@ -520,6 +520,8 @@ async def _lost(admin: Admin, names: Sequence[str], columns: Sequence[str]) -> T
             rows.append(
                 {"queue": name, "workers": len(queue.workers)} | (queue.counts._asdict() if is_known else {})
             )
+    if "dead" in columns and any(row.get("dead_pending") for row in rows):
+        columns = (*columns, "dead_pending")
     return Table(rows, ("queue", *columns))
 
 

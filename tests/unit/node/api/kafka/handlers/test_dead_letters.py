@@ -344,3 +344,16 @@ async def test_the_largest_messages_of_a_topic_come_back_from_their_letters(inde
     await trim(indexed, 3)
     assert (await manage(indexed, "REDRIVE", copies=True)).changed == 3
     assert [one.value for one in await peek(indexed, "READY")] == values
+
+
+async def test_letters_are_written_in_the_order_in_which_their_records_died(indexed):
+    await make_queue(indexed, LETTERS)
+    await publish(indexed, *[{}] * 450)
+    member = ShareMember(indexed)
+    await member.fetch(450)
+    for first, last in (449, 449), (0, 439), (440, 448):
+        assert await member.acknowledge((first, last, REJECT)) == "NONE"
+    await indexed.create("dlq.q", configs=FOR_LETTERS)
+    await until_counts(indexed, "dead", (450,))
+    letters = await peek(indexed, "DEAD", limit=450)
+    assert [int(dict(one.headers)["__dlq.errors.offset"]) for one in letters] == [449, *range(449)]
