@@ -41,6 +41,7 @@ OWN_APIS = {
     10014: "AwaitMetadata",
     10015: "CloseConnections",
     10016: "AppendRestored",
+    10017: "RevokeTasks",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 

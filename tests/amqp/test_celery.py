@@ -118,6 +118,28 @@ def test_a_task_that_is_revoked_or_expires_during_its_countdown_does_not_run(sit
 
 
 @pytest.mark.ci
+def test_a_revoked_task_is_discarded_at_once_and_any_other_waits_for_its_eta(site_with):
+    site = site_with(result_backend="rpc://")
+    (worker,) = site.start("one", pool="solo")
+    by_id = mark.apply_async(["by id"], countdown=DAY_S)
+    stamped = mark.si("stamped").set(countdown=DAY_S)
+    stamped.stamp(order="o-17")
+    by_stamp = stamped.apply_async()
+    unknown = mark.apply_async(["unknown to the worker"], countdown=DAY_S)
+    site.app.control.revoke(by_id.id, reply=True, limit=1, timeout=30)
+    site.app.control.revoke_by_stamped_headers({"order": "o-17"}, reply=True, limit=1, timeout=30)
+    site.app.control.revoke(unknown.id, destination=["other@test"])
+    worker.await_log(f"Discarding revoked task: {mark.name}[{by_id.id}]")
+
+    def scheduled():
+        return {one["request"]["id"] for one in site.inspect().scheduled()["one@test"]}
+
+    # Without `expires`, a worker looks at a task's stamps when it is due.
+    wait_until(lambda: scheduled() == {by_stamp.id, unknown.id})
+    assert site.labels() == []
+
+
+@pytest.mark.ci
 def test_a_monitor_gets_the_events_of_workers_and_tasks(site_with):
     site = site_with(worker_send_task_events=True, task_send_sent_event=True)
     events = []

@@ -2,6 +2,9 @@
 
 from functools import partial
 
+from tests.sim.amqp.celery_tasks import send_task, take_ready
+from tests.sim.amqp.client import PORT
+from tests.sim.amqp.staged import StagedClient
 from tests.sim.amqp.teams import is_earlier_rule_reported
 from tests.sim.settings.of_groups import CREATES_LETTER_TOPIC, dead_letters
 from tests.sim.settings.of_topics import COMPACT, COMPACTED, SEGMENT_A_BATCH, throttle
@@ -84,6 +87,14 @@ def has_earlier_amqp_rule(stage, name):
     yield is_earlier_rule_reported(stage)
 
 
+def delayed_tasks_that_a_worker_gets(stage, name):
+    yield
+    client = StagedClient(stage)
+    client.declare(name)
+    send_task(stage, client, name, "tomorrow")
+    yield take_ready(client, name)
+
+
 def _of_cleaner(value):
     return Effect(value, is_compacted_soon, True, False, COMPACTED | {"internal.segment.bytes": 1000})
 
@@ -104,6 +115,8 @@ OF_BROKERS = {
     "max.connections.per.ip": Effect(3, connections, 5, 2),
     "max.connections.per.ip.overrides": Effect("{client}:3", connections, 5, 2),
     "odradek.amqp.authorization": Effect("queue", has_earlier_amqp_rule, False, True, file=AUTHORIZER),
+    "odradek.amqp.hold.tasks": Effect("false", delayed_tasks_that_a_worker_gets, [], ["tomorrow"],
+        file={"odradek.amqp.listener": f"0.0.0.0:{PORT}"}),
     "odradek.reassignment.throttled.rate": throttle(1000, "leader"),
     "producer.id.expiration.ms": Effect(3000, copies_after_a_late_retry, 1, 2),
     "replica.alter.log.dirs.io.max.bytes.per.second": Effect(10, is_moved_soon, True, False),

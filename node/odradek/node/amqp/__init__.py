@@ -7,6 +7,7 @@ Start at `service`, which holds the parts. A queue is a topic of one partition w
 * Publishing: `routing` finds the queues, `permissions` checks them, `messages` makes a record for each, and `writer`
   stores it.
 * Consuming: each `consumer` of a node gets its messages from that node's one `subscription` of the queue.
+* Celery's delayed tasks: `messages` holds them, and `revocations` ends that for a revoked one.
 * Without a client: `upkeep`, `dead_lettering` and `orphans`.
 
 docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the smaller ones:

@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections import Counter
 from collections.abc import Callable, Coroutine
+from functools import partial
 from itertools import count
 from typing import Any, Final, Protocol
 
@@ -15,6 +16,9 @@ from odradek.node.amqp.dead_lettering import publish_dead
 from odradek.node.amqp.earlier_rule import keep_earlier_rule
 from odradek.node.amqp.orphans import OrphanedGroups
 from odradek.node.amqp.queues import QueueRequests
+from odradek.node.amqp.revocations.held_tasks import HeldTaskPorts
+from odradek.node.amqp.revocations.memory import RevocationMemory
+from odradek.node.amqp.revocations.spreading import Revocations, may_write
 from odradek.node.amqp.routing import ExchangeRouter
 from odradek.node.amqp.subscription import QueueSubscription
 from odradek.node.amqp.upkeep import AmqpUpkeep
@@ -66,7 +70,10 @@ class AmqpService:
             ports, f"amqp-{controller.node_id}-{shares.ports.random.getrandbits(64):x}"
         )
         self.queues = QueueRequests(ports, controller.node_id, data_format)
-        self.upkeep = AmqpUpkeep(shares, self.queues)
+        revoked = RevocationMemory()
+        task_ports = HeldTaskPorts(shares, revoked, partial(may_write, ports), asyncio.Lock())
+        self.upkeep = AmqpUpkeep(shares, self.queues, task_ports)
+        self.revocations = Revocations(ports, controller.node_id, revoked, self.upkeep.held_tasks)
         self.orphans = OrphanedGroups(ports, shares.ports.new_timer)
         self.clients: dict[ServedClient, None] = {}
         self.closing: set[asyncio.Task[None]] = set()
@@ -151,6 +158,8 @@ class AmqpService:
         if delta.deleted_topics:
             self.orphans.wake()
         self.upkeep.on_image(delta)
+        if delta.changed_brokers:
+            self.revocations.follow_brokers()
 
     def _follow_queues(self, delta: MetadataDelta, image: MetadataImage) -> None:
         changed = {one.name for one in (*delta.changed_topics.values(), *delta.deleted_topics.values())}
@@ -187,4 +196,5 @@ class AmqpService:
             task.cancel()
         self.writer.stop()
         self.upkeep.stop()
+        self.revocations.stop()
         self.orphans.stop()

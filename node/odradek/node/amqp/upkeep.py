@@ -16,6 +16,7 @@ from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.amqp.arguments import queue_options
 from odradek.node.amqp.errors import AmqpError
 from odradek.node.amqp.queues import QueueRequests
+from odradek.node.amqp.revocations.held_tasks import HeldTaskPorts, HeldTasks
 from odradek.node.metadata.amqp_clients import is_gone
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.delta import MetadataDelta
@@ -47,8 +48,9 @@ _warnings = RateLimitedLog(log)
 class AmqpUpkeep:
     """Keeps a `_LedQueue` for each queue that this node leads."""
 
-    def __init__(self, shares: ShareService, queues: QueueRequests) -> None:
+    def __init__(self, shares: ShareService, queues: QueueRequests, task_ports: HeldTaskPorts) -> None:
         self.shares = shares
+        self.task_ports = task_ports
         self.queues = queues
         self.visits = asyncio.Semaphore(_VISITS_AT_ONCE)
         self._led: dict[str, _LedQueue] = {}
@@ -69,6 +71,9 @@ class AmqpUpkeep:
     def visit_all(self) -> None:
         for led in self._led.values():
             led.visit_in(0)
+
+    def held_tasks(self) -> list[HeldTasks]:
+        return [led.held_tasks for led in self._led.values()]
 
     def _follow(self, name: str, topic: TopicImage | None) -> None:
         if topic is not None and topic.partitions[0].leader != self.shares.ports.replicas.node_id:
@@ -94,6 +99,8 @@ class _LedQueue:
 
     def __init__(self, upkeep: AmqpUpkeep, topic: TopicImage) -> None:
         self.leader_epoch = topic.partitions[0].leader_epoch
+        queue = upkeep.shares.ports.image().amqp_queues[topic.name]
+        self.held_tasks = HeldTasks(upkeep.task_ports, topic.name, queue.vhost)
         self._upkeep = upkeep
         self._ports = upkeep.shares.ports
         self._name, self._key = topic.name, (topic.topic_id, 0)
@@ -116,6 +123,7 @@ class _LedQueue:
         self._is_ended = True
         self._timer.cancel()
         del self._timer  # it refers to this object
+        self.held_tasks.end()
         if self._task is not None:
             self._task.cancel()
         if self._partition is not None:
@@ -177,6 +185,7 @@ class _LedQueue:
                 replicas.watchers.remove(self, self._partition)
             replicas.watchers.add(self, partition)
             self._partition = partition
+        self.held_tasks.look()
         offsets, index = partition.log.offsets, partition.log.queue
         if offsets.log_start >= offsets.high_watermark or index is None:
             return NEVER

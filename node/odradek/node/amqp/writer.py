@@ -113,6 +113,8 @@ class MessageWriter:
 
         If the destination is optional, its copy is left out instead."""
         copies, now_ms = [], self._ports.wall_ms()
+        if message.content.eta_ms and not self._ports.config().amqp_hold_tasks:
+            message = message._replace(content=message.content._replace(eta_ms=0))
         size = len(message.body) + len(message.content.encoded) + len(message.routing_key) + _OVERHEAD_BYTES
         for to in destinations:
             # The record for an alias has the headers and the routing key more than once.

@@ -187,6 +187,7 @@ class NodeConfig:
     amqp_authorization = _Setting("odradek.amqp.authorization", str)
     amqp_required = _Setting("odradek.amqp.required", bool)
     amqp_max_queues = _Setting("odradek.amqp.max.queues", int)
+    amqp_hold_tasks = _Setting("odradek.amqp.hold.tasks", bool)
     amqp_max_bindings = _Setting("odradek.amqp.max.bindings", int)
     http_advertised_port = _Setting("odradek.http.advertised.port", int)
     http_required = _Setting("odradek.http.required", bool)

@@ -29,7 +29,7 @@ from odradek.storage.log_config import LogConfig
 from odradek.storage.queue.counting import Counting, route_flags
 from odradek.storage.queue.lanes import Backlog, Cursor, QueueSelection, Taken
 from odradek.storage.queue.marks import LIVE, WINDOW, aborted_between, marked, transaction_marks, window_marks
-from odradek.storage.queue.run import IndexRun, place_of, ranges_of
+from odradek.storage.queue.run import PLACE_BITS, IndexRun, place_of, ranges_of
 from odradek.storage.queue.run_file import LostRunError
 from odradek.storage.queue.runs import Runs
 from odradek.storage.queue.skipped import Skipped
@@ -269,6 +269,26 @@ class QueueIndex:
         except LostRunError as error:
             self._on_lost(error)
         return ranges_of(offsets)
+
+    def delayed(self, first: int, end: int, now_ms: int) -> list[tuple[int, int]]:
+        """Return the offset and the due time of each record among these offsets that is not due yet, by offset."""
+        found: list[tuple[int, int]] = []
+        try:
+            for run in self._runs_of(first, end):
+                places = run.end - run.base
+                for keys in run.keys.values():
+                    if keys.greatest >> PLACE_BITS <= now_ms:
+                        continue
+                    low = keys.position(max(first - run.base, 0), places)
+                    high = keys.position(end - run.base, places)
+                    found += [
+                        (run.base + place_of(key), key >> PLACE_BITS)
+                        for key in keys.by_offset[low:high]
+                        if key >> PLACE_BITS > now_ms
+                    ]
+        except LostRunError as error:
+            self._on_lost(error)
+        return sorted(found)
 
     def aborted(self, first: int, end: int) -> list[tuple[int, int]]:
         """Return the (first, end) of the aborted records among these offsets, as far as that is known at once."""

@@ -18,6 +18,8 @@ from odradek.node.amqp.messages import (
     read_content,
 )
 from odradek.node.amqp.publishing import destinations_of
+from odradek.node.amqp.revocations.memory import Revoker
+from odradek.node.amqp.revocations.names import CONTROL_SUFFIX
 from odradek.node.amqp.routing import find_exchange
 from odradek.node.amqp.writer import RecordCopy
 from odradek.node.api.amqp import frames
@@ -131,10 +133,25 @@ class ChannelPublisher:
         copies = self._copies(message, destinations, bits)
         self._last_number += 1
         self._unstored[self._last_number] = len(copies) or 1
+        if exchange.endswith(CONTROL_SUFFIX):
+            self._confirm_after_revocation(message, self._last_number)
         if copies:
             self._link.hold(self._service.writer.write(copies, self._on_written, self._last_number))
         else:
             self._on_written([self._last_number], 0, "")
+
+    def _confirm_after_revocation(self, message: AmqpMessage, number: int) -> None:
+        """Count the work for a command to Celery's workers as a further copy of its message."""
+        size = len(message.body) + _UNROUTED_BYTES
+        self._unstored[number] += 1
+        self._link.hold(size)
+        revoking = self._service.spawn(self._revoke(message))
+        revoking.add_done_callback(lambda _: self._on_written([number], size, ""))
+
+    async def _revoke(self, message: AmqpMessage) -> None:
+        vhost, context = self._link.topology.vhost, self._link.topology.context
+        revoker = Revoker(vhost, context.principal, context.client_host, is_local=True)
+        await self._service.revocations.on_control_message(revoker, message)
 
     def _with_sender(self, content: MessageContent) -> MessageContent:
         user = content.properties.get("user_id")
@@ -227,7 +244,8 @@ class ChannelPublisher:
 
     async def commit(self) -> None:
         size, copies = self._transaction_bytes, []
-        for number, one in enumerate(self.take_transaction(), 1):
+        messages = self.take_transaction()
+        for number, one in enumerate(messages, 1):
             copies += self._copies(*one)
             if not number % 256:
                 await asyncio.sleep(0)
@@ -235,6 +253,8 @@ class ChannelPublisher:
         try:
             if failure := await self._service.writer.write_all(copies):
                 raise precondition_failed(f"partial tx completion: {failure}")
+            commands_sent = [one for one, _, _ in messages if one.exchange.endswith(CONTROL_SUFFIX)]
+            await asyncio.gather(*map(self._revoke, commands_sent))
         finally:
             self._link.hold(-size)
 

@@ -99,6 +99,10 @@ ROWS = (
         doc="Host on which a node listens if it serves AMQP without odradek.amqp.listener being set. The container"
         " image sets 0.0.0.0, because a published port does not reach the container's loopback. If no Kafka"
         " listener has all addresses, the host of the first one replaces 0.0.0.0."),
+    Row("odradek.amqp.hold.tasks", "BOOLEAN", "true", "", SUPPORTED, CLUSTER_WIDE,
+        doc="Whether a Celery task with an `eta` or a `countdown` stays in its queue until it is due. If false, a"
+        " worker gets the task at once and keeps it in memory, as with RabbitMQ. A change applies to tasks that are"
+        " published afterwards."),
     Row("odradek.amqp.listener", "STRING", "", "", SUPPORTED,
         doc="Address for RabbitMQ clients (AMQP 0-9-1), as `host:port`. An empty value disables AMQP. A new node"
         " without process.roles and without security listens on 127.0.0.1:5672."),

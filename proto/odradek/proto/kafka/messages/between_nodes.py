@@ -586,6 +586,24 @@ class AwaitMetadataResponse(Message, key=10014, versions="0", flexible="0+"):
     error_code: int = int16("0+")
 
 
+class RevokeTasksRequest(Message, key=10017, versions="0", flexible="0+"):
+    """Tells a broker which of Celery's tasks are revoked (`amqp/revocations`). Not for a node before 0.5.0."""
+
+    class RevokedTasks(Struct):
+        vhost: str = string("0+")
+        principal: str = string("0+")
+        client_host: str = string("0+")
+        """With `principal`, the client that has revoked them."""
+        names: list[int] = array(int64, "0+")
+        """The digests of task ids and of stamps."""
+
+    revocations: list[RevokedTasks] = array("RevokedTasks", "0+")
+
+
+class RevokeTasksResponse(Message, key=10017, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+
+
 class AppendRestoredRequest(Message, key=10016, versions="0", flexible="0+"):
     """Asks a partition's leader to append the batches of a backup. Not for a node before 0.5.0."""
 

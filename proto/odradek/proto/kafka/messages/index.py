@@ -117,6 +117,7 @@ class ApiKey(IntEnum):
     AWAIT_METADATA = 10014
     CLOSE_CONNECTIONS = 10015
     APPEND_RESTORED = 10016
+    REVOKE_TASKS = 10017
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -229,4 +230,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10014: ("AwaitMetadata", "between_nodes", 0, 0, 0, False),
     10015: ("CloseConnections", "between_nodes", 0, 0, 0, False),
     10016: ("AppendRestored", "between_nodes", 0, 0, 0, False),
+    10017: ("RevokeTasks", "between_nodes", 0, 0, 0, False),
 }

@@ -1,4 +1,4 @@
-"""Handles the two requests that nodes send for AMQP's queues, exchanges and bindings."""
+"""Handles the requests that nodes send for AMQP's queues, exchanges and bindings, and for revoked tasks."""
 
 from __future__ import annotations
 
@@ -20,6 +20,8 @@ from odradek.proto.kafka.messages.between_nodes import (
     AwaitMetadataResponse,
     ChangeAmqpRequest,
     ChangeAmqpResponse,
+    RevokeTasksRequest,
+    RevokeTasksResponse,
 )
 
 
@@ -66,3 +68,10 @@ async def await_metadata(
     if node.image.applied_index < request.index:
         await node.current()
     return AwaitMetadataResponse()
+
+
+async def revoke_tasks(
+    node: Node, context: RequestContext, request: RevokeTasksRequest, version: int
+) -> RevokeTasksResponse:
+    await node.amqp.revocations.on_request(request)
+    return RevokeTasksResponse()
