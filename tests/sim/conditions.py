@@ -12,6 +12,7 @@ from random import Random
 from typing import TYPE_CHECKING, Final
 
 from tests.sim.administering import move_away_and_back
+from tests.sim.amqp.load import AmqpLoad
 from tests.sim.disk import DiskHealth
 from tests.sim.group_load import ConsumerLoad, StreamsLoad
 from tests.sim.ledger import STATE
@@ -222,6 +223,11 @@ def queue_workers(world: World, random: Random) -> None:
     world.queue_load = QueueLoad(world, random)
 
 
+def amqp_clients(world: World, random: Random) -> None:
+    """AMQP publishers and consumers use durable and temporary queues. In the end, all disks may fill up."""
+    world.amqp_load = AmqpLoad(world, random)
+
+
 CONDITIONS: Final[dict[Condition, float]] = {
     short_timeouts: 0.85,
     separate_roles: 0.15,
@@ -242,17 +248,19 @@ CONDITIONS: Final[dict[Condition, float]] = {
     streams_groups: 0.2,
     share_groups: 0.25,
     queue_workers: 0.15,
+    amqp_clients: 0.3,
 }
 """Each with the share of seeds that have it."""
 
 
-def arrange(world: World, wanted: Collection[str]) -> None:
-    """Give the cluster what its seed draws, and what is `wanted` by name."""
+def arrange(world: World, wanted: Collection[str], without: Collection[str] = ()) -> None:
+    """Give the cluster what is `wanted` by name, and what its seed draws except those named in `without`."""
     world.nemesis.at_end.append(partial(check_writes_resume, world))
     # Why the wanted ones first: some leave no room for others.
     for condition in sorted(CONDITIONS, key=lambda each: each.__name__ not in wanted):
         random = world.new_random(condition.__name__)
-        if random.random() < CONDITIONS[condition] or condition.__name__ in wanted:
+        is_drawn = random.random() < CONDITIONS[condition] and condition.__name__ not in without
+        if is_drawn or condition.__name__ in wanted:
             world.verdict.count(f"with {condition.__name__}")
             condition(world, random)
 

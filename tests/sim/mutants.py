@@ -15,6 +15,7 @@ from concurrent.futures import ProcessPoolExecutor, as_completed
 from itertools import count, islice
 from typing import NamedTuple
 
+from tests.sim import planted_amqp as amqp
 from tests.sim import planted_consensus as consensus
 from tests.sim import planted_edges as edges
 from tests.sim import planted_groups as groups
@@ -61,6 +62,7 @@ _PENDING_ACCEPTS = "tests/unit/node/gateway/queue/test_pending_accepts.py"
 _CONFIRMS = "tests/sim/amqp/test_confirms.py"
 _CONSUMERS, _STREAMS = ("consumer_groups",), ("streams_groups",)
 _SHARE, _WORKERS = ("share_groups",), ("queue_workers",)
+_AMQP = ("amqp_clients",)
 _IMPATIENT = ("impatient_clients", "separate_roles")
 
 MUTANTS = [
@@ -218,6 +220,21 @@ MUTANTS = [
     Mutant(confirms.amqp_multiple_ack_covers_an_unstored_message, scenario=_CONFIRMS),
     Mutant(confirms.amqp_failed_write_gets_an_ack, scenario=_CONFIRMS),
     Mutant(confirms.amqp_publisher_without_confirms_hears_of_no_failure, scenario=_CONFIRMS),
+    Mutant(confirms.amqp_publisher_answered_when_its_write_begins, 10, conditions=_AMQP),
+    Mutant(confirms.amqp_confirm_waits_only_for_the_leader, 10, conditions=_AMQP),
+    Mutant(confirms.amqp_confirm_waits_only_for_the_first_copy, 10, conditions=_AMQP),
+    Mutant(confirms.amqp_failed_write_gets_an_ack, 20, 1, _AMQP),
+    Mutant(amqp.amqp_failed_write_gets_no_answer, 20, 1, _AMQP),
+    Mutant(amqp.amqp_closed_channel_acknowledges_its_messages, 20, 1, _AMQP),
+    Mutant(amqp.amqp_dead_letters_dropped, 20, 1, _AMQP),
+    Mutant(amqp.amqp_batch_written_in_reverse, 20, 1, _AMQP),
+    Mutant(amqp.amqp_returned_credit_is_noticed_late, 20, 1, _AMQP),
+    Mutant(amqp.amqp_prefetch_ignored, 20, 1, _AMQP),
+    Mutant(amqp.amqp_exclusive_queue_outlives_its_connection, 20, 1, _AMQP),
+    Mutant(amqp.amqp_bindings_outlive_their_queue, 20, 1, _AMQP),
+    Mutant(amqp.amqp_group_outlives_its_queue, 20, 1, _AMQP),
+    Mutant(amqp.amqp_ended_subscriptions_stay_in_memory, 20, 1, _AMQP),
+    Mutant(amqp.amqp_redelivery_not_flagged, 20, 1, _AMQP),
     Mutant(month.month_size_limit_checked_once, 1, days=10),
     Mutant(month.month_emptied_topic_outlives_its_retention, 1, days=10),
     Mutant(month.month_segments_of_the_default_size, 1, days=10),
@@ -362,7 +379,8 @@ def hunt(index: int) -> Found:
             if mutant.days:
                 failure = play_month(seed, mutant.days).failure
             else:
-                failure = play(seed, size=mutant.nodes, conditions=mutant.conditions).failure
+                # AMQP clients would only slow down the search for the other faults.
+                failure = play(seed, size=mutant.nodes, conditions=mutant.conditions, without=_AMQP).failure
             if failure is not None:
                 if "TypeError" in failure or "AttributeError" in failure:
                     say(f"{mutant.name} does not fit the code that it patches: {failure}")

@@ -184,6 +184,10 @@ class Network:
         for pipe in parked:
             pipe.resume(self._random.randrange(1, 400_000))
 
+    @property
+    def has_cuts(self) -> bool:
+        return bool(self._cut)
+
     def is_cut(self, source: Machine, target: Machine) -> bool:
         return (source.address, target.address) in self._cut
 

@@ -315,13 +315,14 @@ class ReplicaChecks:
         )
         self._check_candidates(tp)
 
-    def _check_candidates(self, tp: TopicPartition) -> None:
-        """Whoever may be elected holds every committed record, durably."""
-        truth = self._truth.get(tp)
-        topic = None if self._image is None else self._image.topic(tp[0])
-        if truth is None or topic is None:
-            return
-        place = topic.partitions[tp[1]]
+    def place(self, tp: TopicPartition) -> Any:
+        """The partition in the newest metadata of any node, or None."""
+        return None if self._image is None else self._image.partition(*tp)
+
+    def candidates(self, tp: TopicPartition) -> list[Node]:
+        """The nodes that may be elected, without those that have lost records unknown to the controller."""
+        place = self.place(tp)
+        found = []
         for node in self._cluster.nodes:
             if node.node_id not in (*place.isr, *place.eligible_leader_replicas):
                 continue
@@ -333,6 +334,15 @@ class ReplicaChecks:
                 directory = place.directories[place.replicas.index(node.node_id)]
                 if directory not in (bytes(16), *broker.directories) and node.has_new_disks:
                     continue  # it cannot be elected for a directory that it no longer has
+            found.append(node)
+        return found
+
+    def _check_candidates(self, tp: TopicPartition) -> None:
+        """Whoever may be elected holds every committed record, durably."""
+        truth = self._truth.get(tp)
+        if truth is None or (place := self.place(tp)) is None:
+            return
+        for node in self.candidates(tp):
             end = self._kept(node, tp).end_offset
             self._verdict.check(
                 end >= truth.committed_end,
@@ -411,7 +421,7 @@ class ReplicaChecks:
 
     def on_not_leader(self, tp: TopicPartition, crc: int) -> None:
         """The batch with this checksum was answered NOT_LEADER_OR_FOLLOWER: without idempotence it would come twice."""
-        place = None if self._image is None else self._image.partition(*tp)
+        place = self.place(tp)
         for node in self._cluster.nodes:
             if place is None or place.leader != node.node_id or node.broker is None or node.is_stopping:
                 continue

@@ -31,6 +31,7 @@ from tests.sim.world import World
 
 REGRESSIONS = Path(__file__).with_name("regressions.txt")
 SMALL_STEPS_EVERY = 3
+CHAOS_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,18 +56,19 @@ def say(text: str) -> None:
 
 def play(
     seed: int,
-    chaos_s: float = 10.0,
+    chaos_s: float = CHAOS_S,
     size: int | None = None,
     conditions: Collection[str] = (),
     *,
+    without: Collection[str] = (),
     echo: bool = False,
 ) -> Outcome:
-    """Run one seed in this process, under `conditions` besides those that it draws."""
+    """Run one seed in this process, under `conditions` and those that it draws, but `without` some of the latter."""
     world = World(seed, size)
     if seed % SMALL_STEPS_EVERY == 0:
         shrink(world.patches)
         world.verdict.count("with small steps")
-    return _play(world, partial(world.play, chaos_s, conditions), echo)
+    return _play(world, partial(world.play, chaos_s, conditions, without), echo)
 
 
 def play_month(seed: int, days: int, *, echo: bool = False) -> Outcome:
@@ -154,6 +156,16 @@ def _report(outcomes: Sequence[Outcome], began: float) -> int:
     return 1 if failed else 0
 
 
+def _repeating_arguments(options: argparse.Namespace) -> str:
+    """The end of the `make` command that repeats a seed of this run."""
+    words = [f"--with {name}" for name in options.conditions]
+    if options.nodes:
+        words.append(f"--nodes {options.nodes}")
+    if options.chaos != CHAOS_S:
+        words.append(f"--chaos {options.chaos}")
+    return f' ARGS="{" ".join(words)}"' if words else ""
+
+
 def main(argv: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.sim", description=__doc__)
     parser.add_argument("seed", type=int, nargs="?", help="run this one, and show what its nodes log")
@@ -161,7 +173,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--first", type=int, default=1, help="the first of them")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="processes")
     parser.add_argument("--nodes", type=int, help="as many nodes, instead of a number drawn from the seed")
-    parser.add_argument("--chaos", type=float, default=10.0, metavar="S", help="virtual seconds of faults")
+    parser.add_argument("--chaos", type=float, default=CHAOS_S, metavar="S", help="virtual seconds of faults")
     parser.add_argument("--twice", action="store_true", help="run each seed twice and compare")
     parser.add_argument(
         "--with", dest="conditions", action="append", default=[], choices=sorted(names()), help="a condition"
@@ -180,7 +192,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         work, always, args = partial(play_month, days=options.month), [], f' ARGS="--month {options.month}"'
     else:
         work = partial(play, chaos_s=options.chaos, size=options.nodes, conditions=options.conditions)
-        always, args = regressions(), ""
+        always = regressions()
+        args = _repeating_arguments(options)
     work = partial(play_twice, work) if options.twice else partial(work, echo=options.seed is not None)
     if options.seed is not None:
         outcome = work(options.seed)

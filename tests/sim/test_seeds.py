@@ -19,6 +19,7 @@ USUAL = (
     "records acknowledged",
     "commits",
     "with small steps",
+    "AMQP confirms",
     "transactions committed",
     "records compacted away",
     "settled groups of consumers",
@@ -57,6 +58,15 @@ OF_SHARE_GROUPS = (
     "fault depose_unknowing_leader",
     "fault strike_share_leader",
 )
+WITH_AMQP = ("--with", "amqp_clients")
+OF_AMQP = (
+    *(f"AMQP {kind} queues" for kind in ("exclusive", "server-named", "auto-delete", "expiring")),
+    *(f"AMQP {what}" for what in ("requeues", "redeliveries", "dead letters", "delayed deliveries")),
+    "AMQP nacks of full disks",
+    "AMQP connections lost",
+    "AMQP looks at idle consumers",
+    "fault strike_amqp_leader",
+)
 OF_A_MONTH = (
     *(f"expired {what}" for what in ("groups", "offsets", "producers", "transactional ids")),
     *(f"records removed by {limit}" for limit in ("age", "size")),
@@ -87,7 +97,7 @@ def simulate(*arguments: str) -> str:
 @pytest.mark.parametrize(
     ("seeds", "expected"),
     [
-        (3, USUAL[:5]),
+        (3, USUAL[:6]),
         pytest.param(10, (*USUAL, *CONDITIONS), marks=pytest.mark.ci),
         pytest.param(
             20, (*USUAL, *CONDITIONS, *OPERATIONS, "fault kill", "fault isolate"), marks=pytest.mark.long
@@ -114,14 +124,20 @@ def test_share_groups_keep_their_promises_under_faults() -> None:
     assert [what for what in OF_SHARE_GROUPS if what not in told] == [], told
 
 
+@pytest.mark.long
+@pytest.mark.timeout(1800)
+def test_amqp_queues_keep_their_promises_under_faults() -> None:
+    told = simulate("--seeds", "30", *WITH_AMQP)
+    assert [what for what in OF_AMQP if what not in told] == [], told
+
+
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     "seed", [pytest.param("5", marks=pytest.mark.ci), pytest.param("11", marks=pytest.mark.long)]
 )
 def test_a_seed_is_the_same_run_every_time(seed: str) -> None:
-    runs = [
-        simulate(seed, "--chaos", "3", *WITH_GROUPS, *WITH_SHARE_GROUPS, *more) for more in ([], ["--twice"])
-    ]
+    conditions = (*WITH_GROUPS, *WITH_SHARE_GROUPS, *WITH_AMQP)
+    runs = [simulate(seed, "--chaos", "3", *conditions, *more) for more in ([], ["--twice"])]
     assert len({told.rpartition("trace ")[2].split()[0] for told in runs}) == 1
 
 

@@ -14,6 +14,7 @@ from functools import partial
 from tests.sim import ledger, transacting
 from tests.sim.abandoning import Impatient
 from tests.sim.administering import Administrator
+from tests.sim.amqp.load import AmqpLoad
 from tests.sim.client import Client
 from tests.sim.cluster import Cluster, Node
 from tests.sim.conditions import arrange
@@ -93,15 +94,18 @@ class World(Simulation):
         self.group_loads: list[GroupLoad] = []
         self.share_load: ShareLoad | None = None
         self.queue_load: QueueLoad | None = None
+        self.amqp_load: AmqpLoad | None = None
         self.unread_partitions: list[TopicPartition] = []
         """Those that the members of `group_loads` share out. They stay empty, and mostly have one replica."""
 
     # -- the run
 
-    def play(self, chaos_s: float = 10.0, conditions: Collection[str] = ()) -> None:
-        """The whole run, under `conditions` besides those that the seed draws. Raises what a check raises."""
+    def play(
+        self, chaos_s: float = 10.0, conditions: Collection[str] = (), without: Collection[str] = ()
+    ) -> None:
+        """The whole run, under the conditions that `arrange` chooses. Raises what a check raises."""
         self.operator.start()
-        arrange(self, conditions)
+        arrange(self, conditions, without)
         for node in self.cluster.nodes:
             self.scheduler.after(self.random.randrange(1_000_000), partial(self._start, node))
         partitions = [*self.partitions, *(ledger.PARTITIONS if self.transactional_ids else ())]
@@ -116,7 +120,7 @@ class World(Simulation):
                 partial(create_topics, self.unread_partitions, replicas=replicas),
                 BOOT_S,
             )
-        for load in filter(None, (self.share_load, self.queue_load)):
+        for load in filter(None, (self.share_load, self.queue_load, self.amqp_load)):
             self.finish("queues are created", load.create, BOOT_S)
         self._start_clients()
         self.nemesis.start()
@@ -135,6 +139,8 @@ class World(Simulation):
         self.invariants.check_converged()
         if self.queue_load:
             self.queue_load.finish()
+        if self.amqp_load:
+            self.amqp_load.finish()
 
     def read_back(self) -> None:
         """Clients finish what they have begun, and everything that was acknowledged is found."""
@@ -192,7 +198,7 @@ class World(Simulation):
             client = self.new_client(f"impatient to {work.__name__}")
             self.impatient.append(Impatient(client, self.verdict, client.loop.name, self.partitions[0]))
             self._spawn(client.loop, partial(work, self.impatient[-1]), self.producing)
-        for load in filter(None, (*self.group_loads, self.share_load, self.queue_load)):
+        for load in filter(None, (*self.group_loads, self.share_load, self.queue_load, self.amqp_load)):
             load.start()
 
     def add_producer(self, client: Client, tp: TopicPartition, pause_ms: int) -> Producer:

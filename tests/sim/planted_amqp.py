@@ -1,0 +1,114 @@
+"""Planted faults that the simulation's AMQP clients have to find; see `mutants`.
+
+They also find most of `amqp/planted_confirms`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+from tests.sim.cluster import Patches
+
+from odradek.node.amqp.consumer import AmqpConsumer
+from odradek.node.amqp.orphans import OrphanedGroups
+from odradek.node.amqp.service import AmqpService
+from odradek.node.amqp.topology import ClientTopology
+from odradek.node.amqp.writer import MessageWriter
+from odradek.node.api.amqp.deliveries import Deliveries
+from odradek.node.api.amqp.publisher import ChannelPublisher
+from odradek.node.controller import amqp_topology
+
+# -- publishing
+
+
+def amqp_failed_write_gets_no_answer(patch: Patches) -> None:
+    original = ChannelPublisher._confirm
+
+    def silent(self: ChannelPublisher, done: list[int]) -> None:
+        if not self._failed:
+            original(self, done)
+
+    patch.setattr(ChannelPublisher, "_confirm", silent)
+
+
+def amqp_batch_written_in_reverse(patch: Patches) -> None:
+    original = MessageWriter._produce
+
+    def reverse(self: MessageWriter, to: Any, entries: list[Any], *arguments: Any) -> Any:
+        return original(self, to, entries[::-1], *arguments)
+
+    patch.setattr(MessageWriter, "_produce", reverse)
+
+
+# -- consuming
+
+
+def amqp_closed_channel_acknowledges_its_messages(patch: Patches) -> None:
+    patch.setattr(Deliveries, "_return_unacked", lambda self: self.acknowledge(0, True))
+
+
+def amqp_dead_letters_dropped(patch: Patches) -> None:
+    async def drop(*_: Any, **__: Any) -> str:
+        return ""
+
+    patch.setattr(MessageWriter, "write_all", drop)
+
+
+def amqp_returned_credit_is_noticed_late(patch: Patches) -> None:
+    original = AmqpConsumer.return_credit
+
+    def late(self: AmqpConsumer, count: int) -> None:
+        if self.own.free:
+            original(self, count)
+        else:
+            asyncio.get_running_loop().call_later(1, original, self, count)
+
+    patch.setattr(AmqpConsumer, "return_credit", late)
+
+
+def amqp_prefetch_ignored(patch: Patches) -> None:
+    original = Deliveries.basic_qos
+
+    def unlimited(self: Deliveries, method: Any) -> None:
+        method.prefetch_count = 0
+        original(self, method)
+
+    patch.setattr(Deliveries, "basic_qos", unlimited)
+
+
+def amqp_redelivery_not_flagged(patch: Patches) -> None:
+    original = Deliveries._deliver
+
+    def unflagged(self: Deliveries, consuming: Any, deliveries: list[Any]) -> None:
+        original(self, consuming, [(*one[:-1], False) for one in deliveries])
+
+    patch.setattr(Deliveries, "_deliver", unflagged)
+
+
+# -- temporary queues
+
+
+def amqp_exclusive_queue_outlives_its_connection(patch: Patches) -> None:
+    async def keep(_: ClientTopology) -> None:
+        pass
+
+    patch.setattr(ClientTopology, "delete_exclusive", keep)
+
+
+def amqp_bindings_outlive_their_queue(patch: Patches) -> None:
+    patch.setattr(amqp_topology, "bindings_at", lambda *_: ())
+
+
+def amqp_group_outlives_its_queue(patch: Patches) -> None:
+    patch.setattr(OrphanedGroups, "wake", lambda _: None)
+
+
+def amqp_ended_subscriptions_stay_in_memory(patch: Patches) -> None:
+    original = AmqpService._end
+
+    def keeping(self: AmqpService, subscription: Any) -> None:
+        original(self, subscription)
+        vars(self).setdefault("ended", []).append(subscription)
+
+    patch.setattr(AmqpService, "_end", keeping)
