@@ -98,11 +98,11 @@ TABLE = (
     # Kafka: records and transactions
     Row("PRODUCE", "plain", calls.produce,                                      ADDED, ADDED, INTERNAL),
     Row("PRODUCE", "idempotent, twice", calls.produce_idempotently,             ADDED, ADDED, INTERNAL),
-    Row(f"{TXN}, END_TXN", "commit", calls.commit_transaction,                  ADDED, ADDED, INTERNAL),
-    Row("END_TXN", "abort", calls.abort_transaction,                            SAME, SAME, INTERNAL),
+    Row(f"{TXN}, END_TXN", "commit", calls.commit_transaction,                  POLICY, ADDED, INTERNAL),
+    Row("END_TXN", "abort", calls.abort_transaction,                            POLICY, SAME, INTERNAL),
     Row("END_TXN", "without records", calls.commit_empty_transaction,           SAME, SAME, SAME),
-    Row("PRODUCE", "until the timeout", calls.leave_transaction_open,           SAME, SAME, INTERNAL),
-    Row("WRITE_TXN_MARKERS", "abort", calls.abort_by_marker,                    SAME, SAME, INTERNAL),
+    Row("PRODUCE", "until the timeout", calls.leave_transaction_open,           POLICY, SAME, INTERNAL),
+    Row("WRITE_TXN_MARKERS", "abort", calls.abort_by_marker,                    POLICY, SAME, INTERNAL),
     Row("WRITE_TXN_MARKERS", "no transaction", calls.write_stray_marker,        SAME, SAME, SAME),
     Row("DELETE_RECORDS", "", calls.delete_records,                             TAKEN, TAKEN, INTERNAL),
     # Kafka: topics
@@ -181,9 +181,9 @@ TABLE = (
     Row("PublishStream", "", calls.publish_stream,                              ADDED, ADDED, INTERNAL),
     Row("Produce", "", calls.produce_batch,                                     ADDED, ADDED, INTERNAL),
     Row("Consume", "", calls.consume,                                           PROTOCOL, PROTOCOL, CLASSIC),
-    Row("InitTransactions, CommitTransaction", "", calls.end_transaction("CommitTransaction"), ADDED, ADDED, INTERNAL),
-    Row("AbortTransaction", "", calls.end_transaction("AbortTransaction"),      SAME, SAME, INTERNAL),
-    Row("TerminateTransaction", "", calls.terminate_transaction,                SAME, SAME, INTERNAL),
+    Row("InitTransactions, CommitTransaction", "", calls.end_transaction("CommitTransaction"), POLICY, ADDED, INTERNAL),
+    Row("AbortTransaction", "", calls.end_transaction("AbortTransaction"),      POLICY, SAME, INTERNAL),
+    Row("TerminateTransaction", "", calls.terminate_transaction,                POLICY, SAME, INTERNAL),
     Row("SendOffsets", "", calls.send_offsets,                                  GENERATION, GENERATION, CLASSIC),
     # gRPC: topics, configs and groups
     Row("CreateTopic", "", calls.rpc("CreateTopic", lambda it: {"name": it.topic}),         EXISTS, EXISTS, INTERNAL),

@@ -70,6 +70,14 @@ def topic_deletion(image: MetadataImage, name: str) -> Refusal | None:
     return None
 
 
+def transactional_write(image: MetadataImage, name: str) -> Refusal | None:
+    """An open transaction would hold back the confirmed messages of all other publishers."""
+    if image.amqp_queue_of(name):
+        message = f"topic '{name}' is an AMQP queue, which takes no Kafka transactions: write without one"
+        return Refusal(ErrorCode.POLICY_VIOLATION, message)
+    return None
+
+
 def record_deletion(name: str) -> Refusal | None:
     if name == SCHEMAS_TOPIC:
         message = "the topic of the schema registry keeps all its records: use `odradek schema delete`"

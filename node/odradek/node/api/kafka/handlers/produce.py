@@ -27,6 +27,7 @@ from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.dataplane.produce import SMALL_BYTES, PartitionWrite, Records
 from odradek.node.dataplane.produce_pipeline import Pipeline, collect_produce, receive_produces
 from odradek.node.dataplane.produce_runs import BATCHES_MAX, Run
+from odradek.node.metadata import guards
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.node import Node
 from odradek.node.partition.partition import LocalPartition
@@ -171,6 +172,7 @@ class _PendingProduce(Deferred[Outcome]):
 
     def append_all(self, request: ProduceRequest) -> Steps[None]:
         produces, by_id = self._node.produce, self._version >= _FIRST_WITH_TOPIC_IDS
+        is_transactional = request.transactional_id is not None
         seen: set[LocalPartition] = set()
         for topic in request.topic_data:
             name = self._name_of(topic)
@@ -191,6 +193,8 @@ class _PendingProduce(Deferred[Outcome]):
                     self._results.append(_INTERNAL if is_internal else partition)
                 elif name == SCHEMAS_TOPIC and not self.context.is_registry:
                     self._results.append(_INTERNAL)
+                elif is_transactional and (refusal := guards.transactional_write(self._node.image, name)):
+                    self._results.append(AppendResult(refusal.error, error_message=refusal.message))
                 elif partition in seen:
                     self._results.append(_NAMED_TWICE)
                 else:
