@@ -48,6 +48,8 @@ class User(Requests):
         self.producer, self._sequences = {}, {}
         self.remembered = 0
         """How long a node may keep its client id after its end."""
+        self.loses_power = False
+        """Whether the nodes hear nothing of its end."""
 
     def rounds(self, length):
         """For each round of so many ms, whether there is traffic. There is in the first."""

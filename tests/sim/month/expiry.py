@@ -1,11 +1,11 @@
-"""Checks that groups, offsets, producers and transactional ids expire in time, and not before."""
+"""Checks that groups, offsets, producers, transactional ids and AMQP queues expire in time, and not before."""
 
 import re
 from typing import NamedTuple
 
 from tests.sim.month.rounds import HOUR, LATE, NEVER, in_words
 
-_NAME = re.compile(r"[a-z]+_\d+")
+_NAME = re.compile(r"amq\.(?:gen-|rabbitmq\.reply-to\.)[\w-]{22}|[a-z]+_\d+")
 
 
 class Lifetime(NamedTuple):
@@ -35,10 +35,10 @@ class Lifetimes:
         month, found = self._month, set()
         await user.client.refresh([])
         for node in month.cluster.nodes:
-            groups = (await user.call(node.node_id, "LIST_GROUPS", 4)).groups
+            groups = (await user.call(node.node_id, "LIST_GROUPS", 5)).groups
             found |= {("group", one.group_id) for one in groups}
             wanted = [
-                {"group_id": one.group_id, "topics": None} for one in groups if "share" not in one.group_id
+                {"group_id": one.group_id, "topics": None} for one in groups if one.group_type != "share"
             ]
             for one in (
                 (await user.call(node.node_id, "OFFSET_FETCH", 8, groups=wanted)).groups if wanted else ()
@@ -46,6 +46,9 @@ class Lifetimes:
                 found |= {("offset", (topic.name, one.group_id)) for topic in one.topics}
             states = (await user.call(node.node_id, "LIST_TRANSACTIONS", 0)).transaction_states
             found |= {("transactional id", one.transactional_id) for one in states}
+            topics = (await user.call(node.node_id, "METADATA", 12, topics=None)).topics
+            names = [one.name for one in topics if one.name.startswith("amqp.")]
+            found |= {("AMQP queue", name.removeprefix("amqp.")) for name in names}
         for name in month.topics:
             topics = [{"name": name, "partition_indexes": [0]}]
             response = await user.call((name, 0), "DESCRIBE_PRODUCERS", 0, topics=topics)
@@ -63,7 +66,7 @@ class Lifetimes:
                 verdict.check(
                     month.now < one.gone_by, "M2 what should expire does", kind, key, in_words(one.gone_by)
                 )
-            elif kind in ("group", "transactional id") or (
+            elif kind in ("group", "transactional id", "AMQP queue") or (
                 kind in ("offset", "producer") and key[0] in month.topics
             ):
                 verdict.check(
@@ -75,5 +78,5 @@ class Lifetimes:
 
 
 def names_in(text):
-    """The names of `Month.new_name` in a path, a member id or other text."""
+    """The names of `Month.new_name`, and of server-named AMQP queues, in a path, a member id or other text."""
     return _NAME.findall(text)

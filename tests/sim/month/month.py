@@ -1,6 +1,7 @@
 """A month of ordinary life on three nodes: applications come and go, and the nodes restart in turn each Wednesday.
 
-`applications` are the clients. `files` checks the disks, `expiry` what clients can list, and `memory` the objects.
+`applications` and `amqp_applications` are the clients. `files` and `amqp_messages` check the disks, `expiry` what
+clients can list, and `memory` the objects.
 
 Heartbeats would cost most of a day of CPU time, so the clocks skip from one round to the next (`Scheduler.skip`). All
 timers of retention and expiry are the node's own, with their default settings. A skip must elect no leader, who would
@@ -13,14 +14,18 @@ No topic has a segment size, and the disks hold less than the applications write
 from functools import partial
 from itertools import count
 
+from tests.sim.amqp.staged import listening
 from tests.sim.cluster import Cluster
 from tests.sim.loop import SECOND_US
-from tests.sim.month import applications, files
+from tests.sim.month import amqp_applications, applications, files
+from tests.sim.month.amqp_messages import Messages
 from tests.sim.month.expiry import Lifetimes
 from tests.sim.month.memory import Memory
 from tests.sim.month.rounds import DAY, RESTART, ROUND, WEEK, in_words
 from tests.sim.simulation import Simulation
 from tests.sim.verdict import InvariantError
+
+from odradek.storage.manager import log_schedule
 
 _TIMEOUTS = (
     "broker.session.timeout.ms",
@@ -40,6 +45,8 @@ _CATCH_UP_S = 0.6
 """Longer than a follower's Fetch waits."""
 _TIMERS_WORK_S = 0.25
 _WAIT_S = 60
+_VISITS = 1_000
+"""A node visits all its logs within minutes, a few each second. A round is too short for that."""
 
 
 class Month(Simulation):
@@ -49,9 +56,11 @@ class Month(Simulation):
         super().__init__(seed)
         self.cluster = Cluster(self.scheduler, self.network, self.new_random, 3, SETTINGS, lateness_us=500)
         self.cluster.on_node_failure = lambda node, why: self.scheduler.problems.append(f"{node}: {why!r}")
+        listening(self)
         self.topics = {}
         """The `Topic`s that exist, by name."""
         self.lifetimes = Lifetimes(self)
+        self.messages = Messages(self)
         self._applications = {}
         self._numbers = count(1)
 
@@ -70,12 +79,14 @@ class Month(Simulation):
 
     def play(self, days):
         """The whole run. Raises what a check raises."""
+        self.patches.setattr(log_schedule, "_MIN_VISITS", _VISITS)
         for node in self.cluster.nodes:
             node.storage_limits = files.STORAGE_LIMITS
             node.disk.capacity = files.DISK_BYTES
             node.start()
         self.until(self._is_whole, _WAIT_S, "L2 the cluster starts")
         self.launch(applications.company)
+        self.launch(amqp_applications.shop)
         with Memory(self) as memory:
             try:
                 for at in range(0, days * DAY + 1, ROUND):
@@ -101,6 +112,7 @@ class Month(Simulation):
     def _round(self, at, memory):
         if at % (DAY - ROUND) == 0:  # at another hour each day
             files.check(self)
+            self.messages.check_disks()
             self.finish("the cluster lists what it has", self._check_lifetimes, _WAIT_S)
         if at % DAY == RESTART % DAY:
             memory.check()
@@ -118,7 +130,9 @@ class Month(Simulation):
             if await anext(self._applications[user], "ended") == "ended":
                 del self._applications[user]
                 self.lifetimes.expect("client", user.client.loop.name, user.remembered)
-                self.scheduler.after(0, partial(user.client.loop.machine.end_process, power_cut=False))
+                self.scheduler.after(
+                    0, partial(user.client.loop.machine.end_process, power_cut=user.loses_power)
+                )
             busy.remove(user)
 
         busy = list(self._applications)

@@ -6,7 +6,16 @@ from tests.sim.cluster import everywhere
 from tests.sim.month import memory
 from tests.sim.month.rounds import DAY, NEVER
 
+from odradek.node.amqp import upkeep as amqp_upkeep
+from odradek.node.amqp.orphans import OrphanedGroups
+from odradek.node.amqp.routing import ExchangeRouter
+from odradek.node.amqp.service import AmqpService
+from odradek.node.amqp.topology import ClientTopology
+from odradek.node.api.amqp.connection import AmqpConnection
+from odradek.node.controller import amqp_topology
 from odradek.node.groups.cleanup import OffsetCleanup
+from odradek.node.metadata.amqp_tables import AmqpExchangeRecord
+from odradek.node.partition.replicas import Replicas
 from odradek.storage.log import upkeep
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.manager.log_schedule import LogSchedule
@@ -97,3 +106,76 @@ def month_table_grows_until_the_next_restart(patch):
 
 def month_replicated_table_grows_for_ever(patch):
     _lift_limit(patch, "node.groups.pending.ENDED_MAX")
+
+
+def _trim_amqp_queues_to(patch, end_of):
+    delete_before = Replicas.delete_before
+
+    def wrong(self, partition, end):
+        is_amqp = partition.log.topic.startswith("amqp.")
+        return delete_before(self, partition, end_of(partition.log.offsets) if is_amqp else end)
+
+    patch.setattr(Replicas, "delete_before", wrong)
+
+
+def month_amqp_finished_messages_keep_their_disk(patch):
+    _trim_amqp_queues_to(patch, lambda offsets: offsets.log_start)
+
+
+def month_amqp_waiting_messages_deleted_with_the_finished(patch):
+    _trim_amqp_queues_to(patch, lambda offsets: offsets.high_watermark)
+
+
+def month_amqp_dead_letters_in_reverse_order(patch):
+    publish_dead = AmqpService.publish_dead
+    patch.setattr(
+        AmqpService,
+        "publish_dead",
+        lambda self, queue, dead, *more: publish_dead(self, queue, dead[::-1], *more),
+    )
+
+
+def month_amqp_exclusive_queues_outlive_their_connection(patch):
+    async def nothing(self):
+        pass
+
+    patch.setattr(ClientTopology, "delete_exclusive", nothing)
+
+
+def month_amqp_silent_clients_stay_connected(patch):
+    tune = AmqpConnection._tune
+
+    def without_heartbeats(self, method):
+        tune(self, method)
+        self._heartbeat_s = 0
+
+    patch.setattr(AmqpConnection, "_tune", without_heartbeats)
+
+
+def month_amqp_unused_queues_do_not_expire(patch):
+    options = amqp_upkeep.queue_options
+    patch.setattr(amqp_upkeep, "queue_options", lambda encoded: options(encoded)._replace(expires_ms=None))
+
+
+def month_amqp_groups_outlive_their_queues(patch):
+    patch.setattr(OrphanedGroups, "wake", lambda self: None)
+
+
+def month_amqp_auto_delete_exchanges_stay(patch):
+    removals = amqp_topology.removals
+
+    def only_the_named_exchanges(image, rows):
+        rows = list(rows)
+        records = yield from removals(image, rows)
+        named = {row.key for row in rows}
+        return [one for one in records if not isinstance(one, AmqpExchangeRecord) or one.key in named]
+
+    everywhere(patch, "removals", removals, only_the_named_exchanges)
+
+
+def month_amqp_router_keeps_deleted_exchanges(patch):
+    patch.setattr(ExchangeRouter, "forget_unbound", lambda self, image: None)
+
+
+def month_amqp_timers_of_deleted_queues_go_on(patch):
+    patch.setattr(amqp_upkeep._LedQueue, "end", lambda self: None)
