@@ -100,6 +100,29 @@ def test_a_restore_says_that_a_cluster_in_use_keeps_its_own_rule(odradek, tmp_pa
         assert "odradek config set cluster odradek.amqp.authorization=queue" in said
 
 
+@pytest.mark.ci
+def test_a_backup_keeps_what_a_declarer_could_write_and_who_has_bound_an_alias(odradek, tmp_path):
+    of_bob = "bob --operation all --prefixed --topic amqp-shop.bob."
+    with BrokerThread(settings=SECURED, grpc=True) as broker:
+        broker.create_topic("small", configs={"max.message.bytes": "100"})
+        odradek(broker.grpc_servers, f"acl add {of_bob}")
+        odradek(broker.grpc_servers, "acl add bob --operation read --topic amqp-shop.amq.fanout")
+        odradek(broker.grpc_servers, "acl add bob --operation write --topic small")
+        with amqp.channel_of(broker, **BOB) as bob:
+            amqp.declare(bob, "bob.jobs")
+            amqp.declare(bob, "bob.wait", {"x-message-ttl": 1, "x-dead-letter-exchange": ""})
+            amqp.declare(bob, "bob.alias", {"x-odradek-topic": "small"})
+            amqp.bind(bob, "amq.fanout", "bob.wait")
+            amqp.bind(bob, "amq.fanout", "bob.alias")
+        odradek(broker.grpc_servers, f"acl delete {of_bob} --yes")
+        odradek(broker.grpc_servers, f"backup create {tmp_path}/saved")
+    with BrokerThread(settings=SECURED, grpc=True) as broker:
+        odradek(broker.grpc_servers, f"backup restore {tmp_path}/saved")
+        with amqp.channel_of(broker, **ROOT) as root:
+            amqp.publish(root, "amq.fanout", "bob.jobs", b"retry")
+            assert wait_until(lambda: amqp.get(root, "bob.jobs")).body == b"retry"
+
+
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_each_node_keeps_the_rule_through_an_upgrade_and_a_rollback(odradek, tmp_path):

@@ -8,6 +8,8 @@ import pytest
 from tests.sim.amqp.teams import RULE, Teams, is_earlier_rule_reported, secured_stage
 
 from odradek.node.controller import amqp_authorization
+from odradek.node.security.authorization.access import Access
+from odradek.node.security.authorization.authorizer import WriteGrants
 
 LETTERS = {"x-message-ttl": 100, "x-dead-letter-exchange": "retry"}
 
@@ -15,6 +17,11 @@ LETTERS = {"x-message-ttl": 100, "x-dead-letter-exchange": "retry"}
 def _no_decision(*_, **__):
     yield
     return []
+
+
+def _no_grants(*_):
+    yield
+    return WriteGrants([], [])
 
 
 @contextmanager
@@ -50,8 +57,8 @@ def has_earlier_rule(stage):
     ("has_acls", "route", "is_kept"),
     [
         (True, "binding", True),
-        (True, "alternate exchange", True),
-        (True, "dead-letter exchange", True),
+        pytest.param(True, "alternate exchange", True, marks=pytest.mark.ci),
+        pytest.param(True, "dead-letter exchange", True, marks=pytest.mark.ci),
         (True, "none", False),
         (False, "binding", False),
     ],
@@ -84,6 +91,7 @@ def test_an_upgraded_node_keeps_the_rule_while_the_controller_is_not_upgraded():
         assert not has_earlier_rule(stage)
 
 
+@pytest.mark.ci
 def test_dead_letters_need_todays_permissions_of_their_declarer_until_the_rule_changes():
     with secured_stage() as stage:
         stage.configure("BROKER", "", {RULE: "queue"})
@@ -104,3 +112,25 @@ def test_dead_letters_need_todays_permissions_of_their_declarer_until_the_rule_c
         assert teams.take("tap", after_s=3) == []
         stage.configure("BROKER", "", {RULE: "exchange"})
         assert teams.take("tap", after_s=5) == [b"m"]
+
+
+@pytest.mark.ci
+def test_an_earlier_delay_queue_keeps_what_its_declarer_may_write_when_the_rule_changes():
+    with secured_stage() as stage:
+        teams = Teams(stage, "shop")
+        with earlier_controller(), pytest.MonkeyPatch.context() as patch:
+            patch.setattr(Access, "write_grants", _no_grants)
+            teams.user("ann", "ALL wait", "WRITE revoked").declare(
+                "wait", LETTERS | {"x-dead-letter-exchange": ""}
+            )
+        teams.root.bind("wait", "amq.fanout")
+        teams.revoke("ann")
+        teams.grant("ann", "WRITE jobs")
+        stage.configure("BROKER", "", {RULE: "exchange"})
+        stage.wait(1)
+        teams.revoke("ann")
+        for name in "revoked", "jobs":
+            teams.root.declare(name)
+            assert teams.publish("root", "amq.fanout", name) == "ack"
+        assert teams.take("jobs", after_s=3) == [b"m"]
+        assert teams.take("revoked") == []

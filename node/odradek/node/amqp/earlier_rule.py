@@ -1,14 +1,16 @@
-"""Stores `odradek.amqp.authorization=queue` when a node starts in a cluster that has ACLs and routes of 0.4.0.
-
-`controller/amqp_authorization` would do so at the next change, but the controller may still run 0.4.0.
-"""
+"""Takes a cluster of release 0.4.0 from that release's rule for permissions to the present one (`permissions`)."""
 
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
+from copy import copy
 from typing import Final
 
 from odradek.common import slices
+from odradek.node.amqp.errors import AmqpError
+from odradek.node.amqp.permissions import checks_each_queue
+from odradek.node.amqp.queues import QueueRequests
 from odradek.node.controller.amqp_authorization import (
     AMQP_AUTHORIZATION,
     AT_EACH_QUEUE,
@@ -18,6 +20,8 @@ from odradek.node.controller.amqp_authorization import (
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.requests.router import after
+from odradek.node.security.authorization.authorizer import WriteGrants
+from odradek.proto.kafka.messages.between_nodes import AmqpChange
 from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
 
 _TIMEOUT_S: Final = 10.0
@@ -25,6 +29,9 @@ _PAUSE_S: Final = 1.0
 
 
 async def keep_earlier_rule(ports: CallPorts, first_image: MetadataImage) -> None:
+    """Store `odradek.amqp.authorization=queue` if this node starts in a cluster with ACLs and routes of 0.4.0.
+
+    `controller/amqp_authorization` would do so at the next change, but the controller may still run 0.4.0."""
     if ports.config().amqp_authorization != UNDECIDED:
         return
     if not await slices.run(has_acls_and_routes(first_image)):
@@ -37,3 +44,28 @@ async def keep_earlier_rule(ports: CallPorts, first_image: MetadataImage) -> Non
         if not response.responses[0].error_code:
             return
         await asyncio.sleep(_PAUSE_S)
+
+
+async def note_declarers(ports: CallPorts, queues: QueueRequests) -> None:
+    """Under the present rule, store for the queues of 0.4.0 what their declarers may write now."""
+    if checks_each_queue(ports) or not ports.access.is_enabled:
+        return
+    earlier = [
+        queue
+        for queue in ports.image().amqp_queues.values()
+        if queue.has_dead_letters and not queue.declarer_allowed
+    ]
+    by_declarer: dict[tuple[str, str], WriteGrants] = {}
+    for queue in earlier:
+        declarer = queue.principal, queue.client_host
+        if declarer not in by_declarer:
+            by_declarer[declarer] = await slices.run(ports.access.authorizer.write_grants(*declarer))
+    for queue in earlier:
+        grants = by_declarer[queue.principal, queue.client_host]
+        # Another node may have been first, or a client may have replaced the queue.
+        if grants.allowed and ports.image().amqp_queues.get(queue.key) is queue:
+            noted = copy(queue)
+            noted.declarer_allowed = grants.allowed
+            noted.declarer_denied = grants.denied
+            with suppress(AmqpError):  # the node's next start tries again
+                await queues.change(AmqpChange.SET_DECLARER, noted)

@@ -9,14 +9,14 @@ could otherwise get around their ACLs:
 * The topics of aliases. A dead letter needs the permission of its publisher, which its record names. It needs that of
   the declarer too, because a Kafka producer can write any name into a record.
 
-A declarer has the permissions of today, and those that it had at the declaration.
+A declarer has the permissions of today, and those that it had at the declaration (but see `earlier_rule`).
 
 A subscriber must not stop a publisher, so a refused copy is left out if it is optional (`routing.ReachedQueue`).
 
 With `odradek.amqp.authorization=queue`, the rule of release 0.4.0 applies instead: each queue needs today's permission
 of the publisher, or for dead letters that of the declarer. `controller/amqp_authorization` chooses the rule.
 
-Source: RabbitMQ's "Authentication, Authorisation, Access Control", and rabbit_channel.erl, for what it checks.
+Source: RabbitMQ's rabbit_channel.erl, for what it checks.
 """
 
 from __future__ import annotations

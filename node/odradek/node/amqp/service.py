@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.amqp.dead_lettering import publish_dead
-from odradek.node.amqp.earlier_rule import keep_earlier_rule
+from odradek.node.amqp.earlier_rule import keep_earlier_rule, note_declarers
 from odradek.node.amqp.orphans import OrphanedGroups
 from odradek.node.amqp.queues import QueueRequests
 from odradek.node.amqp.revocations.held_tasks import HeldTaskPorts
@@ -30,7 +30,7 @@ from odradek.node.gateway.queue.membership import ShareMember
 from odradek.node.metadata.amqp_clients import client_id_of, is_gone
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.delta import MetadataDelta
-from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage
+from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage, ResourceType
 from odradek.node.quotas.buckets import Quotas
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
@@ -146,6 +146,8 @@ class AmqpService:
         before = delta.before
         if before is EMPTY_IMAGE:
             self.spawn(keep_earlier_rule(self.ports, image))
+        if before is EMPTY_IMAGE or (ResourceType.BROKER, "") in delta.changed_configs:
+            self.spawn(note_declarers(self.ports, self.queues))
         if delta.changed_brokers:
             for client in [one for one in self.clients if is_gone(image, one.id)]:
                 client.force_close("this node was fenced")

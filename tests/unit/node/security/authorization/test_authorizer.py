@@ -137,6 +137,32 @@ def test_any_use_of_the_topics_with_a_prefix(made, expected):
 
 
 @pytest.mark.parametrize(
+    "made",
+    [
+        ["WRITE TOPIC ab", "READ TOPIC b", "ALL GROUP *", acl("ALL TOPIC *", "User:bob")],
+        ["ALL TOPIC a*", "!WRITE TOPIC ab", "!READ TOPIC a", acl("!ALL TOPIC abcd*", "User:*")],
+        ["WRITE TOPIC *", "!ALL TOPIC ab*", "WRITE TOPIC abc"],
+        ["WRITE TOPIC **", acl("WRITE TOPIC ab")._replace(name="a*"), acl("WRITE TOPIC b", host="10.0.0.1")],
+    ],
+)
+def test_a_copy_of_the_write_grants_agrees_with_the_acls(made):
+    judge = Judge(*made)
+    grants = finish(judge.authorizer.write_grants("User:alice", "10.0.0.7"))
+    for topic in "a", "ab", "abc", "abcde", "b":
+        assert grants.covers(topic) == ("WRITE" in judge.on(topic).split()), topic
+
+
+def test_a_copy_of_too_many_grants_allows_less():
+    many = [f"WRITE TOPIC t{number}" for number in range(authorizer.GRANTS_MAX + 1)]
+    judge = Judge(*many, "WRITE TOPIC long-prefix*")
+    grants = finish(judge.authorizer.write_grants("User:alice", "::1"))
+    assert len(grants.allowed) == authorizer.GRANTS_MAX
+    assert grants.covers("long-prefix.x")
+    judge.add(*(f"!{one}" for one in many))
+    assert finish(judge.authorizer.write_grants("User:alice", "::1")) == ([], [])
+
+
+@pytest.mark.parametrize(
     ("name", "value"),
     [
         ("authorizer.class.name", "com.example.Ranger"),
