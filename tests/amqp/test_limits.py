@@ -157,11 +157,11 @@ def test_publishers_are_blocked_while_memory_is_full_and_a_stalled_one_is_closed
             stalled.expect(1, "Basic.Ack")
 
 
-@pytest.mark.parametrize(
-    "count", [pytest.param(200, marks=pytest.mark.ci), pytest.param(10_000, marks=pytest.mark.long)]
-)
+@pytest.mark.long
 @pytest.mark.timeout(900)
-def test_temporary_queues_leave_nothing(tmp_path, count):
+def test_temporary_queues_leave_nothing(tmp_path):
+    """On a real node. The simulated month checks the same with fewer queues."""
+
     def come_and_go(number):
         with connect(HOST, port, timeout_s=60) as client:
             queue = client.call(1, "Queue.Declare", exclusive=number % 2 == 0, auto_delete=number % 2 == 1)[
@@ -189,7 +189,7 @@ def test_temporary_queues_leave_nothing(tmp_path, count):
         stack.callback(gc.enable)
         gc.disable()  # a node's collector skips old objects, so a cycle would stay
         before = objects_after(20)
-        grown = objects_after(count) - before
+        grown = objects_after(10_000) - before
     # Raft's log and the order of requests have limits of their own.
     ours = {name: more for name, more in grown.items() if name.startswith("odradek.") and more > 50}
     assert not [(name, more) for name, more in ours.items() if not name.endswith((".Entry", ".Stamp"))]

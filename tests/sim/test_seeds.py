@@ -74,6 +74,11 @@ OF_A_MONTH = (
     "deleted topics",
     "messages delivered",
     "restarts",
+    *(f"AMQP tasks, {kind}" for kind in ("new", "delayed", "retried")),
+    *(f"AMQP visitors that {end}" for end in ("close", "crash", "lose power")),
+    "AMQP calls",
+    "AMQP queues that were left alone",
+    "expired AMQP queues",
 )
 OPERATIONS = ("changes of the voters", "changes of the listener", "disks replaced")
 CONDITIONS = tuple(f"with {condition}" for condition in names())
