@@ -169,9 +169,12 @@ class HeldTasks:
         return len(self._revoked) > known
 
     async def _make_ready(self, partition: LocalPartition) -> None:
-        if self._revoked:
+        offsets = await slices.run(slices.in_order(self._revoked))
+        for at in range(0, len(offsets), _OFFSETS_AT_ONCE):
             share = await slices.run(self._ports.shares.find(self._topic, (partition.topic_id, 0)))
-            self._revoked.difference_update(await end_delays(share, sorted(self._revoked)))
+            if not (ended := await end_delays(share, offsets[at : at + _OFFSETS_AT_ONCE])):
+                return
+            self._revoked.difference_update(ended)
 
 
 async def _names_at(reader: BatchReader, offset: int) -> list[int]:

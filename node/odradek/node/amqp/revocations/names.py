@@ -36,7 +36,7 @@ _MSGPACK_SKIPPED_BYTES: Final = {
     0xCA: 4, 0xCB: 8,  # floats
     0xCC: 1, 0xCD: 2, 0xCE: 4, 0xCF: 8, 0xD0: 1, 0xD1: 2, 0xD2: 4, 0xD3: 8,  # integers
     0xDC: 2, 0xDD: 4, 0xDE: 2, 0xDF: 4,  # the counts of arrays and maps
-}
+}  # fmt: skip
 
 
 def revoked_by(body: bytes, content_type: bytes) -> Steps[list[int]]:
