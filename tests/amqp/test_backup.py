@@ -20,6 +20,7 @@ from odradek.client.backup.groups import RestoredGroups
 from odradek.client.backup.restore import Restore
 from odradek.client.cli import exits
 from odradek.node.cli import main
+from odradek.node.share.claims import STORE_AFTER_MS
 from odradek.testing import BrokerThread
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1.backup_service_pb2_grpc import BackupServiceStub
@@ -113,6 +114,19 @@ def test_a_program_goes_on_after_a_restore(source, target, backup, tmp_path):
         assert take(client, "jobs") == [b"second", b"third"]
         assert [one.value for one in target.records("events")] == [b"third"]
         assert declared(target) == saved, "also the auto-delete queue, which waits for its consumer"
+
+
+@ci
+def test_only_a_message_that_was_held_at_the_backup_is_flagged_as_redelivered(source, target, backup):
+    with channel_of(source) as client:
+        fill(client)
+        assert get(client, "jobs", no_ack=False).body == b"first"
+        time.sleep(2 * STORE_AFTER_MS / 1000)
+        backup(source, "create")
+    backup(target, "restore")
+    with channel_of(target) as client:
+        messages = [get(client, "jobs") for _ in range(2)]
+    assert [(one.body, one["redelivered"]) for one in messages] == [(b"first", True), (b"second", False)]
 
 
 @ci

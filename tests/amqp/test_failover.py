@@ -195,7 +195,9 @@ def test_a_consumer_keeps_its_message_when_the_leader_goes_and_its_ack_counts(cl
 
     getattr(cluster, how)(leader)
     publisher.basic_publish("", queue, b"later")
-    assert [body for body, _ in rival.take(1)] == [b"later"]
+    ((body, is_redelivered),) = rival.take(1)
+    assert body == b"later"
+    assert how == "kill" or not is_redelivered
     rival.ack()
     holder.ack()
     for inbox in (holder, rival):
@@ -219,6 +221,20 @@ def test_the_messages_that_a_killed_node_held_come_back_soon_as_redelivered(clus
     assert Inbox(cluster, victim, queue).take(3) == [(body, False) for body in bodies]
     cluster.kill(victim)
     assert Inbox(cluster, survivor, queue).take(3) == [(body, True) for body in bodies]
+
+
+@pytest.mark.ci
+def test_a_backlog_is_not_redelivered_after_its_leader_was_stopped(cluster):
+    queue = cluster.queue({"x-queue-type": "quorum"})
+    leader, near, _ = cluster.leader_and_others(queue)
+    publisher, bodies = cluster.channel(near), [b"%d" % number for number in range(6)]
+    for body in bodies:
+        publisher.basic_publish("", queue, body)
+    inbox = Inbox(cluster, near, queue, prefetch=3)
+    inbox.take(3)
+    cluster.stop(leader)
+    inbox.ack()
+    assert inbox.take(6) == [(body, False) for body in bodies]
 
 
 @pytest.mark.ci

@@ -29,6 +29,10 @@ docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the small
   dead letters, and `x-dead-letter-routing-key` removes `CC`.
 * A global prefetch does not limit `no_ack` consumers. For py-amqp, a new prefetch also applies to running consumers.
 * A client that holds a message from `basic.get` is not counted as a consumer.
+* A consumer gets no messages while its node lacks its lease, or has not reached the queue's coordinator for a session
+  timeout. It is cancelled if a consumer that excludes it has begun meanwhile.
+* An exclusive consumer of an alias is refused beside other workers, but keeps out only AMQP consumers. A message that a
+  Kafka client held when the leader crashed may come to an alias without `redelivered`.
 * A mandatory direct reply is returned if its receiver has gone.
 * A transaction commits even if a message's queue has been deleted meanwhile.
 * Names keep their line breaks, a void argument counts as missing, and an expiration with a sign gets 406. If a method

@@ -4,6 +4,7 @@ Start at `queue`, which has the rules. `partition` runs them, `store` has their 
 coordinator, and `fetch` serves ShareFetch. Around these:
 
 * Workers that reconnect or die: `claims`, `accepted`, `suspects`.
+* A planned change of leader: `handover`. AMQP's flag `redelivered`: `unsure`, which `horizon` limits after a crash.
 * AMQP messages that their consumers keep returning: `failing`.
 * Dead letters: `dead_letters`, and for AMQP's queues `exchange_letters` and `stuck_letters`.
 * An operator's requests: `management`, with `redrive`, `cancelling` and `unbinding`.
@@ -14,7 +15,8 @@ docs/use/queues.md has the main differences from Kafka 4.4. These are the smalle
 
 * `share.partition.max.record.locks` limits the number of locks, not the distance from the oldest unfinished record.
 * Acknowledging a finished record always fails in a queue topic and over gRPC.
-* A new leader waits 300 ms before it delivers, so that the old leader has stopped. It waits 1.5 s for gRPC workers.
+* A new leader waits 300 ms before it delivers, so that the old leader has stopped. After a crash, it waits 1.5 s for
+  gRPC workers.
 * `batch_optimized` does not round up a redelivery, nor past a record that is delayed or in another lane.
 * A record is delivered alone at its last attempt, but earlier attempts do not come in smaller portions.
 * The tools show a start offset and lag from the first fetch on, and the lag includes delayed messages.

@@ -94,7 +94,7 @@ class Handovers:
             topic=partition.topic,
             topic_id=partition.topic_id,
             partition=partition.index,
-            action=ShareAction.DROP_ONE + 1,
+            action=ShareAction.HAND_OVER,
         )
         with suppress(TimeoutError):
             async with asyncio.timeout(_TIMEOUT_S), self._asking:

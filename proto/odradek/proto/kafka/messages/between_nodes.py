@@ -305,6 +305,8 @@ class ShareAction(IntEnum):
     REDRIVE_ONE = 7
     DROP_ONE = 8
     """These three change the record at `offset` and set `changed`, or fail. A node of 0.3.0 does neither."""
+    HAND_OVER = 9
+    """A new leader asks its predecessor to store its last changes. A node of 0.4.0 stores none."""
 
 
 class ShareRecordState(IntEnum):

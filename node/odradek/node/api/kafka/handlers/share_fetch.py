@@ -207,7 +207,7 @@ def update_state(node: Node, context: RequestContext, request: UpdateShareStateR
 async def manage_partition(
     node: Node, context: RequestContext, request: ManageSharePartitionRequest, version: int
 ) -> ManageSharePartitionResponse:
-    if request.action == ShareAction.DROP_ONE + 1:
+    if request.action == ShareAction.HAND_OVER:
         await node.shares.hand_over(request.group_id, (request.topic_id, request.partition))
         return ManageSharePartitionResponse()
     if request.is_use:
