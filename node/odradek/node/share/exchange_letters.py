@@ -56,16 +56,17 @@ class ExchangeLetters:
         self._tried_with = None
         self.rest_s = 0.0
         spans = [(one.first, one.end, one.reason) for one in queue.open.archiving]
+        reader = BatchReader(self._partition, queue.settings.reads_committed)
         due: list[_Dead] = []
         for number, (offset, reason) in enumerate(_records_of(spans), 1):
             if not (is_unchanged and self._is_in_vain(offset, reason, this_round)):
                 due.append((offset, reason))
             if len(due) == _RECORDS_AT_ONCE_MAX:
-                await self._write_all(queue, amqp, due, this_round)
+                await self._write_all(queue, amqp, reader, due, this_round)
                 due = []
             elif number % _SKIPPED_AT_ONCE_MAX == 0:
                 await asyncio.sleep(0)
-        await self._write_all(queue, amqp, due, this_round)
+        await self._write_all(queue, amqp, reader, due, this_round)
         self._tried_with = this_round.image
         if self.stuck:
             self.stuck = {
@@ -80,9 +81,13 @@ class ExchangeLetters:
         return state is not None and state.reason == reason and state.waits_for <= this_round.failed.keys()
 
     async def _write_all(
-        self, queue: ShareQueue, amqp: AmqpQueueRecord, due: list[_Dead], this_round: LetterRound
+        self,
+        queue: ShareQueue,
+        amqp: AmqpQueueRecord,
+        reader: BatchReader,
+        due: list[_Dead],
+        this_round: LetterRound,
     ) -> None:
-        reader = BatchReader(self._partition, queue.settings.reads_committed)
         while due:
             # Or a new leader could deliver a record that has a letter.
             if error := await self._stored().wait():

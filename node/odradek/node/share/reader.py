@@ -42,6 +42,9 @@ _AHEAD_OFFSETS_MIN: Final = 32
 _FETCHES_BEFORE_UNPACKING: Final = 3
 """When so many fetches have ended inside a compressed batch, it is decompressed, so that it can be cut."""
 _UNPACKED_BYTES_MAX: Final = 1024 * 1024
+_DECODED_BYTES_MAX: Final = 16 * 1024 * 1024
+_DECODED_RECORD_BYTES: Final = 512
+"""About what a decoded record takes in memory besides its value."""
 _DISK_WAITS_MAX: Final = 4
 """How often in a row a read waits for the page cache, which may evict the records again. Then it blocks."""
 
@@ -90,6 +93,9 @@ class StoredBatch:
         return self
 
 
+_DecodedBatch = tuple[StoredBatch, dict[int, Record]]
+
+
 class BatchReader:
     """Reads committed batches, and remembers them until `forget`."""
 
@@ -103,7 +109,10 @@ class BatchReader:
         """A read that continues the one before may go beyond what is asked for, up to this offset."""
         self._waits = 0
         self._is_waiting = False
-        self._decoded: tuple[StoredBatch, dict[int, Record]] | None = None
+        self._decoded: _DecodedBatch | None = None
+        self._decoded_at: dict[int, _DecodedBatch] = {}
+        """The recent results of `records_at`, by the offsets of their records. Dead letters come in any order."""
+        self._decoded_bytes = 0
 
     def forget(self, below: int = NEVER) -> None:
         """Drop the remembered batches, except those of the last read that have offsets from `below` on."""
@@ -190,6 +199,7 @@ class BatchReader:
 
     async def records_at(self, offset: int) -> tuple[dict[int, Record], int]:
         """Return the deliverable records of the batch that holds `offset`, and the batch's end. Raises ShareError."""
+        self._decoded = self._decoded_at.get(offset, self._decoded)
         if self._decoded is None or not self._decoded[0].first <= offset < self._decoded[0].end:
             is_ready = asyncio.Event()
             while (batch := self.batch_at(offset, offset + 1, is_ready.set)) is None:
@@ -200,7 +210,21 @@ class BatchReader:
                 raise ShareError(ErrorCode.CORRUPT_MESSAGE, f"The batch with offset {offset} is damaged.")
             records = [] if batch.is_void else await slices.run(decode_batches(batch.data))
             self._decoded = batch, {record.offset: record for record in records}
+            self._remember(self._decoded)
         return self._decoded[1], self._decoded[0].end
+
+    def _remember(self, decoded: _DecodedBatch) -> None:
+        batch, records = decoded
+        if len(records) < 2:
+            return
+        size = len(batch.data) + sum(
+            _DECODED_RECORD_BYTES + len(one.value or b"") for one in records.values()
+        )
+        if self._decoded_bytes + size > _DECODED_BYTES_MAX:
+            self._decoded_at.clear()
+            self._decoded_bytes = 0
+        self._decoded_at.update(dict.fromkeys(records, decoded))
+        self._decoded_bytes += size
 
 
 def decode_batches(data: Buffer) -> slices.Steps[list[Record]]:
