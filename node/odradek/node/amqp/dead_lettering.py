@@ -1,7 +1,6 @@
 """Publishes the dead messages of a queue to its dead-letter exchange, with their history in the header `x-death`.
 
-`share/exchange_letters` finishes a message only after that. `permissions` decides which queues may get a
-letter.
+`share/exchange_letters` finishes a message only after that. `permissions` decides which queues may get a letter.
 
 A letter skips the queues that would close a cycle. If that leaves none, the letter is dropped, or with
 `x-dead-letter-strategy=at-least-once` waits for another route.
@@ -17,7 +16,8 @@ from typing import Final, NamedTuple
 
 from odradek.node.amqp.arguments import queue_options
 from odradek.node.amqp.errors import AmqpError
-from odradek.node.amqp.messages import AmqpMessage, Destination, changed, message_of
+from odradek.node.amqp.messages import PUBLISHER_HEADER, AmqpMessage, Destination, changed, message_of
+from odradek.node.amqp.permissions import RefusedQueue
 from odradek.node.amqp.publishing import destinations_of_letter
 from odradek.node.amqp.routing import ExchangeRouter, ReachedQueue, find_exchange
 from odradek.node.amqp.writer import MessageWriter, RecordCopy
@@ -39,6 +39,8 @@ from odradek.proto.kafka.record_batch import Record
 _REASONS: Final = {EXPIRED: "expired", EXCEEDED: "delivery_limit"}
 _REJECTED: Final = "rejected"
 _PASSED_HEADER: Final = "amqp.passed"
+
+_Destinations = tuple[dict[str, Destination], list[RefusedQueue]]
 
 
 class _Letter(NamedTuple):
@@ -85,6 +87,7 @@ class _LetterBatch:
         self._exchange_name = options.dead_letter_exchange or ""
         self._exchange = find_exchange(this_round.image, queue.vhost, self._exchange_name)
         self._by_partition: dict[tuple[str, int], list[_Letter]] = defaultdict(list)
+        self._checked: dict[object, _Destinations] = {}
 
     def add(self, dead: DeadMessage) -> None:
         record, state = dead
@@ -98,10 +101,7 @@ class _LetterBatch:
             if self._must_arrive and not state.written_to:
                 state.problem = self._why_unrouted(reached)
             return
-        assert self._exchange is not None
-        destinations, refused = destinations_of_letter(
-            self._ports, self._queue, record, self._exchange, onward, letter.routing_key
-        )
+        destinations, refused = self._destinations(record, onward, letter.routing_key)
         is_kept = bool(state.written_to)
         for found, why in refused:
             if found.queue.key in state.written_to:
@@ -125,6 +125,18 @@ class _LetterBatch:
         routed = self._router.route(self._round.image, self._exchange, keys, letter.content.headers)
         topics = self._ports.image().topics_by_name  # which lacks those that were deleted during the round
         return [found for found in routed.queues.values() if found.queue.topic in topics]
+
+    def _destinations(self, record: Record, onward: list[ReachedQueue], routing_key: bytes) -> _Destinations:
+        """Check the permissions once for letters that have the same publisher and the same way."""
+        assert self._exchange is not None
+        publisher = dict(record.headers).get(PUBLISHER_HEADER)
+        way = tuple((one.queue.key, one.is_delayed, one.is_optional) for one in onward)
+        key = publisher, routing_key, way
+        if key not in self._checked:
+            self._checked[key] = destinations_of_letter(
+                self._ports, self._queue, record, self._exchange, onward, routing_key
+            )
+        return self._checked[key]
 
     def _why_unrouted(self, reached: list[ReachedQueue]) -> str:
         if not reached:
