@@ -38,6 +38,8 @@ class Revocation(NamedTuple):
 
 
 class _OfRevoker:
+    """The revocations of one client."""
+
     def __init__(self) -> None:
         self.revocations: deque[Revocation] = deque()
         self.numbers: dict[int, int] = {}
