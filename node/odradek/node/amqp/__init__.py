@@ -22,9 +22,9 @@ docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the small
 * A declaration waits until all nodes know it, which takes up to 9 s while a node hangs.
 * A TTL of 0 lasts 100 ms. A TTL includes the time to store the message, except for 100 ms if a consumer is waiting.
 * The TTL of a delayed message starts when it is due. A purge, or the end of a temporary queue, drops delayed messages.
-* Dead letters are written at least once, in queue order if they were rejected together. They wait while their
-  destination is down, even beyond `x-expires`, and count as unacknowledged. Only `odradek queue purge --dead` drops
-  them.
+* Dead letters are written at least once with either strategy. They wait while their destination is down, even beyond
+  `x-expires`, and then keep their order. Messages that expire together die in the order of their arrival, whatever
+  their priority.
 * A dead letter's delivery count restarts, and the count in a publisher's own `x-death` continues. `BCC` does not route
   dead letters, and `x-dead-letter-routing-key` removes `CC`.
 * A global prefetch does not limit `no_ack` consumers. For py-amqp, a new prefetch also applies to running consumers.
