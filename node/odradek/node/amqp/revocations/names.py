@@ -3,7 +3,7 @@
 A name is kept as a digest of 64 bits. A revocation has the serializer of the tasks. JSON is parsed. Of any other format
 only the strings are read, because unpickling would run the publisher's code, and a name too many does no harm.
 
-Source: Celery 5.7 (`app/control`, `worker/control`, `security/serialization`), kombu's `pidbox`, MessagePack's spec.
+Source: Celery 5.7's control commands and its signing serializer, kombu's mailbox, and MessagePack's specification.
 """
 
 from __future__ import annotations
