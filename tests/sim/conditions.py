@@ -224,7 +224,7 @@ def queue_workers(world: World, random: Random) -> None:
 
 
 def amqp_clients(world: World, random: Random) -> None:
-    """AMQP publishers and consumers use durable and temporary queues. In the end, all disks may fill up."""
+    """AMQP publishers and consumers use durable and temporary queues. In the end, all disks fill up."""
     world.amqp_load = AmqpLoad(world, random)
 
 

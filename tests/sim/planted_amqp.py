@@ -49,10 +49,10 @@ def amqp_closed_channel_acknowledges_its_messages(patch: Patches) -> None:
 
 
 def amqp_dead_letters_dropped(patch: Patches) -> None:
-    async def drop(*_: Any, **__: Any) -> str:
-        return ""
+    async def drop(*_: Any) -> None:
+        pass
 
-    patch.setattr(MessageWriter, "write_all", drop)
+    patch.setattr(AmqpService, "publish_dead", drop)
 
 
 def amqp_returned_credit_is_noticed_late(patch: Patches) -> None:

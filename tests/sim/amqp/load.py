@@ -165,8 +165,7 @@ class AmqpLoad:
         self._wait_for_none(
             partial(leftovers.in_memory, world.cluster), "A6 nodes forget temporary queues", 2
         )
-        if self._random.random() < 0.5:
-            world.finish("a publish to full disks gets a nack (A2)", self._publish_to_full_disks, 20)
+        world.finish("a publish to full disks gets a nack (A2)", self._publish_to_full_disks, 20)
 
     def _end_other_clients(self) -> None:
         """Their checks are over, and their polls would take most of the time of the rest."""
