@@ -2,11 +2,10 @@
 
 import pytest
 from tests.promises.sample_data import SETTINGS, unpack
-from tests.promises.test_upgrade import RELEASES, EarlierNode
 from tests.support.clients import amqp_admin as amqp
 from tests.support.clients.amqp_wire import Refused, connect
 from tests.support.processes.clusters import Cluster, OdradekFromFile
-from tests.support.processes.earlier_code import unpack_commit
+from tests.support.processes.earlier_code import EarlierNode, unpack_commit
 from tests.support.processes.presets import OF_THREE
 from tests.support.processes.servers import HOST, free_port
 from tests.support.waiting import wait_until
@@ -14,6 +13,7 @@ from tests.support.waiting import wait_until
 from odradek.node.cli import main
 from odradek.testing import BrokerThread
 
+RELEASE_0_4_0 = "7fc65c85"
 CHANGE = "config set cluster odradek.amqp.authorization=exchange"
 SECURED = SETTINGS | {
     "super.users": "User:ANONYMOUS;User:root",
@@ -126,7 +126,7 @@ def test_a_backup_keeps_what_a_declarer_could_write_and_who_has_bound_an_alias(o
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_each_node_keeps_the_rule_through_an_upgrade_and_a_rollback(odradek, tmp_path):
-    unpack_commit(RELEASES["0.4.0"], tmp_path)
+    unpack_commit(RELEASE_0_4_0, tmp_path)
     earlier = EarlierNode(tmp_path)
     ports = {node: free_port() for node in (1, 2, 3)}
     grpc = {node: f"{HOST}:{free_port()}" for node in ports}

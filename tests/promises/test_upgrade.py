@@ -15,7 +15,7 @@ from tests.support.clients.kafka_messages import ask
 from tests.support.clients.load import PARTITIONS, Load
 from tests.support.clients.schema_registry import Rest, record
 from tests.support.processes.clusters import Cluster, OdradekFromFile
-from tests.support.processes.earlier_code import unpack_commit
+from tests.support.processes.earlier_code import EarlierNode, unpack_commit
 from tests.support.processes.presets import OF_THREE, QUICK_GROUPS, replicated_topic
 from tests.support.processes.servers import HOST, free_port
 
@@ -33,16 +33,6 @@ BEFORE_QUEUES = [
     pytest.param("f31506b", id="0.2.0", marks=pytest.mark.ci),
     pytest.param("a8be4a4b", id="format-8", marks=pytest.mark.long),
 ]
-
-
-class EarlierNode(OdradekFromFile):
-    """A node that runs the code of another checkout, without its compiled core."""
-
-    def __init__(self, root):
-        self._path = ":".join(str(package.parent) for package in root.glob("*/odradek"))
-
-    def command(self, *arguments):
-        return ["env", f"PYTHONPATH={self._path}", "ODRADEK_PURE_PYTHON=1", *super().command(*arguments)]
 
 
 @pytest.fixture

@@ -142,8 +142,8 @@ def test_an_owners_way_to_an_alias_counts_beside_a_subscribers(teams):
     ("configs", "refusal"),
     [
         pytest.param({"max.message.bytes": 1000}, 406, id="size"),
-        pytest.param({"internal.segment.bytes": 1000}, "nack", id="segment"),
-        pytest.param({"internal.restore.id": "x"}, "nack", id="restore"),
+        pytest.param({"internal.segment.bytes": 1000}, "nack", id="segment", marks=pytest.mark.ci),
+        pytest.param({"internal.restore.id": "x"}, "nack", id="restore", marks=pytest.mark.ci),
         pytest.param({}, 406, id="delay"),
     ],
 )
@@ -237,7 +237,7 @@ def test_a_delay_queue_reaches_only_what_its_declarer_could_write(teams):
     assert teams.take("audit", after_s=5) == [b"m"]
 
 
-@pytest.mark.parametrize("hops", [1, 2])
+@pytest.mark.parametrize("hops", [pytest.param(1, marks=pytest.mark.ci), 2])
 def test_a_letter_reaches_an_alias_only_if_its_publisher_may_write_the_topic(teams, hops):
     teams.root.declare("alias", teams.topic())
     to_alias = TO_ANY_QUEUE | {"x-dead-letter-routing-key": "alias"}
@@ -254,6 +254,7 @@ def test_a_letter_reaches_an_alias_only_if_its_publisher_may_write_the_topic(tea
     assert teams.records() == [b"of root", b"of bob"]
 
 
+@pytest.mark.ci
 def test_letters_reach_an_alias_after_their_declarer_has_left(teams):
     teams.root.declare("alias", teams.topic())
     eve = teams.user("eve", "ALL wait", "WRITE alias", f"WRITE /{teams.vhost}")

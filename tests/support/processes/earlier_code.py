@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 from tests.support.places import ROOT
+from tests.support.processes.clusters import OdradekFromFile
 
 
 def unpack_commit(commit, folder):
@@ -16,3 +17,13 @@ def unpack_commit(commit, folder):
     if archive.returncode:
         pytest.skip(f"{skipped} ({archive.stderr.decode(errors='replace').strip()})")
     subprocess.run(["tar", "-x"], input=archive.stdout, cwd=folder, check=True)
+
+
+class EarlierNode(OdradekFromFile):
+    """A node that runs the code of another checkout, without its compiled core."""
+
+    def __init__(self, root):
+        self._path = ":".join(str(package.parent) for package in root.glob("*/odradek"))
+
+    def command(self, *arguments):
+        return ["env", f"PYTHONPATH={self._path}", "ODRADEK_PURE_PYTHON=1", *super().command(*arguments)]

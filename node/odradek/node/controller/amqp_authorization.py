@@ -3,8 +3,7 @@
 The two rules of `amqp/permissions` differ only in a cluster that has both ACLs and *routes*: bindings, alternate
 exchanges or dead-letter exchanges. So the controller stores `exchange` in the log entry that first gives a cluster
 both. A cluster that has both without a stored value got them from release 0.4.0, and keeps that release's rule,
-`queue`.
-The value is an ordinary cluster setting, which 0.4.0 keeps without using it, and which backups include.
+`queue`. The value is an ordinary cluster setting, which 0.4.0 keeps without using it, and which backups include.
 """
 
 from __future__ import annotations
