@@ -18,9 +18,9 @@ def stage():
         yield started
 
 
-def test_an_idle_publisher_and_the_last_declaration_keep_no_old_metadata(stage):
+def test_the_last_publish_declaration_and_dead_letter_keep_no_old_metadata(stage):
     client = StagedClient(stage)
-    client.declare("kept")
+    client.declare("kept", {"x-dead-letter-exchange": "amq.fanout", "x-message-ttl": 1})
     client.declare("gone", {"x-expires": 1000})
     client.publish("", "kept", b"x")
     stage.wait(10)

@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
-from odradek.node.metadata.image import MetadataImage
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.share.acknowledgements import ShareError
@@ -46,14 +45,14 @@ class ExchangeLetters:
         self._ports = ports
         self._partition = partition
         self._stored = stored
-        self._tried_with: MetadataImage | None = None
-        """The metadata of the last round, if that has come to its end."""
+        self._tried_at: int | None = None
+        """The `applied_index` of the last round's metadata, if that round has come to its end."""
 
     async def write(self, queue: ShareQueue, amqp: AmqpQueueRecord) -> None:
         """Run one round, for the records that are dead now. Raises ShareError if any is left."""
         this_round = LetterRound(self._ports.image(), {})
-        is_unchanged = this_round.image is self._tried_with
-        self._tried_with = None
+        is_unchanged = this_round.image.applied_index == self._tried_at
+        self._tried_at = None
         self.rest_s = 0.0
         spans = [(one.first, one.end, one.reason) for one in queue.open.archiving]
         reader = BatchReader(self._partition, queue.settings.reads_committed)
@@ -67,7 +66,7 @@ class ExchangeLetters:
             elif number % _SKIPPED_AT_ONCE_MAX == 0:
                 await asyncio.sleep(0)
         await self._write_all(queue, amqp, reader, due, this_round)
-        self._tried_with = this_round.image
+        self._tried_at = this_round.image.applied_index
         if self.stuck:
             self.stuck = {
                 offset: self.stuck[offset] for offset, _ in _records_of(spans) if offset in self.stuck
