@@ -81,6 +81,19 @@ def test_a_classic_queue_and_one_with_a_delivery_limit_keep_their_order(stage, a
     client.close()
 
 
+def test_a_message_passes_urgent_ones_that_take_longer_to_fail_than_they_back_off(stage):
+    client = client_of(stage)
+    client.consume(filled(stage, [b"bad 1", b"bad 2", b"a"]), prefetch=1)
+    fail(client, 38)
+    for _ in range(12):
+        if (message := client.receive()).body == b"a":
+            break
+        stage.wait(6)
+        client.nack(message)
+    assert message.body == b"a"
+    client.close()
+
+
 def test_a_message_that_backs_off_is_counted_and_purged(stage):
     client, queue = backing_off(stage)
     assert client.get(queue) is None

@@ -183,11 +183,13 @@ def test_a_revocation_at_another_node_outlasts_a_fault_of_the_leader(three, faul
         leader.freeze()
     elif fault == "cut off":
         three.cluster.network.cut(second.machine, leader.machine)
+        three.cluster.network.reset_some(second.machine, leader.machine, 1)
     elif fault == "kill":
         leader.kill()
     confirmed(three, revoke(revoker, "b"))
     if fault == "pause":
         leader.thaw()
+    three.wait(5)
     three.cluster.network.mend()
     assert worker.receive().body == b"b"
     three.wait(10)
