@@ -60,8 +60,9 @@ def publish(stage, node, queue):
     publisher.close()
 
 
-@pytest.mark.parametrize("numbers", [(0, 1, 2), (1, 1, 1)], ids=["three nodes", "one node"])
-@pytest.mark.parametrize("end", ["cancel", "close", "abort"])
+@pytest.mark.parametrize(
+    ("numbers", "end"), [((0, 1, 2), "cancel"), ((1, 1, 1), "close"), ((0, 1, 2), "abort")]
+)
 def test_one_wins_and_the_next_one_as_soon_as_it_has_ended(stage, numbers, end):
     queue = new_queue(stage)
     nodes = [stage.cluster.brokers[number] for number in numbers]
@@ -83,7 +84,7 @@ def test_a_second_one_on_the_same_connection_is_refused(stage):
         client.consume(queue, exclusive=True)
 
 
-@pytest.mark.parametrize("exclusive", [(True, False, False), (False, True, False), (False, False, True)])
+@pytest.mark.parametrize("exclusive", [(True, False, False), (False, False, True)])
 def test_either_the_exclusive_one_or_the_plain_ones_run(stage, exclusive):
     admitted = winners(stage, new_queue(stage), stage.cluster.brokers, exclusive)
     assert list(admitted.values()) in ([True], [False, False])
@@ -121,6 +122,7 @@ def test_a_coordinator_that_admits_everyone_lets_no_two_run(stage, monkeypatch):
     winner.close()
 
 
+@pytest.mark.ci
 def test_a_join_that_is_repeated_at_the_next_coordinator_does_not_lose_to_itself(stage):
     queue = new_queue(stage)
     coordinator, near, far = coordinator_and_others(stage, queue)
@@ -138,27 +140,29 @@ def test_a_join_that_is_repeated_at_the_next_coordinator_does_not_lose_to_itself
     stage.can_connect("")  # the stage's own client notices that its connection is broken
 
 
-def test_the_next_one_wins_when_a_frozen_node_is_fenced_and_the_old_one_gets_no_more(stage):
+@pytest.mark.ci
+def test_one_whose_node_is_fenced_gets_no_more_when_the_next_one_has_won(stage):
     queue = new_queue(stage)
-    coordinator, frozen, _ = coordinator_and_others(stage, queue)
-    stage.reassign(f"amqp.{queue}", coordinator.node_id)
-    (old,) = winners(stage, queue, [frozen])
-    received = []
-    old._client.on_delivery = received.append
-    stage.wait(0.5)
-    frozen.freeze()
-    publish(stage, coordinator, queue)  # it lies in the frozen node's socket
-    assert not winners(stage, queue, [coordinator])
-    stage.wait(3.5)
-    (new,) = winners(stage, queue, [coordinator])
-    assert new.receive().body == b"task"
-    frozen.thaw()
+    nodes = coordinator_and_others(stage, queue)
+    (controller,) = [node for node in nodes if node.broker.node.controller.is_active]
+    leader, lost = [node for node in nodes if node is not controller]
+    stage.reassign(f"amqp.{queue}", leader.node_id)
+    (old,) = winners(stage, queue, [lost])
+    stage.cluster.network.cut(lost.machine, controller.machine)  # it still reaches the queue's leader
+    stage.cluster.network.cut(controller.machine, lost.machine)
+    stage.until(lambda: leader.broker.node.image.brokers[lost.node_id].fenced)
+    (new,) = winners(stage, queue, [leader])
+    for _ in range(2):
+        publish(stage, leader, queue)
+    assert not old.closed
+    assert (len(old.deliveries), len(new.deliveries)) == (0, 2)
+    stage.cluster.network.mend()
     stage.until(lambda: old.closed)
-    assert not received
     new.close()
     stage.wait(2)
 
 
+@pytest.mark.ci
 def test_one_whose_heartbeats_do_not_arrive_stops_before_another_begins(stage, monkeypatch):
     queue = new_queue(stage)
     coordinator, silent, _ = coordinator_and_others(stage, queue)

@@ -9,6 +9,8 @@ from odradek.node.share import partition
 SETTINGS = {"default.replication.factor": 3, "broker.session.timeout.ms": 3000}
 QUORUM = {"x-queue-type": "quorum", "x-delivery-limit": 1}
 HELD = 10
+ci = pytest.mark.ci
+long = pytest.mark.long
 
 
 def three_nodes():
@@ -68,7 +70,14 @@ def restart(stage, node):
     stage.start(node)
 
 
-@pytest.mark.parametrize("node_id", [1, 2, 3], ids=["coordinator", "leader", "follower"])
+@pytest.mark.parametrize(
+    "node_id",
+    [
+        pytest.param(1, id="coordinator", marks=ci),
+        pytest.param(2, id="leader"),
+        pytest.param(3, id="follower", marks=long),
+    ],
+)
 def test_a_restart_flags_only_what_the_consumers_of_that_node_held(node_id):
     with three_nodes() as stage:
         fill(stage, "jobs", 90, properties=mixed)
@@ -79,7 +88,14 @@ def test_a_restart_flags_only_what_the_consumers_of_that_node_held(node_id):
         assert flagged == bodies(returned)
 
 
-@pytest.mark.parametrize("replicas", [(3, 2, 1), (1, 3), (2, 1)], ids=["election", "move", "same leader"])
+@pytest.mark.parametrize(
+    "replicas",
+    [
+        pytest.param((3, 2, 1), id="election", marks=ci),
+        pytest.param((1, 3), id="move", marks=long),
+        pytest.param((2, 1), id="same leader", marks=long),
+    ],
+)
 def test_a_busy_consumer_gets_each_message_once_and_unflagged_while_the_replicas_change(replicas):
     with three_nodes() as stage:
         fill(stage, "jobs", 300)
@@ -97,7 +113,25 @@ def test_a_busy_consumer_gets_each_message_once_and_unflagged_while_the_replicas
         assert [(int(one.body), one.is_redelivered) for one in received] == [(at, False) for at in range(300)]
 
 
-@pytest.mark.parametrize("brokers", [1, 3])
+@ci
+def test_a_message_that_is_on_its_way_during_an_election_comes_once_and_unflagged():
+    with listening(Stage(SETTINGS, 3)) as stage:
+        fill(stage, "jobs", 1)
+        stage.reassign("amqp.jobs", 2, 1)
+        _, leader, far = stage.cluster.brokers
+        consumer = StagedClient(stage, far)
+        consumer.consume("jobs")
+        consumer.ack(consumer.receive())
+        stage.cluster.network.cut(leader.machine, far.machine)
+        StagedClient(stage, pause_s=0.1).publish("", "jobs", b"late")
+        stage.reassign("amqp.jobs", 1, 2)
+        assert not consumer.deliveries
+        stage.cluster.network.mend()
+        stage.wait(6)
+        assert [(one.body, one.is_redelivered) for one in consumer.deliveries] == [(b"late", False)]
+
+
+@pytest.mark.parametrize("brokers", [1, pytest.param(3, marks=long)])
 def test_a_restart_of_each_node_flags_only_what_was_held(brokers):
     with three_nodes() if brokers == 3 else listening(Stage()) as stage:
         fill(stage, "jobs", 60)
@@ -107,7 +141,9 @@ def test_a_restart_of_each_node_flags_only_what_was_held(brokers):
         assert drain(stage, stage.node, "jobs", 60) == bodies(held)
 
 
-@pytest.mark.parametrize("properties", [lambda number: {}, mixed], ids=["plain", "mixed"])
+@pytest.mark.parametrize(
+    "properties", [pytest.param(lambda number: {}, id="plain", marks=ci), pytest.param(mixed, id="mixed")]
+)
 def test_a_crash_flags_all_that_was_held_and_little_else(properties):
     with listening(Stage()) as stage:
         fill(stage, "jobs", 600, properties=properties)
@@ -119,6 +155,15 @@ def test_a_crash_flags_all_that_was_held_and_little_else(properties):
         flagged = drain(stage, stage.node, "jobs", 600)
         assert bodies(held) <= flagged
         assert len(flagged) < 150
+
+
+def test_a_crash_right_after_a_burst_flags_all_of_it():
+    with listening(Stage()) as stage:
+        fill(stage, "jobs", 100)
+        _, held = hold(stage, stage.node, "jobs", 100)
+        stage.node.cut_power()
+        stage.start(stage.node)
+        assert drain(stage, stage.node, "jobs", 100) == bodies(held)
 
 
 def test_a_crash_does_not_flag_the_messages_that_are_not_due():
