@@ -4,11 +4,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
-from tests.amqp.test_failover import NODES, AmqpCluster, Inbox
-from tests.promises.test_upgrade import RELEASES, EarlierNode
+from tests.amqp.three_nodes import NODES, AmqpCluster, Inbox
 from tests.support.processes.clusters import OdradekFromFile
-from tests.support.processes.earlier_code import unpack_commit
+from tests.support.processes.earlier_code import EarlierNode, unpack_commit
 
+RELEASE_0_4_0 = "7fc65c85"
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
 
@@ -26,7 +26,7 @@ def count_winners(cluster, queue):
 
 @pytest.mark.parametrize("how", ["stop", "kill"])
 def test_no_two_exclusive_consumers_run_and_no_flag_is_missing(tmp_path, how):
-    unpack_commit(RELEASES["0.4.0"], tmp_path)
+    unpack_commit(RELEASE_0_4_0, tmp_path)
     with AmqpCluster(tmp_path) as cluster:
         for server in cluster.nodes.values():
             server.flavour = EarlierNode(tmp_path)
