@@ -229,7 +229,7 @@ class TemporarySubscriber(Application):
             self._unconsumed.append(name)
             declared = await client.declare(name, auto_delete=True)
         elif kind == "expiring":
-            declared = await client.declare(name, {"x-expires": 1_000})
+            declared = await client.declare(name, {"x-expires": 1_000}, durable=False)
         else:
             declared = await client.declare(name, exclusive=True)
         return str(declared.queue)

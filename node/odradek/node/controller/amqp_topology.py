@@ -24,6 +24,7 @@ from odradek.node.metadata.amqp_tables import (
 )
 from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record, RemoveTopicRecord
+from odradek.proto.amqp.tables import read_table
 from odradek.proto.kafka.errors import ErrorCode
 
 CreateTopics = Callable[[Sequence[NewTopic]], Steps[ControllerResult[list[TopicOutcome]]]]
@@ -44,10 +45,17 @@ def create_queue(
     if image.topic(queue.key) or image.config(ResourceType.GROUP, queue.key):
         message = f"a topic or a group that is no AMQP queue has the name '{queue.key}'"
         raise ItemError(ErrorCode.TOPIC_ALREADY_EXISTS, message)
-    created = yield from create_topics([NewTopic(queue.key, 1, configs=topic_configs)])
+    topic = NewTopic(queue.key, 1, configs=topic_configs, is_temporary=_is_temporary(queue))
+    created = yield from create_topics([topic])
     if (outcome := created.response[0]).error:
         raise ItemError(outcome.error, outcome.message or outcome.error.name)
     return [*created.records, ConfigRecord.of(ResourceType.GROUP, queue.key, group_configs), queue]
+
+
+def _is_temporary(queue: AmqpQueueRecord) -> bool:
+    """A durable queue with `x-expires` is not, because it may hold work for weeks."""
+    expires = not queue.is_durable and "x-expires" in read_table(queue.arguments)
+    return bool(queue.owner) or queue.is_auto_delete or expires
 
 
 def mark_consumed(image: MetadataImage, key: str) -> list[Record]:

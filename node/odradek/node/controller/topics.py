@@ -40,6 +40,7 @@ from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS, METADATA_LOG_N
 from odradek.proto.amqp.names import PREFIXES as AMQP_PREFIXES
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.schemas import SCHEMAS_TOPIC
+from odradek.proto.topic_ids import marked_as_temporary
 from odradek.storage.log_config import topic_definitions
 
 PARTITIONS_PER_REQUEST_MAX: Final = 10_000
@@ -58,6 +59,8 @@ class NewTopic:
     replication_factor: int = -1
     assignments: Assignments = ()
     configs: Mapping[str, str | None] = field(default_factory=dict)
+    is_temporary: bool = False
+    """See `proto/topic_ids`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,14 +221,14 @@ def create_partitions(
     return ControllerResult(records, outcomes)
 
 
-def new_topic_id(random: Random) -> bytes:
+def new_topic_id(random: Random, *, is_temporary: bool = False) -> bytes:
     """Return a random topic id. Its base64 form never starts with '-', which tools would read as an option."""
     while True:
         raw = bytearray(random.randbytes(16))
         raw[6] = raw[6] & 0x0F | 0x40
         raw[8] = raw[8] & 0x3F | 0x80
         if raw[0] >> 2 != 62:
-            return bytes(raw)
+            return marked_as_temporary(bytes(raw)) if is_temporary else bytes(raw)
 
 
 def _partitions_asked(topics: Sequence[NewTopic], defaults: TopicDefaults) -> Steps[int]:
@@ -279,9 +282,9 @@ def _create(
     placements = yield from _placements(image, topic, defaults, random, load)
     for placement, count in Counter(placements).items():
         load.add(placement, count)
-    topic_id = new_topic_id(random)
+    topic_id = new_topic_id(random, is_temporary=topic.is_temporary)
     while topic_id in image.topics_by_id:
-        topic_id = new_topic_id(random)
+        topic_id = new_topic_id(random, is_temporary=topic.is_temporary)
     records: list[Record] = [
         TopicRecord(name=topic.name, topic_id=topic_id, partitions=(yield from _runs(image, placements)))
     ]

@@ -28,7 +28,7 @@ from odradek.node.partition.replicas import Replicas
 from odradek.node.replication.follower.fetchers import ReplicaFetchers
 from odradek.node.replication.isr_tracker import IsrTracker
 from odradek.node.replication.parked_followers import ParkedFollowers
-from odradek.proto.amqp.names import is_generated
+from odradek.proto.amqp.names import PREFIXES, is_generated
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.manager.log_dirs import LogDirs
 
@@ -217,7 +217,7 @@ class ReplicaAssignments:
         unknown = []
         for name, index in self._logs.on_disk():
             topic = self._image().topic(name) or topics.get(name)
-            if topic is None and is_generated(name):
+            if topic is None and self._is_of_temporary_queue(name, index):
                 self._logs.delete(name, index, self._clock())
             elif topic is None or index >= len(topic.partitions):
                 if name not in self._logs.deleted_topics.inherited and self._logs.where(name, index):
@@ -232,6 +232,10 @@ class ReplicaAssignments:
                 len(unknown),
                 ", ".join(sorted(unknown)[:_NAMED_MAX]) + (", ..." if len(unknown) > _NAMED_MAX else ""),
             )
+
+    def _is_of_temporary_queue(self, topic: str, index: int) -> bool:
+        # The ids that release 0.4.0 gave to temporary topics have no mark.
+        return is_generated(topic) or (topic.startswith(PREFIXES) and self._logs.is_disposable(topic, index))
 
     # -- opening what is followed
 

@@ -30,6 +30,7 @@ from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, collect
 from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader, HeaderFields, parse_header
+from odradek.proto.topic_ids import is_temporary
 from odradek.storage.disk.flusher import PathSync
 from odradek.storage.disk.port import Disk, DiskFullError, MissingFileError, replace_file
 from odradek.storage.log.checkpoints import (
@@ -175,6 +176,11 @@ def _list(log_dir: LogDirectory, name: str, topic_id: bytes) -> Steps[_Listing |
             replace_file(log_dir.disk, metadata, encode_partition_metadata(topic_id), sync=False)
             yield from log_dir.syncs.sync(PathSync(log_dir.disk, metadata))
             yield from log_dir.sync_folder(path)
+    elif found != topic_id and is_temporary(found):
+        yield from log_dir.before_loss(name)
+        log_dir.discard(name, found.hex(), 0)
+        log_dir.note_lost(name)
+        return None
     elif found != topic_id:
         yield from log_dir.before_loss(name)
         moved = log_dir.move_away(name, found.hex(), STRAY_SUFFIX)

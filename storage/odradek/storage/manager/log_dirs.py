@@ -19,6 +19,7 @@ from functools import partial
 from typing import NamedTuple
 
 from odradek.common.slices import Steps, finish, in_order
+from odradek.proto.topic_ids import is_temporary
 from odradek.storage.disk.flusher import FlusherFactory, ThreadFlusher
 from odradek.storage.disk.lost_cache import note_boot
 from odradek.storage.disk.maintenance_steps import do_now
@@ -177,6 +178,17 @@ class LogDirs:
         """Whether a folder of this log has this topic id, or none."""
         name = f"{topic}-{partition}"
         return any(name in one.names and not _is_of_other_topic(one, name, topic_id) for one in self.dirs)
+
+    def is_disposable(self, topic: str, partition: int) -> bool:
+        """Whether a log is of a temporary topic (`proto/topic_ids`), or a power cut has left it no id and no record."""
+        name = f"{topic}-{partition}"
+        if (log_dir := self._log_dir_of(name)) is None or log_dir.error is not None:
+            return False
+        if (topic_id := _topic_id_in(log_dir, name)) is not None:
+            return is_temporary(topic_id)
+        with suppress(DiskError):
+            return finish(log_dir.size_of(name)) == 0
+        return False
 
     def where(
         self, topic: str, partition: int, topic_id: bytes | None = None, may_be_unmounted: bool = False
