@@ -1,6 +1,6 @@
 """Planted faults that the simulation's AMQP clients have to find; see `mutants`.
 
-They also find most of `amqp/planted_confirms`.
+`amqp/planted_confirms` has the faults that send a confirm too early.
 """
 
 from __future__ import annotations

@@ -74,7 +74,7 @@ class Application(ABC):
                 raise client.closed
 
 
-class AmqpPublisher(Application):
+class PublishingApplication(Application):
     """Sends single messages and bursts, without waiting for each confirm."""
 
     def __init__(self, world: World, name: str, messages: Messages) -> None:
@@ -115,7 +115,7 @@ class _Held(NamedTuple):
     delivered_s: float
 
 
-class AmqpConsumer(Application):
+class ConsumingApplication(Application):
     """Consumes with a prefetch for some seconds, and then leaves, often with messages that it has not finished."""
 
     def __init__(self, world: World, name: str, messages: Messages, queue: str) -> None:

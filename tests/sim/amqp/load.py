@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING
 from tests.sim.administering import Administrator
 from tests.sim.amqp import leftovers
 from tests.sim.amqp.applications import (
-    AmqpConsumer,
-    AmqpPublisher,
     Application,
+    ConsumingApplication,
+    PublishingApplication,
     TemporarySubscriber,
     connect_anywhere,
 )
@@ -61,7 +61,7 @@ class AmqpLoad:
         for node in world.cluster.brokers:
             world.cluster.settings_of[node.node_id]["odradek.amqp.listener"] = f"{node.address[0]}:{PORT}"
         world.cluster._settings |= _SHORT_SESSIONS
-        # Both are 30 s, which no fault of a run would outlast.
+        # In production these two are 30 s, which no fault of a run would outlast.
         world.patches.setattr(writer, "WRITE_TIMEOUT_S", _WRITE_TIMEOUT_S)
         world.patches.setattr(upkeep, "_AUTO_DELETE_MS", _AUTO_DELETE_MS)
         if not world.nemesis.is_calm:
@@ -85,10 +85,12 @@ class AmqpLoad:
         world, messages = self._world, self._messages
         queues = [AUDIT, DEAD, *[WORK] * self._random.randint(1, 3)]
         self._consumers = [
-            AmqpConsumer(world, f"consumer{number} of {queue}", messages, queue)
+            ConsumingApplication(world, f"consumer{number} of {queue}", messages, queue)
             for number, queue in enumerate(queues)
         ]
-        self._publishers = [AmqpPublisher(world, f"publisher{number}", messages) for number in range(2)]
+        self._publishers = [
+            PublishingApplication(world, f"publisher{number}", messages) for number in range(2)
+        ]
         self._subscriber = TemporarySubscriber(world, "subscriber")
         for application in (*self._consumers, *self._publishers, self._subscriber):
             self._tasks[application] = []
