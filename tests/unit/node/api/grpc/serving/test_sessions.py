@@ -82,7 +82,7 @@ async def test_streams_go_on_while_their_login_holds_and_end_after_it():
                 assert (await anext(consumer)).offset == offset
                 await checked_again(node)
             assert not watching.done()
-            await node.admin.delete_user("alice")
+            await node.admin.set_user("alice", "another")
             with pytest.raises(AuthenticationError):
                 await asyncio.wait_for(anext(consumer), 20)
         assert ENDED in str(await refusal_of(watching.read()))
@@ -90,6 +90,8 @@ async def test_streams_go_on_while_their_login_holds_and_end_after_it():
         assert ENDED in str(refusal)
         assert refusal.metadata["records"] == "2"
         assert not unlimited.done()
+        await node.admin.delete_user("alice")
+        assert ENDED in str(await refusal_of(unlimited.read()))
 
 
 async def test_a_worker_whose_login_ends_gives_its_message_to_the_next():
