@@ -79,10 +79,13 @@ TWINS = {"ODRADEK_PURE_PYTHON": "1"}
 def thorough_lanes(chosen: list[str], of_jepsen: list[str]) -> list[list[Part]]:
     chosen = [*chosen, "--no-skips", PATIENT]
     return [
-        [Part("three nodes", [*chosen, *CLUSTERS]), Part("computing", [*chosen, *COMPUTING], niceness=10)],
+        [
+            Part("three nodes", [*chosen, *CLUSTERS]),
+            Part("computing", [*chosen, *COMPUTING], niceness=10),
+            Part("in process", [*chosen, *ALL_OTHERS]),
+        ],
         [
             Part("real processes", [*chosen, *OTHER_PROCESSES], first_slice=1),
-            Part("in process", [*chosen, *ALL_OTHERS], first_slice=1),
             Part("jepsen", [*of_jepsen, *JEPSEN], first_slice=1),
             Part("browser", ["--no-skips", "tests/browser"], first_slice=1),
         ],

@@ -45,6 +45,7 @@ def test_the_listener_among_brokers_is_changed_node_by_node(world: EditedSetting
         world.finish("all replicas are in sync", partial(check_end, world), 20)
 
 
+@pytest.mark.ci
 def test_one_node_becomes_three_while_clients_work(world: EditedSettings) -> None:
     first, *others = world.cluster.nodes
     settings_of = world.cluster.settings_of

@@ -65,7 +65,9 @@ def test_an_idempotent_producer_and_a_reader_over_killed_leaders(cluster: Cluste
     assert read == [list(range(index, load.sent, PARTITIONS)) for index in range(PARTITIONS)]
 
 
-@pytest.mark.parametrize("times", [1, pytest.param(5, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "times", [pytest.param(1, marks=pytest.mark.ci), pytest.param(5, marks=pytest.mark.long)]
+)
 def test_all_nodes_killed_at_once_under_load_and_then_stopped(cluster: Cluster, times: int) -> None:
     topic = replicated_topic(cluster, PARTITIONS)
     with idempotent_load(cluster, topic) as load:

@@ -8,9 +8,9 @@ CANNOT_BE_UNDONE = "odradek.queue.enable", "unclean.leader.election.enable"
 
 
 def _marks(place, setting):
-    """`make test` has each effect once, and `make test-all` has it at all places."""
+    """`make test-ci` has each effect once, and `make test-all` has it at all places."""
     first = next(key for key, effect in CASES.items() if effect is CASES[place, setting])
-    return () if first == (place, setting) else pytest.mark.long
+    return pytest.mark.ci if first == (place, setting) else pytest.mark.long
 
 
 @pytest.mark.parametrize(("place", "setting"), [pytest.param(*key, marks=_marks(*key)) for key in CASES])
