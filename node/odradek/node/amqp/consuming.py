@@ -81,6 +81,8 @@ class QueueMembership:
         if rivals_of(self._member.member_id, members):
             raise AmqpError(ReplyCode.ACCESS_REFUSED, in_exclusive_use)
         if self._member.member_id not in members and queues.exists(queue, self._topic_id):
+            if not self._member.is_group_full:  # for example, this node counts as fenced
+                raise unavailable(f"{what} has lost the new consumer in a change of the cluster")
             limit = "group.share.max.size, or else group.share.max.share.sessions"
             raise precondition_failed(f"{what} has {len(members)} consumers, which is the limit of {limit}")
         self.is_admitted = self._was_admitted = True

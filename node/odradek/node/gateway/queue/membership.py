@@ -53,6 +53,8 @@ class ShareMember:
         """The leaders at which the member may have a session."""
         self.is_replaced = False
         """Whether a leader has said that the worker has a later stream."""
+        self.is_group_full = False
+        """Whether the coordinator had no room for the member at its last heartbeat."""
         self.wants_partitions = True
         self._subscribed = topics
         self.topics = topics
@@ -137,6 +139,7 @@ class ShareMember:
         self._asking = asyncio.create_task(self._send(self._epoch))
         response = await asyncio.shield(self._asking)
         error, self.group_topic_ids = ErrorCode(response.error_code), response.topic_ids
+        self.is_group_full = error is ErrorCode.GROUP_MAX_SIZE_REACHED
         if error is ErrorCode.NONE:
             self.confirmed_s = sent_s
             self._epoch, self._interval_s = response.member_epoch, response.heartbeat_interval_ms / 1000
@@ -147,7 +150,7 @@ class ShareMember:
                 self._on_assigned()
             return True
         self._is_assignment_known = False
-        if error is ErrorCode.GROUP_MAX_SIZE_REACHED:
+        if self.is_group_full:
             self._interval_s = _FULL_PAUSE_S
             return True
         if error in _LOST and self._epoch != _JOIN:

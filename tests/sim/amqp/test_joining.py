@@ -1,0 +1,26 @@
+"""A consumer that its queue's group lacks after the join is told whether to try again."""
+
+import pytest
+from tests.sim.amqp.client import Closed
+from tests.sim.amqp.staged import StagedClient, listening
+from tests.sim.settings.stage import Stage
+
+from odradek.node.amqp import queues
+
+
+def test_a_consumer_whose_node_counts_as_fenced_is_sent_away_and_not_refused(monkeypatch):
+    with listening(Stage()) as stage:
+        client = StagedClient(stage)
+        client.declare("work")
+        monkeypatch.setattr(queues, "is_gone", lambda image, member_id: True)
+        with pytest.raises(Closed, match="CONNECTION_FORCED"):
+            client.consume("work")
+
+
+def test_a_consumer_beyond_the_limit_is_refused():
+    with listening(Stage({"group.share.max.size": 1, "group.share.max.share.sessions": 1})) as stage:
+        client = StagedClient(stage)
+        client.declare("work")
+        client.consume("work")
+        with pytest.raises(Closed, match=r"PRECONDITION_FAILED.*has 1 consumers"):
+            client.consume("work")
