@@ -82,8 +82,8 @@ def commit_empty_transaction(target: Target) -> None:
     _end(target, _add_partition(target), commits=True)
 
 
-def leave_transaction_open(target: Target) -> None:
-    _begin(target, timeout_ms=1000)
+def leave_transaction_open(target: Target, timeout_ms: int = 1000) -> None:
+    _begin(target, timeout_ms)
 
 
 def abort_by_marker(target: Target) -> None:

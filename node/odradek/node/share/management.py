@@ -85,8 +85,7 @@ async def _carry_out(
         if not letters.lock.locked():
             async with letters.lock:
                 await drop_deleted_letters(share, queue)
-        # Each `basic.get` counts, and the age of the oldest message would take most of its time.
-        response.counts = await _count(share, queue, with_age=not request.is_use)
+        response.counts = await _count(share, queue, is_for_amqp=request.is_use)
         response.counts.problem = (letters.problem if queue.open.archiving else "") or _problem(share, queue)
         _add_times(queue, response.counts)
         if queue.settings.is_queue and (response.counts.lag or response.counts.dead or share.index_error):
@@ -189,11 +188,17 @@ def _backlog(
 
 
 async def _count(
-    share: SharePartition, queue: ShareQueue, *, with_age: bool, expires: bool = True
+    share: SharePartition, queue: ShareQueue, *, is_for_amqp: bool, expires: bool = True
 ) -> ShareCounts:
-    """Expire what is overdue, and count. Overdue records that this does not get to count as archiving."""
+    """Expire what is overdue, and count. Overdue records that this does not get to count as archiving.
+
+    Each `basic.get` of AMQP counts, and then waits for a ready record. So its count leaves out the records behind an
+    open transaction, and the age of the oldest, which would take most of its time."""
+    with_age = not is_for_amqp
     view, progress, open_records = await slices.run(_view(share, queue)), queue.progress, queue.open
     decided, expired_before = share.sweeper.decided_end(queue, view), progress.expired
+    if is_for_amqp:
+        view = view._replace(end_offset=decided)
     if expires and view.queue_index is not None:
         await slices.run(sweep_open(queue, view.queue_index, decided, view.wall_ms))
     states, waiting = list(open_records.counts), open_records.backing_off
@@ -212,7 +217,7 @@ async def _count(
         letters.write_soon(queue)
         task = share.sweeper.expire(queue, overdue, view.wall_ms, letters, lambda: share.queue is queue)
         if task is not None and (await asyncio.wait([task], timeout=_EXPIRY_WAIT_S))[0]:
-            return await _count(share, queue, with_age=with_age, expires=False)
+            return await _count(share, queue, is_for_amqp=is_for_amqp, expires=False)
     if view.queue_index is None:
         first_ready = _least(first_ready, backlog.first_offset)
     ready_ms = -1
