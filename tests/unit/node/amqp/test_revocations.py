@@ -1,6 +1,7 @@
 """Which names a command of Celery revokes, and how many of them a node keeps."""
 
 import json
+import tracemalloc
 from base64 import b64encode
 from random import Random
 
@@ -73,6 +74,17 @@ def test_a_signed_revocation_and_one_of_the_command_line_name_their_tasks():
 def test_a_malformed_command_revokes_nothing(body):
     assert not revoked(body, b"application/json")
     assert not revoked(body, b"application/data")
+
+
+def test_a_command_of_very_many_values_takes_no_memory():
+    body = b'{"method": "revoke", "arguments": {"task_id": [' + b"{}," * 1_000_000 + b"1]}}"
+    tracemalloc.start()
+    try:
+        assert not revoked(body, b"application/json")
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < len(body)
 
 
 @pytest.mark.parametrize("serializer", SERIALIZERS)

@@ -49,7 +49,7 @@ def revoked_by(body: bytes, content_type: bytes) -> Steps[list[int]]:
         if b"revoke" not in body and b"terminate" not in body:
             return []
         if (strings_of := _STRING_READERS.get(content_type)) is None:
-            values = yield from collect(islice(_named_in(json.loads(body)), _VALUES_MAX))
+            values = yield from collect(_named_in(_parsed_json(body)))
         else:
             values = yield from collect(islice(strings_of(body), _VALUES_MAX))
             if not any(method in values for method in (*_BY_ID, _BY_STAMPS)):
@@ -73,6 +73,13 @@ def _digests(values: Iterator[object]) -> Iterator[int]:
         if isinstance(value, str | int | float):
             text = str(value).encode(errors="replace")
             yield int.from_bytes(blake2b(text, digest_size=8).digest(), signed=True)
+
+
+def _parsed_json(body: bytes) -> Any:
+    """Raises ValueError, also for too many values: as objects, they can take 40 times the memory of their text."""
+    if sum(map(body.count, (b",", b"[", b"{"))) > _VALUES_MAX:
+        raise ValueError("too many values")
+    return json.loads(body)
 
 
 def _named_in(command: Any) -> Iterator[object]:
