@@ -190,6 +190,67 @@ def test_an_alias_beside_the_retries_holds_up_none(teams, binder, obstacle):
     assert teams.waiting_letters("wait") == (0, "")
 
 
+def test_an_operators_alias_holds_up_no_retries_through_an_exchange_that_teams_share(teams):
+    teams.root.declare_exchange("retry", "fanout")
+    ann = teams.user("ann", "READ retry", "WRITE retry", "ALL wait", "ALL jobs")
+    ann.declare("jobs")
+    ann.bind("jobs", "retry")
+    ann.declare("wait", TO_RETRY)
+    teams.root.declare("alias", teams.topic())
+    teams.root.bind("alias", "retry")
+    assert teams.publish("ann", "", "wait") == "ack"
+    assert teams.take("jobs", after_s=1) == [b"m"]
+    assert teams.records() == []
+    assert teams.waiting_letters("wait") == (0, "")
+
+
+@pytest.mark.ci
+def test_a_subscribers_queue_takes_no_letter_from_the_alias_that_it_waits_for(teams):
+    teams.root.declare_exchange("retry", "fanout")
+    teams.root.declare("wait", TO_RETRY)
+    teams.root.declare("alias", teams.topic())
+    teams.root.bind("alias", "retry")
+    eve = teams.user("eve", "READ retry", "ALL tap")
+    eve.declare("tap")
+    eve.bind("tap", "retry")
+    teams.grant("bob", "WRITE wait")
+    assert teams.publish("bob", "", "wait") == "ack"
+    assert teams.take("tap", after_s=1) == [b"m"]
+    teams.grant("bob", f"WRITE /{teams.vhost}")
+    teams.stage.wait(3)
+    assert teams.records() == [b"m"]
+
+
+@pytest.mark.parametrize(
+    ("exchange", "requeue"), [("", False), pytest.param("mail.dead", True, marks=pytest.mark.ci)]
+)
+def test_a_subscriber_keeps_its_failures_in_a_topic_that_the_publisher_may_not_write(
+    teams, exchange, requeue
+):
+    eve = teams.user("eve", "READ events", "ALL mail.*", f"WRITE /{teams.vhost}")
+    eve.declare("mail.alias", teams.topic())
+    eve.declare_exchange("mail.dead", "fanout")
+    eve.bind("mail.alias", "mail.dead")
+    route = {"x-dead-letter-exchange": exchange, "x-dead-letter-routing-key": "mail.alias"}
+    eve.declare("mail.in", route | {"x-delivery-limit": 0})
+    eve.bind("mail.in", "events")
+    assert teams.publish("bob", "events") == "ack"
+    teams.root.reject(teams.root.get("mail.in"), requeue=requeue)
+    teams.stage.wait(1)
+    assert teams.records() == [b"m"]
+
+
+@pytest.mark.ci
+def test_a_rejected_letter_needs_its_publishers_permission_for_an_alias_that_the_publisher_has_named(teams):
+    teams.root.declare("alias", teams.topic())
+    add_delay_queue(teams, teams.root, {"x-dead-letter-exchange": ""})
+    assert teams.publish("bob", "later", "alias") == "ack"
+    teams.root.reject(teams.root.get("wait"), requeue=False)
+    teams.stage.wait(1)
+    assert teams.records() == []
+    assert "User:bob lacks WRITE" in teams.waiting_letters("wait")[1]
+
+
 def test_a_letter_that_must_arrive_waits_if_only_a_subscribers_alias_refuses_it(teams):
     teams.root.declare_exchange("retry", "fanout")
     keeping = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}

@@ -101,7 +101,8 @@ class _LetterBatch:
             if self._must_arrive and not state.written_to:
                 state.problem = self._why_unrouted(reached)
             return
-        destinations, refused = self._destinations(record, onward, letter.routing_key)
+        has_expired = state.reason == EXPIRED
+        destinations, refused = self._destinations(record, onward, letter.routing_key, has_expired)
         is_kept = bool(state.written_to)
         for found, why in refused:
             if found.queue.key in state.written_to:
@@ -126,15 +127,17 @@ class _LetterBatch:
         topics = self._ports.image().topics_by_name  # which lacks those that were deleted during the round
         return [found for found in routed.queues.values() if found.queue.topic in topics]
 
-    def _destinations(self, record: Record, onward: list[ReachedQueue], routing_key: bytes) -> _Destinations:
+    def _destinations(
+        self, record: Record, onward: list[ReachedQueue], routing_key: bytes, has_expired: bool
+    ) -> _Destinations:
         """Check the permissions once for letters that have the same publisher and the same way."""
         assert self._exchange is not None
         publisher = dict(record.headers).get(PUBLISHER_HEADER)
         way = tuple((one.queue.key, one.is_delayed, one.is_optional) for one in onward)
-        key = publisher, routing_key, way
+        key = publisher, routing_key, way, has_expired
         if key not in self._checked:
             self._checked[key] = destinations_of_letter(
-                self._ports, self._queue, record, self._exchange, onward, routing_key
+                self._ports, self._queue, record, self._exchange, onward, routing_key, has_expired
             )
         return self._checked[key]
 

@@ -6,8 +6,9 @@ could otherwise get around their ACLs:
 
 * The queues that the default exchange reaches by name. For dead letters, `x-dead-letter-routing-key` is checked at the
   declaration. Without it, the declarer's permissions count for each letter.
-* The topics of aliases. A dead letter needs the permission of its publisher, which its record names. It needs that of
-  the declarer too, because a Kafka producer can write any name into a record.
+* The topics of aliases. A dead letter needs the permission of the declarer. If it has expired, or names the alias by
+  its own routing key, it also needs that of its publisher, which its record names: a delay queue is no way around an
+  ACL. The publisher's alone would not do, because a Kafka producer can write any name into a record.
 
 A declarer has the permissions of today, and those that it had at the declaration (but see `earlier_rule`).
 
@@ -85,40 +86,73 @@ def permitted_for_message(
     return permitted
 
 
-def permitted_for_letter(
-    ports: CallPorts,
-    publisher: RequestContext,
-    source: AmqpQueueRecord,
-    exchange: AmqpExchangeRecord,
-    reached: Iterable[ReachedQueue],
-) -> tuple[list[ReachedQueue], list[RefusedQueue]]:
-    """Return the queues that get a dead letter of `source`, and those for which it must wait.
+class LetterPermissions:
+    """Decides which queues behind its dead-letter exchange get the letters of the queue `source`."""
 
-    No client could be told of a refusal. So an alias is optional wherever the exchange has another place for the
-    letter, whoever has bound it."""
-    permitted = []
-    refused = []
-    for one in reached:
-        try:
-            _check_letter(ports, publisher, source, exchange, one.queue)
-        except AmqpError as refusal:
-            refused.append(RefusedQueue(one, str(refusal)))
-        else:
-            permitted.append(one)
-    if not exchange.name:
-        return permitted, refused
-    keepers = [one.queue for one in permitted if not one.is_optional]
-    if any(not queue.target_topic for queue in keepers):
-        permitted = [one._replace(is_optional=True) if one.queue.target_topic else one for one in permitted]
-    if checks_each_queue(ports):
-        return permitted, refused
-    awaited = []
-    for refused_queue in refused:
-        if keepers or refused_queue.reached.is_optional:
-            log_left_out(refused_queue.reached.queue.topic, refused_queue.reason)
-        else:
-            awaited.append(refused_queue)
-    return permitted, awaited
+    def __init__(self, ports: CallPorts, source: AmqpQueueRecord, exchange: AmqpExchangeRecord) -> None:
+        self.declarer = declarer_of(ports, source)
+        self._ports = ports
+        self._source = source
+        self._exchange = exchange
+        has_own_key = queue_options(source.arguments).dead_letter_routing_key is not None
+        self._publisher_names_queue = not exchange.name and not has_own_key
+
+    def decide(
+        self, reached: Iterable[ReachedQueue], publisher: RequestContext, has_expired: bool
+    ) -> tuple[list[ReachedQueue], list[RefusedQueue]]:
+        """Return the queues that get a letter, and those for which it must wait.
+
+        No client could be told of a refusal. So a letter waits for an alias only if it has no other place."""
+        permitted = []
+        refused = []
+        for one in reached:
+            try:
+                self._check(one.queue, publisher, has_expired)
+            except AmqpError as refusal:
+                refused.append(RefusedQueue(one, str(refusal)))
+            else:
+                permitted.append(one)
+        if not self._exchange.name:
+            return permitted, refused
+        places = [one.queue for one in permitted if self._is_place(one)]
+        if any(not queue.target_topic for queue in places):
+            permitted = [_with_optional_alias(one) for one in permitted]
+        if checks_each_queue(self._ports):
+            return permitted, refused
+        awaited = []
+        for alias in refused:
+            if places or alias.reached.is_optional:
+                log_left_out(alias.reached.queue.topic, alias.reason)
+            else:
+                awaited.append(alias)
+        return permitted, awaited
+
+    def _is_place(self, reached: ReachedQueue) -> bool:
+        """Whether a queue is where the letters are meant to go, and not another team's subscription to them."""
+        is_of_declarer = reached.queue.principal == self._source.principal and not reached.queue.target_topic
+        return is_of_declarer or not reached.is_optional
+
+    def _check(self, queue: AmqpQueueRecord, publisher: RequestContext, has_expired: bool) -> None:
+        if checks_each_queue(self._ports):
+            self._check_by_earlier_rule(queue)
+            return
+        if queue.target_topic or self._publisher_names_queue:
+            self._require(self.declarer, queue)
+        if queue.target_topic and (has_expired or self._publisher_names_queue):
+            self._require(publisher, queue)
+
+    def _check_by_earlier_rule(self, queue: AmqpQueueRecord) -> None:
+        if self._exchange.name:
+            _require_exchange(self._ports, self.declarer, self._exchange)
+        if not (self._exchange.name and _is_generated(queue)):
+            _require_queue(self._ports, self.declarer, queue)
+
+    def _require(self, client: RequestContext, queue: AmqpQueueRecord) -> None:
+        source = self._source
+        is_declarer = (client.principal, client.client_host) == (source.principal, source.client_host)
+        at_declaration = WriteGrants(source.declarer_allowed, source.declarer_denied)
+        if not (is_declarer and at_declaration.covers(queue.topic)):
+            _require_queue(self._ports, client, queue)
 
 
 def declarer_of(ports: CallPorts, queue: AmqpQueueRecord) -> RequestContext:
@@ -129,38 +163,13 @@ def log_left_out(topic: str, reason: str) -> None:
     _warnings.warn(topic, "the topic %r gets no copy of an AMQP message: %s", topic, reason)
 
 
-def _check_letter(
-    ports: CallPorts,
-    publisher: RequestContext,
-    source: AmqpQueueRecord,
-    exchange: AmqpExchangeRecord,
-    queue: AmqpQueueRecord,
-) -> None:
-    declarer = declarer_of(ports, source)
-    if checks_each_queue(ports):
-        if exchange.name:
-            _require_exchange(ports, declarer, exchange)
-        if not (exchange.name and _is_generated(queue)):
-            _require_queue(ports, declarer, queue)
-    elif queue.target_topic:
-        _require_for_letter(ports, declarer, source, queue)
-        _require_for_letter(ports, publisher, source, queue)
-    elif not exchange.name and queue_options(source.arguments).dead_letter_routing_key is None:
-        _require_for_letter(ports, declarer, source, queue)
+def _with_optional_alias(reached: ReachedQueue) -> ReachedQueue:
+    return reached._replace(is_optional=True) if reached.queue.target_topic else reached
 
 
 def _is_generated(queue: AmqpQueueRecord) -> bool:
     """Whether the node has named a queue, so that no ACL could name it in advance."""
     return queue.name.startswith("amq.") and not queue.target_topic
-
-
-def _require_for_letter(
-    ports: CallPorts, client: RequestContext, source: AmqpQueueRecord, queue: AmqpQueueRecord
-) -> None:
-    is_declarer = (client.principal, client.client_host) == (source.principal, source.client_host)
-    at_declaration = WriteGrants(source.declarer_allowed, source.declarer_denied)
-    if not (is_declarer and at_declaration.covers(queue.topic)):
-        _require_queue(ports, client, queue)
 
 
 def _require_exchange(ports: CallPorts, client: RequestContext, exchange: AmqpExchangeRecord) -> None:

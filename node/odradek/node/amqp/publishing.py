@@ -11,12 +11,7 @@ from dataclasses import replace
 
 from odradek.node.amqp.arguments import queue_options
 from odradek.node.amqp.messages import PUBLISHER_HEADER, Destination
-from odradek.node.amqp.permissions import (
-    RefusedQueue,
-    declarer_of,
-    permitted_for_letter,
-    permitted_for_message,
-)
+from odradek.node.amqp.permissions import LetterPermissions, RefusedQueue, permitted_for_message
 from odradek.node.amqp.routing import ReachedQueue
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord, AmqpQueueRecord
@@ -45,10 +40,12 @@ def destinations_of_letter(
     exchange: AmqpExchangeRecord,
     reached: Iterable[ReachedQueue],
     routing_key: bytes,
+    has_expired: bool,
 ) -> tuple[dict[str, Destination], list[RefusedQueue]]:
     """Return where the dead letter of a record of `source` goes, by the key of the queue, and what it waits for."""
-    publisher = _publisher_of(record, declarer_of(ports, source))
-    permitted, refused = permitted_for_letter(ports, publisher, source, exchange, reached)
+    permissions = LetterPermissions(ports, source, exchange)
+    publisher = _publisher_of(record, permissions.declarer)
+    permitted, refused = permissions.decide(reached, publisher, has_expired)
     return {one.queue.key: _destination(ports, publisher, one, routing_key) for one in permitted}, refused
 
 
