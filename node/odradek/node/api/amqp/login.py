@@ -86,9 +86,8 @@ def check_vhost(node: Node, context: RequestContext, vhost: str) -> Steps[None]:
         if is_own_alias and access.allows(context, Operation.WRITE, Resource.TOPIC, queue.target_topic):
             return
         yield
-    access.refusal(
-        context, "connection.open", Operation.DESCRIBE, Resource.TOPIC, prefix
-    )  # for the audit log
+    # This counts the refusal, and writes it to the audit log.
+    access.refusal(context, "connection.open", Operation.DESCRIBE, Resource.TOPIC, prefix)
     user = context.principal.removeprefix("User:")
     raise AmqpError(
         ReplyCode.NOT_ALLOWED,
