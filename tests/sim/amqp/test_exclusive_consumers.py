@@ -184,3 +184,26 @@ def test_one_whose_heartbeats_do_not_arrive_stops_before_another_begins(stage, m
         assert (len(old.deliveries), len(new.deliveries)) == (0, 3)
     stage.until(lambda: old.is_cancelled)
     new.close()
+
+
+def test_a_leave_that_fails_is_repeated_so_that_the_next_one_need_not_wait_for_the_session(
+    stage, monkeypatch
+):
+    queue = new_queue(stage)
+    (old,) = winners(stage, queue, [stage.node])
+    router = stage.node.broker.node.router
+    send = router.send
+
+    async def drop_leaves(context, request, deadline, **options):
+        if isinstance(request, ShareGroupHeartbeatRequest) and request.member_epoch == -1:
+            return ShareGroupHeartbeatResponse(error_code=ErrorCode.COORDINATOR_NOT_AVAILABLE)
+        return await send(context, request, deadline, **options)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(router, "send", drop_leaves)
+        old.cancel("tag")
+        assert not winners(stage, queue, [stage.other])
+    stage.wait(1)
+    (new,) = winners(stage, queue, [stage.other])
+    old.close()
+    new.close()
