@@ -172,6 +172,18 @@ def test_a_confirmed_revocation_outlasts_a_power_cut_of_the_only_node():
         assert take_ready(client, queue) == ["a"]
 
 
+def test_a_revoked_task_that_a_worker_had_at_a_crash_comes_again_with_the_flag():
+    with listening(Stage()) as stage:
+        client = client_of(stage)
+        queue = holding(stage, client, ["a", "b"])
+        confirmed(stage, revoke(client, "b"))
+        client.consume(queue)
+        assert not client.receive().is_redelivered
+        stage.node.cut_power()
+        stage.start(stage.node)
+        assert client_of(stage).get(queue).is_redelivered
+
+
 @pytest.mark.ci
 @pytest.mark.parametrize("fault", ["none", "pause", "cut off", "kill"])
 def test_a_revocation_at_another_node_outlasts_a_fault_of_the_leader(three, fault):

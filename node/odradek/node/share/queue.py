@@ -111,7 +111,7 @@ class ShareQueue:
         self.failing = FailingMessages(self.open, random)
         self.cursors = _LaneCursors(progress)
         self.skipped = Skipped(sweeps=list(zip(progress.sweeps[::2], progress.sweeps[1::2], strict=True)))
-        self.unsure = UnsureRecords(progress)
+        self.unsure = UnsureRecords(progress, self.skipped)
         self.has_progressed = False
         """Whether `progress` or a cursor has changed since `take_update`."""
         self.next_ms = NEVER
@@ -492,9 +492,8 @@ class ShareQueue:
             if not span.lease:
                 self._abandon(span, now_ms, is_alone=is_alone)
             elif span.lease != UNCLAIMED:  # a later stream may be on its way to those
-                if is_amqp(
-                    member_id
-                ):  # a node that is fenced closes its sessions without a word on its locks
+                # A node that is fenced closes its sessions without a word on its locks.
+                if is_amqp(member_id):
                     self.doubt(span.lane, span.end)
                 self._undo(span)
         return bool(held)

@@ -16,6 +16,7 @@ from odradek.node.share.progress import ShareProgress, cursors_of, flattened
 from odradek.storage.disk.port import DiskError
 from odradek.storage.queue.index import QueueIndex
 from odradek.storage.queue.lanes import Cursor
+from odradek.storage.queue.skipped import Skipped
 
 _ALL_LANES: Final = -1
 """The offset of its cursor holds for every lane and due time."""
@@ -29,8 +30,9 @@ def covering(one: Cursor, other: Cursor) -> Cursor:
 class UnsureRecords:
     """The unsure records of one share partition. It keeps their fields of `progress` up to date."""
 
-    def __init__(self, progress: ShareProgress) -> None:
+    def __init__(self, progress: ShareProgress, skipped: Skipped) -> None:
         self._progress = progress
+        self._skipped = skipped
         self._cursors = cursors_of(progress.unsure)
         if progress.unsure_end and not self._cursors:  # the last write was by release 0.4.0
             self._cursors[_ALL_LANES] = Cursor(progress.unsure_end)
@@ -61,8 +63,9 @@ class UnsureRecords:
     def _end_in(self, span: Span, index: QueueIndex | None) -> int:
         end = min(span.end, self._cursors.get(span.lane, Cursor(0)).offset)
         if index is not None and index.has_delays(span.lane) and not span.is_redriven:
-            # Below the first offset, records are open whatever their due time.
-            lowest = max(span.first, self._progress.first_offset)
+            # Records are open whatever their due time if they are below the first offset, or their delay was ended.
+            last_early = max(self._skipped.cancelled_between(span.first, span.end), default=-1)
+            lowest = max(span.first, self._progress.first_offset, last_early + 1)
             with suppress(DiskError):  # the rest then counts as unsure
                 while end > lowest and not index.is_taken(end - 1, self._cursors):
                     end -= 1

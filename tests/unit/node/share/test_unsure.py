@@ -10,6 +10,7 @@ from odradek.node.share.settings import ShareSettings
 from odradek.node.share.unsure import UnsureRecords
 from odradek.proto.kafka.codec import decode, encode_to_bytes
 from odradek.storage.queue.lanes import Cursor
+from odradek.storage.queue.skipped import Skipped
 
 OF_0_4_0 = bytes.fromhex(
     "000000000000000001ffffffff000000000000000000000000000000000000000000000000000000"
@@ -21,12 +22,12 @@ SETTINGS = ShareSettings(30_000, 5, 100, 100, 0, 0, "earliest", False, True, "",
 
 def is_unsure(progress, lane, offset):
     stored = decode(ShareProgress, 0, encode_to_bytes(progress, 0))
-    return offset < UnsureRecords(stored).end_among([Span(offset, offset + 1, lane)], None)
+    return offset < UnsureRecords(stored, Skipped()).end_among([Span(offset, offset + 1, lane)], None)
 
 
 def test_each_lane_has_its_own_end_and_release_0_4_0_gets_the_highest():
     progress = ShareProgress()
-    unsure = UnsureRecords(progress)
+    unsure = UnsureRecords(progress, Skipped())
     for lane, end in (1, 10), (2, 500), (1, 5):
         unsure.add(lane, Cursor(end))
     asked = (1, 9), (1, 10), (2, 499), (3, 0)
@@ -38,7 +39,7 @@ def test_each_lane_has_its_own_end_and_release_0_4_0_gets_the_highest():
 
 def test_a_state_of_release_0_4_0_holds_for_all_lanes():
     progress = decode(ShareProgress, 0, OF_0_4_0)
-    unsure = UnsureRecords(progress)
+    unsure = UnsureRecords(progress, Skipped())
     unsure.add(1, Cursor(10))
     assert [is_unsure(progress, 7, offset) for offset in (69, 70)] == [True, False]
     unsure.add_unstored(log_end=900)
