@@ -106,6 +106,13 @@ class ShareService:
             begin(self._configure(self._reconfigured(delta)), _UNPAUSED_STEPS)
         if delta.changed_brokers and delta.before.amqp_queues:
             begin(self._release_gone(), _UNPAUSED_STEPS)
+        if delta.deleted_topics and self.sessions.of_amqp:
+            self._remove_sessions_of({topic.name for topic in delta.deleted_topics.values()})
+
+    def _remove_sessions_of(self, queues: set[str]) -> None:
+        """Remove the sessions of deleted AMQP queues. A consumer's node asks for that only once, and may be cut off."""
+        for session in [one for one in self.sessions.of_amqp if one.group_id in queues]:
+            self.sessions.remove(session)
 
     def _release_gone(self) -> Steps[None]:
         """End the locks and the sessions of the AMQP consumers at fenced or restarted nodes."""
