@@ -8,6 +8,7 @@ with listening(Stage()) as stage:
 """
 
 import inspect
+from contextlib import contextmanager
 
 from tests.sim.amqp.client import PORT, connect
 
@@ -17,6 +18,18 @@ def listening(stage):
     for node in stage.cluster.brokers:
         stage.cluster.settings_of[node.node_id]["odradek.amqp.listener"] = f"{node.address[0]}:{PORT}"
     return stage
+
+
+@contextmanager
+def hanging_disk(node):
+    flushers = [one.flusher for one in node.broker._log_dirs.dirs]
+    for flusher in flushers:
+        flusher.hang()
+    try:
+        yield
+    finally:
+        for flusher in flushers:
+            flusher.resume()
 
 
 class StagedClient:

@@ -3,7 +3,7 @@
 from contextlib import contextmanager
 
 import pytest
-from tests.sim.amqp.staged import StagedClient, listening
+from tests.sim.amqp.staged import StagedClient, hanging_disk, listening
 from tests.sim.settings.stage import Stage
 
 STALL_S = 1.5
@@ -32,18 +32,6 @@ def single():
 
 def leader_of(stage, queue):
     return stage.cluster.brokers[stage.partition(f"amqp.{queue}").leader_id - 1]
-
-
-@contextmanager
-def hanging_disk(node):
-    flushers = [one.flusher for one in node.broker._log_dirs.dirs]
-    for flusher in flushers:
-        flusher.hang()
-    try:
-        yield
-    finally:
-        for flusher in flushers:
-            flusher.resume()
 
 
 @contextmanager

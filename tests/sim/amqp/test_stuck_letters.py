@@ -5,8 +5,9 @@ from unittest.mock import Mock
 
 import pytest
 from tests.sim.amqp.letters import AT_LEAST_ONCE, Inbox, holding, letters_to, publish_numbers
-from tests.sim.amqp.staged import StagedClient, listening
+from tests.sim.amqp.staged import StagedClient, hanging_disk, listening
 from tests.sim.health.checks import CheckedStage
+from tests.sim.settings.stage import Stage
 
 from odradek.node.amqp import dead_lettering
 from odradek.node.amqp.service import AmqpService
@@ -99,6 +100,27 @@ def test_a_stuck_letter_does_not_delay_the_letters_behind_it(stage):
         publish_numbers(stage, client, "dead", [number], exchange="amq.fanout")
         stage.wait(0.3)
         assert inbox.numbers[-1:] == [number]
+
+
+@pytest.mark.ci
+def test_a_queue_whose_disk_hangs_holds_up_the_letters_for_others_only_briefly():
+    with listening(Stage(brokers=2)) as stage:
+        client = StagedClient(stage)
+        near = Inbox(stage, "near")
+        far = Inbox(stage, "far")
+        client.declare("wait", {"x-dead-letter-exchange": "", "x-message-ttl": 100})
+        client.bind("wait", "amq.fanout")
+        for queue, node_id in ("wait", 1), ("near", 1), ("far", 2):
+            stage.reassign(f"amqp.{queue}", node_id)
+        with hanging_disk(stage.other):
+            for number, patience_s in enumerate([2.5, 0.5, 0.5]):
+                publish_numbers(stage, client, "far", [number], exchange="amq.fanout")
+                stage.wait(0.2)
+                publish_numbers(stage, client, "near", [number], exchange="amq.fanout")
+                stage.wait(patience_s)
+                assert near.numbers[-1:] == [number]
+        stage.wait(5)
+        assert far.numbers == near.numbers == [0, 1, 2]
 
 
 def test_no_letter_overtakes_a_batch_that_was_refused(stage, monkeypatch):

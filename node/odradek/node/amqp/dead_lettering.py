@@ -39,6 +39,8 @@ from odradek.proto.kafka.record_batch import Record
 _REASONS: Final = {EXPIRED: "expired", EXCEEDED: "delivery_limit"}
 _REJECTED: Final = "rejected"
 _PASSED_HEADER: Final = "amqp.passed"
+_SLOW_WRITE_S: Final = 2.0
+"""How long the letters for other queues wait for a write."""
 
 _Destinations = tuple[dict[str, Destination], list[RefusedQueue]]
 
@@ -177,7 +179,23 @@ class _LetterBatch:
         state.waits_for.add(queue_key)
 
     async def write(self) -> None:
-        await asyncio.gather(*map(self._write_to_partition, self._by_partition.values()))
+        """Write to all partitions at once. A slow write is left running, so that no letter is written twice."""
+        if not self._by_partition:
+            return
+        writes = {self._begin_write(letters): letters for letters in self._by_partition.values()}
+        done, _ = await asyncio.wait(writes, timeout=_SLOW_WRITE_S)
+        for write, letters in writes.items():
+            if write in done:
+                write.result()
+            else:
+                for one in letters:
+                    self._fail(one.state, one.queue_key, _no_answer(one))
+
+    def _begin_write(self, letters: list[_Letter]) -> asyncio.Task[None]:
+        write = asyncio.create_task(self._write_to_partition(letters))
+        self._round.writes[write] = {one.queue_key: _no_answer(one) for one in letters}
+        write.add_done_callback(self._round.writes.pop)
+        return write
 
     async def _write_to_partition(self, letters: list[_Letter]) -> None:
         stored, failure = await self._writer.write_letters([one.copy for one in letters])
@@ -189,6 +207,10 @@ class _LetterBatch:
             one.state.written_to.add(one.queue_key)
         for one in letters[stored:]:
             self._fail(one.state, one.queue_key, failure)
+
+
+def _no_answer(letter: _Letter) -> str:
+    return f"the topic '{letter.copy.to.topic}' has not answered yet"
 
 
 def _passed(record: Record, queue: AmqpQueueRecord) -> list[bytes]:

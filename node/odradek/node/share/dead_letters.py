@@ -109,7 +109,7 @@ class DeadLetters:
         if self._task is not None:
             self._task.cancel()
         self._task, self.problem = None, ""
-        self.to_exchange.stuck.clear()
+        self.to_exchange.reset()
 
     async def _run(self, queue: ShareQueue) -> None:
         pause_s = _PAUSE_S_MIN
@@ -126,7 +126,7 @@ class DeadLetters:
             else:
                 self.problem, pause_s = "", _PAUSE_S_MIN
         self.problem = ""
-        self.to_exchange.stuck.clear()
+        self.to_exchange.reset()
         self._stored()
 
     async def _pause(self, pause_s: float) -> None:

@@ -2,6 +2,7 @@
 
 It works in *rounds*, each of which begins with the oldest. A message whose letter cannot be routed or written is
 *stuck*: it keeps its place, and holds up only the later letters for a queue that has not taken it (`LetterRound`).
+A slow write also makes its letters stuck. It goes on, and its queue gets no other letter until it has ended.
 A round reads a stuck message again only if the attempt could end differently.
 """
 
@@ -45,12 +46,20 @@ class ExchangeLetters:
         self._ports = ports
         self._partition = partition
         self._stored = stored
+        self._writes: dict[asyncio.Task[None], dict[str, str]] = {}
         self._tried_at: int | None = None
         """The `applied_index` of the last round's metadata, if that round has come to its end."""
 
+    def reset(self) -> None:
+        """Forget the stuck letters, and stop waiting for their writes."""
+        self.stuck.clear()
+        for write in self._writes:
+            write.cancel()
+
     async def write(self, queue: ShareQueue, amqp: AmqpQueueRecord) -> None:
         """Run one round, for the records that are dead now. Raises ShareError if any is left."""
-        this_round = LetterRound(self._ports.image(), {})
+        unanswered = {key: why for queues in self._writes.values() for key, why in queues.items()}
+        this_round = LetterRound(self._ports.image(), unanswered, self._writes)
         is_unchanged = this_round.image.applied_index == self._tried_at
         self._tried_at = None
         self.rest_s = 0.0

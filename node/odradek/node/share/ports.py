@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from random import Random
@@ -46,6 +47,8 @@ class LetterRound(NamedTuple):
     """Routes all letters, so that a new binding serves the oldest first."""
     failed: dict[str, str]
     """The queues that have not taken a letter, and why. They get no later one."""
+    writes: dict[asyncio.Task[None], dict[str, str]]
+    """The writes in flight, each with the entries of `failed` for its queues. A slow one outlasts its round."""
 
 
 class SharePorts(NamedTuple):
