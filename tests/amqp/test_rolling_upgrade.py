@@ -1,12 +1,13 @@
-"""Exclusive consumers and the flag `redelivered`, while nodes of release 0.4.0 and of this one are in one cluster."""
+"""AMQP's queues while nodes of release 0.4.0 and of this one are in one cluster."""
 
 from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
-from tests.amqp.three_nodes import NODES, AmqpCluster, Inbox
+from tests.amqp.three_nodes import NODES, SOON_S, AmqpCluster, Inbox
 from tests.support.processes.clusters import OdradekFromFile
 from tests.support.processes.earlier_code import EarlierNode, unpack_commit
+from tests.support.waiting import wait_until
 
 RELEASE_0_4_0 = "7fc65c85"
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
@@ -49,4 +50,47 @@ def test_no_two_exclusive_consumers_run_and_no_flag_is_missing(tmp_path, how):
             cluster.start([node])
             cluster.await_in_sync({f"amqp.{queue}": 1 for queue in queues}, 3)
         assert count_winners(cluster, queues[0]) == 1
+        cluster.disconnect()
+
+
+def test_letters_that_wait_in_the_order_of_their_rejects_outlast_an_upgrade_and_a_rollback(tmp_path):
+    """Their rank is stored as a due time, and sent in a tagged field. Release 0.4.0 must take it for neither."""
+    unpack_commit(RELEASE_0_4_0, tmp_path)
+    arguments = {
+        "x-dead-letter-exchange": "amq.fanout",
+        "x-dead-letter-strategy": "at-least-once",
+        "x-overflow": "reject-publish",
+    }
+    bodies = []
+
+    def reject_in_reverse(node, queue):
+        channel = cluster.channel(node)
+        for _ in range(3):
+            bodies.append(b"%d" % len(bodies))
+            channel.basic_publish("", queue, bodies[-1])
+        inbox = Inbox(cluster, node, queue)
+        assert inbox.take(3) == [(body, False) for body in bodies[-3:]]
+        for method, _, _ in reversed(inbox.deliveries):
+            inbox.channel.basic_reject(method.delivery_tag, requeue=False)
+        inbox.channel.close()
+
+    with AmqpCluster(tmp_path) as cluster:
+        for server in cluster.nodes.values():
+            server.flavour = EarlierNode(tmp_path)
+        cluster.start()
+        queues = [cluster.queue(arguments) for _ in range(3)]
+        dead = cluster.queue()
+        for flavour in OdradekFromFile(), EarlierNode(tmp_path):
+            for node in NODES:
+                cluster.disconnect()
+                cluster.stop(node)
+                cluster.nodes[node].flavour = flavour
+                cluster.start([node])
+                cluster.await_in_sync({f"amqp.{queue}": 1 for queue in (*queues, dead)}, 3)
+                for queue in queues:
+                    reject_in_reverse(node, queue)
+        inbox = Inbox(cluster, 1, dead)
+        inbox.channel.queue_bind(dead, "amq.fanout")
+        wait_until(lambda: len(inbox.poll().deliveries) >= len(bodies), SOON_S)
+        assert sorted(body for _, _, body in inbox.deliveries) == sorted(bodies)
         cluster.disconnect()
