@@ -44,6 +44,7 @@ def store(release, folder):
         fill(broker)
         fill_format_11(broker)
         fill_format_14(broker)
+        fill_format_17(broker)
         broker.run(_call(broker, SetMigrationNotesRequest(notes=NOTES)))
         assert main(["backup", "create", str(folder / "backup"), "-s", broker.grpc_servers]) == 0
         groups = broker.broker._server._node.quorum.groups
@@ -172,6 +173,38 @@ def check_format_14(broker):
         amqp.publish(client, "front", "task.d", b"new")
         assert amqp.take(client, "tasks") == [b"new"]
         assert amqp.take(client, "jobs") == [b"ready"]
+
+
+def fill_format_17(broker):
+    """Store dead letters that wait in another order than their offsets, a delivered message, and a temporary queue."""
+    keeping = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
+    with amqp.channel_of(broker, virtual_host="mail") as client, broker.admin() as admin:
+        amqp.declare(client, "rejected", keeping | {"x-dead-letter-exchange": "amq.fanout"})
+        amqp.declare(client, "backlog")
+        amqp.declare(client, "temporary", auto_delete=True)
+        amqp.publish(client, "", "temporary", b"kept")
+        for number in range(100):
+            amqp.publish(client, "", "backlog", b"%d" % number)
+        held = amqp.get(client, "backlog", no_ack=False)
+        client.send(1, "Basic.Reject", delivery_tag=held["delivery_tag"], requeue=True)
+        tags = {}
+        for body in b"a", b"b", b"c":
+            amqp.publish(client, "", "rejected", body)
+            tags[body] = amqp.get(client, "rejected", no_ack=False)["delivery_tag"]
+        for body in b"c", b"a", b"b":
+            client.send(1, "Basic.Reject", delivery_tag=tags[body], requeue=False)
+        wait_until(lambda: len(admin.peek_queue("amqp-mail.rejected", "dead")) == 3, 30, "the dead letters")
+
+
+def check_format_17(broker):
+    with amqp.channel_of(broker, virtual_host="mail") as client:
+        flags = [amqp.get(client, "backlog")["redelivered"] for _ in range(100)]
+        assert (flags[0], flags[-1]) == (True, False)
+        assert amqp.take(client, "temporary") == [b"kept"]
+        amqp.declare(client, "letters")
+        amqp.bind(client, "amq.fanout", "letters")
+        letters = [wait_until(lambda: amqp.get(client, "letters"), 30, "a dead letter") for _ in range(3)]
+        assert [letter.body for letter in letters] == [b"c", b"a", b"b"]
 
 
 async def _call(broker, request):

@@ -80,11 +80,13 @@ def test_the_data_of_a_release_comes_back(release, form, tmp_path, monkeypatch):
             sample_data.check_format_11(broker, has_deletions=form != "backup")
             sample_data.check_format_14(broker)
             assert sample_data.migration_notes(broker) == ({} if form == "backup" else sample_data.NOTES)
+        if release not in ("release-0.3.0", "release-0.4.0"):
+            sample_data.check_format_17(broker)
         assert broker.run(topics_seen_by(broker.broker, "alice", "alice-secret")) == "orders"
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("number", [11, 13, 14])
+@pytest.mark.parametrize("number", [11, 13, 14, 16])
 def test_the_sample_data_of_a_format_opens_whole(number, tmp_path):
     """These archives have only what `sample_data` wrote, after a kill. In format 13, Raft's log ends with zeros."""
     unpack(f"format-{number}", tmp_path)

@@ -65,7 +65,7 @@ release would let clients change, and the notes of `odradek migrate`."""
 DERIVED_EPOCHS_LEVEL: Final = 16
 """From this level of `odradek.data.version` on, a member of a group may have a later epoch than its record. An earlier
 release would fence it when it becomes the coordinator."""
-HORIZON_LEVEL: Final = 16
+HORIZON_LEVEL: Final = 17
 """From this level of `odradek.data.version` on, an AMQP queue's state may say how far its leader delivers without a
 write. An earlier release would deliver further, and its successor would not flag those messages as redelivered."""
 _DATA_LEVELS: Final = {GROUP_VERSION: GROUPS_LEVEL, STREAMS_VERSION: GROUPS_LEVEL, SHARE_VERSION: SHARE_LEVEL}
@@ -87,7 +87,7 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
         GROUP_VERSION: FeatureRange(0, 1),
         STREAMS_VERSION: FeatureRange(0, 1),
         SHARE_VERSION: FeatureRange(0, 2),
-        DATA_VERSION: FeatureRange(0, DERIVED_EPOCHS_LEVEL),
+        DATA_VERSION: FeatureRange(0, HORIZON_LEVEL),
     }
 )
 """Every feature that this release knows. Level 0 is 'switched off'."""
@@ -100,7 +100,7 @@ BOOTSTRAP_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
         GROUP_VERSION: 1,
         STREAMS_VERSION: 1,
         SHARE_VERSION: 2,
-        DATA_VERSION: DERIVED_EPOCHS_LEVEL,
+        DATA_VERSION: HORIZON_LEVEL,
     }
 )
 

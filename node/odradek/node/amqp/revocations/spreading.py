@@ -31,7 +31,7 @@ _CONFIRM_S: Final = 3.0
 _ATTEMPT_S: Final = 5.0
 _PAUSE_S: Final = 0.25
 _NAMES_PER_REQUEST: Final = 2_000
-_FIRST_FORMAT: Final = 16
+_FIRST_FORMAT: Final = 17
 """A broker that supports this level of `odradek.data.version` serves RevokeTasks, whatever the cluster's level is."""
 
 
