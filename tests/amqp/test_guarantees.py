@@ -160,11 +160,12 @@ def test_two_consumers_of_one_channel_get_a_burst_in_turns_and_in_order(client):
 
 
 def test_a_queue_that_an_older_copy_of_the_metadata_lacks_keeps_its_log(node, tmp_path):
+    """The queue is durable, which counts for more than its auto-delete flag."""
     data = node.folder / "data"
 
     def declare(queue):
         with connect(HOST, node.amqp_port, (1, 2)) as client:
-            client.call(1, "Queue.Declare", queue=queue, durable=True)
+            client.call(1, "Queue.Declare", queue=queue, durable=True, auto_delete=True)
             publish_confirmed(client, queue, [b"x"])
         node.stop()
 

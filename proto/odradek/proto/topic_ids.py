@@ -1,4 +1,4 @@
-"""Marks the ids of temporary topics, which are those of AMQP queues that the cluster deletes by itself.
+"""Marks the ids of temporary topics, which are those of non-durable AMQP queues that the cluster deletes by itself.
 
 A node keeps a log whose topic the metadata lacks, because the metadata may be from an older copy. The log's folder has
 the topic id, so the mark tells a node that has missed the deletion of a temporary topic that nobody wants the log.

@@ -30,9 +30,10 @@ def test_a_broker_that_starts_from_a_snapshot_keeps_only_the_files_of_a_durable_
         client.declare("durable")
         client.declare("exclusive", exclusive=True)
         client.declare("auto", auto_delete=True)
+        client.declare("lasting", auto_delete=True, durable=True)
         client.declare("expiring", {"x-expires": 60_000}, durable=False)
         client.declare("again", auto_delete=True)
-        queues = ["again", "auto", "durable", "exclusive", "expiring"]
+        queues = ["again", "auto", "durable", "exclusive", "expiring", "lasting"]
         for queue in queues:
             client.publish("", queue, b"task")
         assert queues_with_files(stage.other) == queues
@@ -46,4 +47,4 @@ def test_a_broker_that_starts_from_a_snapshot_keeps_only_the_files_of_a_durable_
         stage.stop(controller)  # which forgets the recent changes that it keeps for brokers
         stage.start(controller, stage.other)
         stage.wait(3)
-        assert queues_with_files(stage.other) == ["again", "durable", "written"]
+        assert queues_with_files(stage.other) == ["again", "durable", "lasting", "written"]

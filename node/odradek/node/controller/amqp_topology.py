@@ -53,9 +53,10 @@ def create_queue(
 
 
 def _is_temporary(queue: AmqpQueueRecord) -> bool:
-    """A durable queue with `x-expires` is not, because it may hold work for weeks."""
-    expires = not queue.is_durable and "x-expires" in read_table(queue.arguments)
-    return bool(queue.owner) or queue.is_auto_delete or expires
+    """A durable queue is not. Even if it expires or is auto-delete, it may hold work for weeks."""
+    if queue.is_durable:
+        return False
+    return bool(queue.owner) or queue.is_auto_delete or "x-expires" in read_table(queue.arguments)
 
 
 def mark_consumed(image: MetadataImage, key: str) -> list[Record]:
