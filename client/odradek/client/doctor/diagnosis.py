@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import chain, pairwise
 from typing import TYPE_CHECKING, Final
 
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from odradek.client.descriptions import NodeStatus
 
 SEVERITIES: Final[tuple[Severity, ...]] = ("critical", "warning", "note")
+_AMQP_RULE: Final = "odradek.amqp.authorization"
 
 #: A voter counts as down if the quorum leader has had no contact with it for longer than this.
 VOTER_SILENT_MS: Final = 5_000
@@ -83,7 +85,7 @@ def diagnose_in_steps(facts: Facts) -> Steps[list[DoctorFinding]]:
         slow_fsyncs(facts),
         _clocks(facts),
         _cores(facts),
-        facts.security,
+        _security(facts),
         (DoctorFinding("note", "unknown", "-", sentence, again) for sentence in facts.unknown),
     ):
         if finding is not None:
@@ -599,6 +601,14 @@ def _storage(facts: Facts) -> Iterator[DoctorFinding]:
                 "In the node's environment, run `pip install --force-reinstall --only-binary :all: google-crc32c`, and"
                 " restart the node. If there is no wheel, use a Python and a platform that have one.",
             )  # fmt: skip
+
+
+def _security(facts: Facts) -> Iterable[DoctorFinding]:
+    """Return the nodes' own findings. Each broker reports AMQP's permission rule, but that belongs to the cluster."""
+    return dict.fromkeys(
+        replace(one, subject=_AMQP_RULE) if one.subject.endswith(_AMQP_RULE) else one
+        for one in facts.security
+    )
 
 
 def _cores(facts: Facts) -> Iterator[DoctorFinding]:

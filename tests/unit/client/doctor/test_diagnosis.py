@@ -5,7 +5,15 @@ import pytest
 
 from odradek.client.descriptions import ClusterNode, LogDir, NodeStatus, QuorumVoter
 from odradek.client.doctor.diagnosis import diagnose, diagnose_in_steps
-from odradek.client.doctor.facts import ClockFact, DialedListener, Facts, GroupSample, LagFact, PartitionFact
+from odradek.client.doctor.facts import (
+    ClockFact,
+    DialedListener,
+    DoctorFinding,
+    Facts,
+    GroupSample,
+    LagFact,
+    PartitionFact,
+)
 from odradek.client.errors import from_reason
 
 
@@ -37,6 +45,16 @@ def _only(facts):
     found = diagnose(facts)
     assert len(found) == 1, found
     return found[0]
+
+
+def test_the_note_on_the_permission_rule_of_amqp_comes_once_for_the_cluster():
+    security = tuple(
+        DoctorFinding("note", "permissions", f"node {number} {setting}", "Problem.", "Advice.")
+        for number in (1, 2)
+        for setting in ("super.users", "odradek.amqp.authorization")
+    )
+    subjects = [one.subject for one in diagnose(_with(security=security))]
+    assert subjects == ["node 1 super.users", "odradek.amqp.authorization", "node 2 super.users"]
 
 
 def test_two_nodes_advertise_one_address():
