@@ -48,12 +48,15 @@ class Teams:
         return StagedClient(self.stage, virtual_host=self.vhost, user=user, pause_s=0.05)
 
     def grant(self, user, *texts):
-        """Add ACLs like "WRITE jobs" or "!ALL mail.*". A name is one of the virtual host, unless it begins with /."""
+        """Add ACLs like "WRITE jobs", "READ GROUP jobs" or "!ALL mail.*".
+
+        A name is one of the virtual host, unless it begins with /."""
         creations = []
         for text in texts:
-            operation, name = text.split()
+            operation, *_, name = text.split()
+            kind = "GROUP" if " GROUP " in text else "TOPIC"
             topic = name[1:] if name.startswith("/") else f"amqp-{self.vhost}.{name}"
-            fields = acl(f"{operation} TOPIC {topic}", f"User:{user}")._asdict()
+            fields = acl(f"{operation} {kind} {topic}", f"User:{user}")._asdict()
             fields["resource_name"] = fields.pop("name")
             fields["resource_pattern_type"] = fields.pop("pattern_type")
             creations.append(fields)

@@ -251,6 +251,18 @@ def test_a_rejected_letter_needs_its_publishers_permission_for_an_alias_that_the
     assert "User:bob lacks WRITE" in teams.waiting_letters("wait")[1]
 
 
+def test_a_publisher_cannot_write_a_topic_by_rejecting_its_own_message(teams):
+    teams.root.declare("alias", teams.topic())
+    teams.root.declare("jobs", {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "alias"})
+    bob = teams.user("bob", "WRITE jobs", "READ jobs", "READ GROUP jobs")
+    assert teams.publish("bob", "", "jobs", b"of bob") == teams.publish("root", "", "jobs") == "ack"
+    for _ in range(2):
+        bob.reject(bob.get("jobs"), requeue=False)
+    teams.stage.wait(1)
+    assert teams.records() == [b"m"]
+    assert "User:bob lacks WRITE" in teams.waiting_letters("jobs")[1]
+
+
 def test_a_letter_that_must_arrive_waits_if_only_a_subscribers_alias_refuses_it(teams):
     teams.root.declare_exchange("retry", "fanout")
     keeping = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}

@@ -6,9 +6,10 @@ could otherwise get around their ACLs:
 
 * The queues that the default exchange reaches by name. For dead letters, `x-dead-letter-routing-key` is checked at the
   declaration. Without it, the declarer's permissions count for each letter.
-* The topics of aliases. A dead letter needs the permission of the declarer. If it has expired, or names the alias by
-  its own routing key, it also needs that of its publisher, which its record names: a delay queue is no way around an
-  ACL. The publisher's alone would not do, because a Kafka producer can write any name into a record.
+* The topics of aliases. A dead letter needs the permission of the declarer. It also needs that of its publisher, which
+  its record names, if the publisher could have sent it there unaided: if it has expired, if it names the alias by its
+  own routing key, or if the publisher may consume the queue, and so reject it. The publisher's permission alone would
+  not do, because a Kafka producer can write any name into a record.
 
 A declarer has the permissions of today, and those that it had at the declaration (but see `earlier_rule`).
 
@@ -138,8 +139,13 @@ class LetterPermissions:
             return
         if queue.target_topic or self._publisher_names_queue:
             self._require(self.declarer, queue)
-        if queue.target_topic and (has_expired or self._publisher_names_queue):
+        if queue.target_topic and (has_expired or self._publisher_names_queue or self._may_reject(publisher)):
             self._require(publisher, queue)
+
+    def _may_reject(self, client: RequestContext) -> bool:
+        allows = self._ports.access.allows
+        needed = Resource.TOPIC, Resource.GROUP
+        return all(allows(client, Operation.READ, resource, self._source.key) for resource in needed)
 
     def _check_by_earlier_rule(self, queue: AmqpQueueRecord) -> None:
         if self._exchange.name:
