@@ -4,7 +4,7 @@ Letters are written in the order in which their records died. Those of an AMQP q
 
 A record is finished only when its letter is written. Unlike in Kafka, a letter that cannot be written is tried again
 without end, and keeps the record's own headers. A crash between the two steps doubles a letter, but only the second
-counts for a redrive.
+counts for a redrive. A `handover` waits for the batch that is between them.
 
 A letter may exceed `max.message.bytes` by 16 KiB, for its headers. A larger letter is compressed with zstd. It loses
 its value if it still does not fit, or if the record is damaged.
@@ -14,10 +14,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from copy import copy
-from typing import Final
+from typing import Any, Final
 
 from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
@@ -86,9 +86,15 @@ class DeadLetters:
         self._group_id = group_id
         self._partition = partition
         self._stored = stored
-        self.to_exchange = ExchangeLetters(ports, partition, stored)
+        self.to_exchange = ExchangeLetters(ports, partition, stored, self._shielded)
         self._has_new_letters = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
+        self._sending: asyncio.Task[None] | None = None
+        """Writes the latest batch, and finishes its records."""
+
+    @property
+    def has_sent(self) -> bool:
+        return self._sending is not None
 
     def write_soon(self, queue: ShareQueue) -> None:
         if queue.open.archiving and (self._task is None or self._task.done()):
@@ -106,10 +112,26 @@ class DeadLetters:
             await self._stored().wait()
 
     def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-        self._task, self.problem = None, ""
+        for task in self._task, self._sending:
+            if task is not None:
+                task.cancel()
+        self._task = self._sending = None
+        self.problem = ""
         self.to_exchange.reset()
+
+    def stop_after_batch(self) -> asyncio.Task[None] | None:
+        """Begin no further batch. Returns the task of the one in flight, which the caller must await or cancel."""
+        if self._sending is None or self._sending.done():
+            self.stop()
+            return None
+        assert self._task is not None
+        self._task.cancel()
+        self._sending.add_done_callback(lambda _: self.stop())
+        return self._sending
+
+    def _shielded(self, sending: Coroutine[Any, Any, None]) -> Awaitable[None]:
+        self._sending = asyncio.create_task(sending)
+        return asyncio.shield(self._sending)
 
     async def _run(self, queue: ShareQueue) -> None:
         pause_s = _PAUSE_S_MIN
@@ -150,6 +172,12 @@ class DeadLetters:
         spans, progress = await self._next_spans(queue), queue.progress
         progress.series = progress.series or self._ports.random.getrandbits(62) + 1
         letters, done = await self._letters(queue, spans, self._ports.log_config(name))
+        await self._shielded(self._send(queue, topic, letters, done))
+
+    async def _send(
+        self, queue: ShareQueue, topic: TopicImage, letters: list[Entry], done: list[tuple[int, int]]
+    ) -> None:
+        progress = queue.progress
         if letters:
             index = self._partition.index % len(topic.partitions)
             # Back to the series only if the write succeeds.

@@ -9,8 +9,8 @@ A round reads a stuck message again only if the attempt could end differently.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
-from typing import Final
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from typing import Any, Final
 
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.partition.partition import LocalPartition
@@ -34,10 +34,16 @@ _Dead = tuple[int, str]
 
 
 class ExchangeLetters:
-    """Finishes the archiving records of one AMQP queue. `stored` is `SharePartition.stored`."""
+    """Finishes the archiving records of one AMQP queue.
+
+    `stored` is `SharePartition.stored`. `shielded` runs the write of a batch so that a handover can wait for it."""
 
     def __init__(
-        self, ports: SharePorts, partition: LocalPartition, stored: Callable[[], Deferred[ErrorCode]]
+        self,
+        ports: SharePorts,
+        partition: LocalPartition,
+        stored: Callable[[], Deferred[ErrorCode]],
+        shielded: Callable[[Coroutine[Any, Any, None]], Awaitable[None]],
     ) -> None:
         self.stuck: dict[int, LetterState] = {}
         """By offset. Until the next round, it may have records that were purged."""
@@ -46,6 +52,7 @@ class ExchangeLetters:
         self._ports = ports
         self._partition = partition
         self._stored = stored
+        self._shielded = shielded
         self._writes: dict[asyncio.Task[None], dict[str, str]] = {}
         self._tried_at: int | None = None
         """The `applied_index` of the last round's metadata, if that round has come to its end."""
@@ -101,9 +108,19 @@ class ExchangeLetters:
             if error := await self._stored().wait():
                 raise ShareError(error, f"the group's coordinator answers {error.name}")
             states, dead = await self._read(queue, reader, due)
-            await self._ports.dead_letter_exchange(amqp, dead, this_round)
-            self._finish(queue, states)
+            await self._shielded(self._send(queue, amqp, states, dead, this_round))
             due = due[len(states) :]
+
+    async def _send(
+        self,
+        queue: ShareQueue,
+        amqp: AmqpQueueRecord,
+        states: dict[int, LetterState],
+        dead: list[DeadMessage],
+        this_round: LetterRound,
+    ) -> None:
+        await self._ports.dead_letter_exchange(amqp, dead, this_round)
+        self._finish(queue, states)
 
     async def _read(
         self, queue: ShareQueue, reader: BatchReader, due: list[_Dead]

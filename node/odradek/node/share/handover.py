@@ -3,6 +3,9 @@
 A leader stores the lock of a Receive stream late (`claims`). When it stops leading, it therefore sends a last write,
 which has all locks and says that no stream fetches. The successor's load would fence that write, so the successor first
 asks its predecessor to finish. Neither waits long: without the write, the successor does the same as after a crash.
+
+The last write also finishes the records whose dead letters are written, or the successor would write these again. For
+that it waits a little for the letters in flight.
 """
 
 from __future__ import annotations
@@ -10,19 +13,24 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.requests.router import after
+from odradek.node.share.acknowledgements import ShareError
 from odradek.node.share.ports import SharePorts
+from odradek.node.share.queue import ShareQueue
 from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
     ShareAction,
     SharePartitionUpdate,
+    ShareUpdateKind,
     UpdateShareStateRequest,
 )
 
 _TIMEOUT_S: Final = 2.0
+_LETTERS_S: Final = 1.0
+"""The part of `_TIMEOUT_S` for which the last write waits for dead letters."""
 _NEW_LEADER_S: Final = 5.0
 """After so long as the leader, a node does not ask its predecessor, whose last write has ended by then."""
 _REQUESTS_MAX: Final = 32
@@ -30,6 +38,36 @@ _REQUESTS_MAX: Final = 32
 
 _Key = tuple[str, bytes, int]
 """A group id, a topic id and a partition."""
+
+
+class LastWrite(NamedTuple):
+    """What a closed share partition has yet to store."""
+
+    updates: list[SharePartitionUpdate]
+    queue: ShareQueue
+    letters: asyncio.Task[None] | None
+    """Writes the dead letters in flight, and then finishes their records in `queue`."""
+
+    async def add_letters(self) -> None:
+        """Wait for the letters in flight, and add an update with their outcome."""
+        if self.letters is None:
+            return
+        with suppress(TimeoutError, ShareError):  # the successor writes the letters of unfinished records
+            await asyncio.wait_for(self.letters, _LETTERS_S)
+        before = self.updates[-1]
+        update = SharePartitionUpdate(
+            kind=ShareUpdateKind.WRITE,
+            topic_id=before.topic_id,
+            partition=before.partition,
+            owner=before.owner,
+            version=before.version + 1,
+        )
+        self.queue.take_update(update)
+        self.updates.append(update)
+
+    def cancel_letters(self) -> None:
+        if self.letters is not None:
+            self.letters.cancel()
 
 
 class Handovers:
@@ -44,20 +82,24 @@ class Handovers:
 
     # -- the predecessor
 
-    def write(self, group_id: str, updates: list[SharePartitionUpdate]) -> None:
+    def write(self, group_id: str, last: LastWrite) -> None:
         """Begin to send the last updates of a share partition that is closed."""
         if self._is_stopped:
+            last.cancel_letters()
             return
-        key = group_id, updates[0].topic_id, updates[0].partition
-        request = UpdateShareStateRequest(group_id=group_id, updates=updates)
-        self._writes[key] = asyncio.create_task(self._write(request))
+        key = group_id, last.updates[0].topic_id, last.updates[0].partition
+        self._writes[key] = asyncio.create_task(self._write(group_id, last))
+        self._writes[key].add_done_callback(lambda _: last.cancel_letters())
         self._writes[key].add_done_callback(partial(self._on_written, key))
 
-    async def _write(self, request: UpdateShareStateRequest) -> None:
+    async def _write(self, group_id: str, last: LastWrite) -> None:
         router = self._ports.router
         with suppress(TimeoutError):
-            async with asyncio.timeout(_TIMEOUT_S), self._writing:
-                await router.send(router.own, request, after(_TIMEOUT_S))
+            async with asyncio.timeout(_TIMEOUT_S):
+                await last.add_letters()
+                request = UpdateShareStateRequest(group_id=group_id, updates=last.updates)
+                async with self._writing:
+                    await router.send(router.own, request, after(_TIMEOUT_S))
 
     def _on_written(self, key: _Key, write: asyncio.Task[None]) -> None:
         if self._writes.get(key) is write:

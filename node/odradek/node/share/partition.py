@@ -39,6 +39,7 @@ from odradek.node.share.acknowledgements import (
 )
 from odradek.node.share.acquired import READ_BYTES_MAX, AcquiredBatches
 from odradek.node.share.dead_letters import DeadLetters
+from odradek.node.share.handover import LastWrite
 from odradek.node.share.horizon import DeliveryHorizon
 from odradek.node.share.open_records import READY, Span
 from odradek.node.share.ports import SharePorts
@@ -95,7 +96,7 @@ class SharePartition:
     """One share group's view of a partition that this broker leads, during one leader epoch.
 
     `request_store` asks for a call of `next_update`, and `linger` for one that may wait for other changes. `on_closed`
-    is called once, when this object must not be used, with the updates of its `handover`."""
+    is called once, when this object must not be used, with the last write of its `handover`."""
 
     def __init__(
         self,
@@ -105,7 +106,7 @@ class SharePartition:
         settings: ShareSettings,
         request_store: Callable[[SharePartition], None],
         linger: Callable[[SharePartition], None],
-        on_closed: Callable[[SharePartition, list[SharePartitionUpdate]], None],
+        on_closed: Callable[[SharePartition, LastWrite | None], None],
     ) -> None:
         self.ports = ports
         self.group_id = group_id
@@ -185,26 +186,31 @@ class SharePartition:
         """Drop the state, and fail all that waits for it. Only a `handover` saves the locks that are not stored."""
         if self.error:
             return
-        last_updates = self._last_updates() if error is ErrorCode.NOT_LEADER_OR_FOLLOWER else []
+        last_write = self._last_write() if error is ErrorCode.NOT_LEADER_OR_FOLLOWER else None
+        if last_write is None:
+            self.dead_letters.stop()
         self._horizon = None
         self.error, self.queue, self.empty_until_ms = error, None, 0
         self._timer.cancel()
         self._reader.forget()
-        self.dead_letters.stop()
         self.ports.replicas.watchers.remove(self, self.partition)
-        self._on_closed(self, last_updates)
+        self._on_closed(self, last_write)
         self._lock_timer.close()
         del self._timer, self.dead_letters  # they refer to this object
         self._fail_waiting(error)
         for fetch in [*self.fetches, *self.watchers]:
             fetch.attempt(self)
 
-    def _last_updates(self) -> list[SharePartitionUpdate]:
+    def _last_write(self) -> LastWrite | None:
+        """Return what the successor needs, if anything. Dead letters in flight go on as a part of it."""
         queue, (topic_id, index) = self.queue, self.key
-        if queue is None or not self._has_had_streams or topic_id not in self.ports.image().topics_by_id:
-            return []
+        if queue is None or topic_id not in self.ports.image().topics_by_id:
+            return None
+        if not (self._has_had_streams or self.dead_letters.has_sent):
+            return None
+        letters = self.dead_letters.stop_after_batch()
         updates = [] if self._unconfirmed is None else [self._unconfirmed]
-        if queue.progress.has_streams or queue.is_changed:
+        if queue.progress.has_streams or queue.is_changed or letters is not None:
             last = SharePartitionUpdate(
                 kind=ShareUpdateKind.WRITE,
                 topic_id=topic_id,
@@ -215,7 +221,7 @@ class SharePartition:
             claims.store_all_locks(queue)
             queue.take_update(last)
             updates.append(last)
-        return updates
+        return LastWrite(updates, queue, letters) if updates else None
 
     def view(self, now_ms: int = -1) -> LogMoment:
         """Return the log's offsets and the time, and start to index the records that are new.

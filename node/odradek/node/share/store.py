@@ -20,13 +20,12 @@ from odradek.node.groups.share.updates import write_at_once
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.requests.router import PAUSE_MS_MAX, PAUSE_MS_MIN, NoAnswerError
 from odradek.node.share.acknowledgements import ShareError
-from odradek.node.share.handover import Handovers
+from odradek.node.share.handover import Handovers, LastWrite
 from odradek.node.share.partition import SharePartition
 from odradek.node.share.ports import SharePorts
 from odradek.node.share.settings import share_settings
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
-    SharePartitionUpdate,
     UpdateShareStateRequest,
     UpdateShareStateResponse,
 )
@@ -115,9 +114,9 @@ class GroupStore:
                     self._add(partition)
             self._lingering, self._linger_timer = {}, None
 
-    def _remove(self, closed: SharePartition, last_updates: list[SharePartitionUpdate]) -> None:
-        if last_updates:
-            self._handovers.write(self._group_id, last_updates)
+    def _remove(self, closed: SharePartition, last_write: LastWrite | None) -> None:
+        if last_write is not None:
+            self._handovers.write(self._group_id, last_write)
         if (receiving := self._receiving.pop(closed, None)) is not None:
             receiving.cancel()
         del self.partitions[closed.partition.topic_id, closed.partition.index]
