@@ -1,10 +1,13 @@
 """The flag `redelivered` in virtual time: exact after planned events, and never missing after a crash."""
 
+import asyncio
+
 import pytest
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
-from odradek.node.share import partition
+from odradek.node.share import partition, request_line
+from odradek.proto.kafka.messages.between_nodes import UpdateShareStateRequest
 
 SETTINGS = {"default.replication.factor": 3, "broker.session.timeout.ms": 3000}
 QUORUM = {"x-queue-type": "quorum", "x-delivery-limit": 1}
@@ -129,6 +132,32 @@ def test_a_message_that_is_on_its_way_during_an_election_comes_once_and_unflagge
         stage.cluster.network.mend()
         stage.wait(6)
         assert [(one.body, one.is_redelivered) for one in consumer.deliveries] == [(b"late", False)]
+
+
+@ci
+@pytest.mark.parametrize("write_s", [0.6, 60])
+def test_a_stop_waits_for_a_long_line_of_last_writes_only_while_it_moves(monkeypatch, write_s):
+    monkeypatch.setattr(request_line, "_IN_FLIGHT_MAX", 1)
+    queues = [f"jobs-{number}" for number in range(6)]
+    with three_nodes() as stage:
+        for queue in queues:
+            fill(stage, queue, 2)
+            hold(stage, stage.node, queue, 1)
+        leader = stage.cluster.brokers[1]
+        router = leader.broker.node.router
+        send = router.send
+
+        async def write_slowly(context, request, deadline, **options):
+            if isinstance(request, UpdateShareStateRequest):
+                await asyncio.sleep(write_s)
+            return await send(context, request, deadline, **options)
+
+        monkeypatch.setattr(router, "send", write_slowly)
+        began_ms = stage.now_ms()
+        stage.stop(leader)
+        assert stage.now_ms() - began_ms < 5000
+        flagged = {b"1"} if write_s == 60 else set()
+        assert [drain(stage, stage.node, queue, 1) for queue in queues] == [flagged] * len(queues)
 
 
 @pytest.mark.parametrize("brokers", [1, pytest.param(3, marks=long)])

@@ -4,7 +4,8 @@ Start at `queue`, which has the rules. `partition` runs them, `store` has their 
 coordinator, and `fetch` serves ShareFetch. Around these:
 
 * Workers that reconnect or die: `claims`, `accepted`, `suspects`.
-* A planned change of leader: `handover`. AMQP's flag `redelivered`: `unsure`, which `horizon` limits after a crash.
+* A planned change of leader: `handover`, with `request_line`.
+* AMQP's flag `redelivered`: `unsure`, which `horizon` limits after a crash.
 * AMQP messages that their consumers keep returning: `failing`.
 * Dead letters: `dead_letters`, and for AMQP's queues `exchange_letters` and `stuck_letters`.
 * An operator's requests: `management`, with `redrive`, `cancelling` and `unbinding`.

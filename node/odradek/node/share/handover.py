@@ -20,6 +20,7 @@ from odradek.node.requests.router import after
 from odradek.node.share.acknowledgements import ShareError
 from odradek.node.share.ports import SharePorts
 from odradek.node.share.queue import ShareQueue
+from odradek.node.share.request_line import RequestLine
 from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
     ShareAction,
@@ -28,13 +29,10 @@ from odradek.proto.kafka.messages.between_nodes import (
     UpdateShareStateRequest,
 )
 
-_TIMEOUT_S: Final = 2.0
 _LETTERS_S: Final = 1.0
-"""The part of `_TIMEOUT_S` for which the last write waits for dead letters."""
+"""How long the last write waits for dead letters. Its successor waits longer for the write."""
 _NEW_LEADER_S: Final = 5.0
-"""After so long as the leader, a node does not ask its predecessor, whose last write has ended by then."""
-_REQUESTS_MAX: Final = 32
-"""The most writes in flight, and the most questions. Each needs a connection."""
+"""After so long as the leader, a node does not ask its predecessor, which may be gone by then."""
 
 _Key = tuple[str, bytes, int]
 """A group id, a topic id and a partition."""
@@ -76,8 +74,8 @@ class Handovers:
     def __init__(self, ports: SharePorts) -> None:
         self._ports = ports
         self._writes: dict[_Key, asyncio.Task[None]] = {}
-        self._writing = asyncio.Semaphore(_REQUESTS_MAX)
-        self._asking = asyncio.Semaphore(_REQUESTS_MAX)
+        self._writing = RequestLine(ports.router)
+        self._asking = RequestLine(ports.router)
         self._is_stopped = False
 
     # -- the predecessor
@@ -93,13 +91,8 @@ class Handovers:
         self._writes[key].add_done_callback(partial(self._on_written, key))
 
     async def _write(self, group_id: str, last: LastWrite) -> None:
-        router = self._ports.router
-        with suppress(TimeoutError):
-            async with asyncio.timeout(_TIMEOUT_S):
-                await last.add_letters()
-                request = UpdateShareStateRequest(group_id=group_id, updates=last.updates)
-                async with self._writing:
-                    await router.send(router.own, request, after(_TIMEOUT_S))
+        await last.add_letters()
+        await self._writing.send(UpdateShareStateRequest(group_id=group_id, updates=last.updates))
 
     def _on_written(self, key: _Key, write: asyncio.Task[None]) -> None:
         if self._writes.get(key) is write:
@@ -130,7 +123,6 @@ class Handovers:
         await self.written(group_id, partition.topic_id, partition.index)
         if not self._has_running_predecessor(partition):
             return
-        router = self._ports.router
         request = ManageSharePartitionRequest(
             group_id=group_id,
             topic=partition.topic,
@@ -138,9 +130,7 @@ class Handovers:
             partition=partition.index,
             action=ShareAction.HAND_OVER,
         )
-        with suppress(TimeoutError):
-            async with asyncio.timeout(_TIMEOUT_S), self._asking:
-                await router.send(router.own, request, after(_TIMEOUT_S), to=partition.replica.predecessor)
+        await self._asking.send(request, to=partition.replica.predecessor)
 
     def _has_running_predecessor(self, partition: LocalPartition) -> bool:
         replica = partition.replica
