@@ -7,7 +7,7 @@ coordinator, and `fetch` serves ShareFetch. Around these:
 * A planned change of leader: `handover`, with `request_line`.
 * AMQP's flag `redelivered`: `unsure`, which `horizon` limits after a crash.
 * AMQP messages that their consumers keep returning: `failing`.
-* Dead letters: `dead_letters`, and for AMQP's queues `exchange_letters` and `stuck_letters`.
+* Dead letters: `dead_letters` with `letter_sending`, and for AMQP's queues `exchange_letters` and `stuck_letters`.
 * An operator's requests: `management`, with `redrive`, `cancelling` and `unbinding`.
 * Expiry and retention while no worker asks: `queue_upkeep`, with `expiry_watch` and `sweeping`.
 * The controller's care of a queue's topics: `returning_topics`, `dead_letter_limits`.

@@ -14,10 +14,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from copy import copy
-from typing import Any, Final
+from typing import Final
 
 from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
@@ -27,6 +27,7 @@ from odradek.node.requests.router import after
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.share.acknowledgements import ShareError
 from odradek.node.share.exchange_letters import ExchangeLetters
+from odradek.node.share.letter_sending import LetterSending
 from odradek.node.share.open_records import ARCHIVING, Span
 from odradek.node.share.ports import SharePorts
 from odradek.node.share.progress import DeadLetterPlace, ShareProgress, note_death
@@ -86,15 +87,14 @@ class DeadLetters:
         self._group_id = group_id
         self._partition = partition
         self._stored = stored
-        self.to_exchange = ExchangeLetters(ports, partition, stored, self._shielded)
+        self._sending = LetterSending()
+        self.to_exchange = ExchangeLetters(ports, partition, stored, self._sending)
         self._has_new_letters = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        self._sending: asyncio.Task[None] | None = None
-        """Writes the latest batch, and finishes its records."""
 
     @property
     def has_sent(self) -> bool:
-        return self._sending is not None
+        return self._sending.task is not None
 
     def write_soon(self, queue: ShareQueue) -> None:
         if queue.open.archiving and (self._task is None or self._task.done()):
@@ -112,26 +112,23 @@ class DeadLetters:
             await self._stored().wait()
 
     def stop(self) -> None:
-        for task in self._task, self._sending:
-            if task is not None:
-                task.cancel()
-        self._task = self._sending = None
+        if self._task is not None:
+            self._task.cancel()
+        self._task = None
+        self._sending.cancel()
         self.problem = ""
         self.to_exchange.reset()
 
     def stop_after_batch(self) -> asyncio.Task[None] | None:
         """Begin no further batch. Returns the task of the one in flight, which the caller must await or cancel."""
-        if self._sending is None or self._sending.done():
+        batch = self._sending.task
+        if batch is None or batch.done():
             self.stop()
             return None
         assert self._task is not None
         self._task.cancel()
-        self._sending.add_done_callback(lambda _: self.stop())
-        return self._sending
-
-    def _shielded(self, sending: Coroutine[Any, Any, None]) -> Awaitable[None]:
-        self._sending = asyncio.create_task(sending)
-        return asyncio.shield(self._sending)
+        batch.add_done_callback(lambda _: self.stop())
+        return batch
 
     async def _run(self, queue: ShareQueue) -> None:
         pause_s = _PAUSE_S_MIN
@@ -172,7 +169,7 @@ class DeadLetters:
         spans, progress = await self._next_spans(queue), queue.progress
         progress.series = progress.series or self._ports.random.getrandbits(62) + 1
         letters, done = await self._letters(queue, spans, self._ports.log_config(name))
-        await self._shielded(self._send(queue, topic, letters, done))
+        await self._sending.run(self._send(queue, topic, letters, done))
 
     async def _send(
         self, queue: ShareQueue, topic: TopicImage, letters: list[Entry], done: list[tuple[int, int]]

@@ -9,13 +9,14 @@ A round reads a stuck message again only if the attempt could end differently.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
-from typing import Any, Final
+from collections.abc import Callable, Iterator
+from typing import Final
 
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.share.acknowledgements import ShareError
+from odradek.node.share.letter_sending import LetterSending
 from odradek.node.share.open_records import ARCHIVING
 from odradek.node.share.ports import DeadMessage, LetterRound, LetterState, SharePorts
 from odradek.node.share.queue import ShareQueue
@@ -34,16 +35,14 @@ _Dead = tuple[int, str]
 
 
 class ExchangeLetters:
-    """Finishes the archiving records of one AMQP queue.
-
-    `stored` is `SharePartition.stored`. `shielded` runs the write of a batch so that a handover can wait for it."""
+    """Finishes the archiving records of one AMQP queue. `stored` is `SharePartition.stored`."""
 
     def __init__(
         self,
         ports: SharePorts,
         partition: LocalPartition,
         stored: Callable[[], Deferred[ErrorCode]],
-        shielded: Callable[[Coroutine[Any, Any, None]], Awaitable[None]],
+        sending: LetterSending,
     ) -> None:
         self.stuck: dict[int, LetterState] = {}
         """By offset. Until the next round, it may have records that were purged."""
@@ -52,7 +51,7 @@ class ExchangeLetters:
         self._ports = ports
         self._partition = partition
         self._stored = stored
-        self._shielded = shielded
+        self._sending = sending
         self._writes: dict[asyncio.Task[None], dict[str, str]] = {}
         self._tried_at: int | None = None
         """The `applied_index` of the last round's metadata, if that round has come to its end."""
@@ -108,7 +107,7 @@ class ExchangeLetters:
             if error := await self._stored().wait():
                 raise ShareError(error, f"the group's coordinator answers {error.name}")
             states, dead = await self._read(queue, reader, due)
-            await self._shielded(self._send(queue, amqp, states, dead, this_round))
+            await self._sending.run(self._send(queue, amqp, states, dead, this_round))
             due = due[len(states) :]
 
     async def _send(
