@@ -329,6 +329,7 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
         {"name": "OwnType", "type": "int8", "versions": "2+", "taggedVersions": "2+", "tag": 10_002},
         {"name": "ClaimedCount", "type": "int16", "versions": "2+", "taggedVersions": "2+", "tag": 10_003},
         {"name": "ClaimedEpoch", "type": "int32", "versions": "2+", "taggedVersions": "2+", "tag": 10_004},
+        {"name": "Rank", "type": "int64", "versions": "2+", "taggedVersions": "2+", "tag": 10_005},
     ],
     "DescribeShareGroupOffsetsRequest": [
         {"name": "IncludeCounts", "type": "bool", "versions": "1+", "taggedVersions": "1+", "tag": 10_000},
