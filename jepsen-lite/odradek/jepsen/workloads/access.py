@@ -137,6 +137,8 @@ class Attempts:
             # pika calls any connection that ends during the login a probable authentication error.
             if "ACCESS_REFUSED" in repr(error):
                 return result
+            if "NOT_ALLOWED - access to vhost" in repr(error):  # it comes after the login
+                return DENIED
             raise ConnectionError(repr(error)) from None
         return SERVED
 

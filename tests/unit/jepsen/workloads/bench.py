@@ -1,6 +1,7 @@
 """Runs workers in the test's thread until their histories show that they have done enough."""
 
 import threading
+import time
 from pathlib import Path
 
 import pytest
@@ -20,8 +21,11 @@ class Enough(threading.Event):
         super().__init__()
         self._path = path
         self._enough = enough
+        self._deadline = time.monotonic() + 300
 
     def is_set(self):
+        # pytest's timeout cannot end a worker's threads, and the test would wait for them for ever.
+        assert time.monotonic() < self._deadline, "the history never showed what was waited for"
         if not super().is_set() and self._path.exists() and self._enough(list(history.read(self._path))):
             self.set()
         return super().is_set()
