@@ -212,4 +212,4 @@ def commits_of_an_old_generation_taken(patch: Patches) -> None:
         original(self, command._replace(member_id=NO_MEMBER_ID, instance_id=None), *rest)
 
     patch.setattr(GroupOffsets, "commit", lenient)
-    patch.setattr(GroupOffsets, "_check_commit", lambda self, group, command: ErrorCode.NONE)
+    patch.setattr(GroupOffsets, "_check_commit", lambda self, group, command, now: ErrorCode.NONE)
