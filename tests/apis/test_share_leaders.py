@@ -1,6 +1,7 @@
 """Share partitions on a cluster whose leaders and coordinators are different nodes."""
 
 import asyncio
+from unittest.mock import AsyncMock
 
 from tests.support.in_process.cluster import Cluster
 from tests.support.in_process.share_members import ACCEPT, ShareMember, counts, make_queue, publish
@@ -27,6 +28,7 @@ async def test_a_leader_that_has_not_heard_of_its_successor_delivers_nothing_tha
             late.ask("SHARE_FETCH", [], max_records=9, min_bytes=1, max_wait_ms=9000)
         )
         old.node.replication.on_image = lambda delta, image: None
+        old.node.shares.hand_over = AsyncMock()  # nor does the successor's request reach it
         changes, led = PartitionChanges(), new.node.image.partition("t", 0)
         changes.add(topic_id, 0, led, led._replace(leader=3, leader_epoch=led.leader_epoch + 1))
         await cluster.decide(
