@@ -115,7 +115,7 @@ class HeldTasks:
             self._progress.clear()
 
     async def _catch_up(self, partition: LocalPartition) -> None:
-        """Raises ShareError and DiskError."""
+        """Apply the remembered revocations to the tasks that are held now. Raises ShareError and DiskError."""
         number, offsets = self._ports.memory.last_number, partition.log.offsets
         end = offsets.high_watermark
         if (index := partition.log.queue) is None:

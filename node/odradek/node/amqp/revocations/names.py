@@ -76,7 +76,7 @@ def _digests(values: Iterator[object]) -> Iterator[int]:
 
 
 def _parsed_json(body: bytes) -> Any:
-    """Raises ValueError, also for too many values: as objects, they can take 40 times the memory of their text."""
+    """Parse JSON. Raises ValueError, also for too many values, which can take 40 times the memory of their text."""
     if sum(map(body.count, (b",", b"[", b"{"))) > _VALUES_MAX:
         raise ValueError("too many values")
     return json.loads(body)
