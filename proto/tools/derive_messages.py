@@ -292,7 +292,7 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
         # Waits for a first record, but reads none and answers only with the offsets.
         {"name": "OmitRecords", "type": "bool", "versions": "12+", "taggedVersions": "12+", "tag": 10_001},
     ],
-    # For the share consumers that a node runs itself: see `share/sessions` in the node.
+    # For the share consumers that a node runs itself: see `queues/leader/sessions` in the node.
     "ShareFetchRequest": [
         {"name": "IsUnordered", "type": "bool", "versions": "2+", "taggedVersions": "2+", "tag": 10_000},
         {"name": "StreamNumber", "type": "int64", "versions": "2+", "taggedVersions": "2+", "tag": 10_001},

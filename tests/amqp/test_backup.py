@@ -20,7 +20,7 @@ from odradek.client.backup.groups import RestoredGroups
 from odradek.client.backup.restore import Restore
 from odradek.client.cli import exits
 from odradek.node.cli import main
-from odradek.node.share.claims import STORE_AFTER_MS
+from odradek.node.queues.state.claims import STORE_AFTER_MS
 from odradek.testing import BrokerThread
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1.backup_service_pb2_grpc import BackupServiceStub

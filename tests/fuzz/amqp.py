@@ -140,6 +140,6 @@ class AmqpNode(OneNode):
         if self._cluster is not None:
             self.wait(lambda: False, 10)
             node = self.node.broker._node
-            assert not (node.amqp.clients or node.amqp.subscriptions or node.memory.used_bytes)
+            assert not (node.amqp.clients or node.queues.subscriptions or node.memory.used_bytes)
             assert not any(one.owner for one in node.image.amqp_queues.values())
         super().end()

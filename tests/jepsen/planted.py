@@ -16,7 +16,6 @@ from tests.sim import mutants as simulated
 from tests.sim.cluster import Patches, everywhere
 
 from odradek.node import cli
-from odradek.node.amqp.writer import MessageWriter
 from odradek.node.cluster.lease import Lease
 from odradek.node.controller import topics
 from odradek.node.coordinator.runtime import CoordinatorRuntime
@@ -26,6 +25,7 @@ from odradek.node.dataplane.produce import ProduceService
 from odradek.node.gateway import named_producers
 from odradek.node.groups.shard import GroupShard
 from odradek.node.partition.replica import Replica
+from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.node.requests.api import Operation
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.security.authorization.access import Access

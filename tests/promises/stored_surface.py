@@ -7,7 +7,7 @@ from inspect import get_annotations
 from struct import Struct
 
 from odradek.node.metadata import records as metadata_records
-from odradek.node.share.progress import ShareProgress
+from odradek.node.queues.state.progress import ShareProgress
 from odradek.proto.kafka.schema import Message, parse_versions, resolve
 
 #: The modules of `odradek.node` that define records of the coordinator shards.

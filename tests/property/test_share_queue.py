@@ -14,11 +14,18 @@ from odradek.node.coordinator.records import encode_entry, record_types, replay_
 from odradek.node.coordinator.result import MachineContext
 from odradek.node.groups.share.state import LOAD, WRITE, ShareStates
 from odradek.node.metadata.image import EMPTY_IMAGE
-from odradek.node.share.acknowledgements import ACCEPT, REJECT, RELEASE, RENEW, Acknowledgement, ShareError
-from odradek.node.share.open_records import ACQUIRED, ARCHIVING
-from odradek.node.share.progress import ShareProgress
-from odradek.node.share.queue import LogMoment, ShareQueue
-from odradek.node.share.settings import share_settings
+from odradek.node.queues.state.acknowledgements import (
+    ACCEPT,
+    REJECT,
+    RELEASE,
+    RENEW,
+    Acknowledgement,
+    ShareError,
+)
+from odradek.node.queues.state.open_records import ACQUIRED, ARCHIVING
+from odradek.node.queues.state.progress import ShareProgress
+from odradek.node.queues.state.queue import LogMoment, ShareQueue
+from odradek.node.queues.state.settings import share_settings
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate, UpdateShareStateRequest
 

@@ -58,7 +58,7 @@ _STREAMS_PROTOCOL = "tests/unit/node/groups/streams/test_protocol.py"
 _WAL = "tests/unit/raft/store/test_wal.py"
 _SHARE_FRAMES = "tests/unit/node/api/kafka/handlers/test_share_fast_path.py"
 _JOURNAL = "tests/unit/storage/log/test_journal.py"
-_PENDING_ACCEPTS = "tests/unit/node/gateway/queue/test_pending_accepts.py"
+_PENDING_ACCEPTS = "tests/unit/node/queues/consuming/test_pending_accepts.py"
 _CONFIRMS = "tests/sim/amqp/test_confirms.py"
 _CONSUMERS, _STREAMS = ("consumer_groups",), ("streams_groups",)
 _SHARE, _WORKERS = ("share_groups",), ("queue_workers",)
@@ -165,7 +165,7 @@ MUTANTS = [
         scenario="tests/unit/node/api/kafka/handlers/test_share_fetch.py"
         "::test_an_unsent_record_loses_no_delivery_with_its_session",
     ),
-    Mutant(share.share_cut_batch_hides_damage, scenario="tests/unit/node/share/test_stored_batch.py"),
+    Mutant(share.share_cut_batch_hides_damage, scenario="tests/unit/node/queues/leader/test_stored_batch.py"),
     Mutant(
         share.truncated_batches_read_from_memory,
         scenario="tests/unit/storage/log/test_recent_writes.py::test_reads_equal_those_of_the_file",

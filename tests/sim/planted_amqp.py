@@ -10,14 +10,14 @@ from typing import Any
 
 from tests.sim.cluster import Patches
 
-from odradek.node.amqp.consumer import AmqpConsumer
-from odradek.node.amqp.orphans import OrphanedGroups
 from odradek.node.amqp.service import AmqpService
 from odradek.node.amqp.topology import ClientTopology
-from odradek.node.amqp.writer import MessageWriter
 from odradek.node.api.amqp.deliveries import Deliveries
 from odradek.node.api.amqp.publisher import ChannelPublisher
 from odradek.node.controller import amqp_topology
+from odradek.node.queues.consuming.consumer import AmqpConsumer
+from odradek.node.queues.publishing.writer import MessageWriter
+from odradek.node.queues.upkeep.orphans import OrphanedGroups
 
 # -- publishing
 

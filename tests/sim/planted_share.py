@@ -8,17 +8,21 @@ from typing import Any
 
 from tests.sim.cluster import Patches, everywhere
 
-from odradek.node.gateway.admin import queue_start
-from odradek.node.gateway.queue.settler import Settler
-from odradek.node.share import claims, dead_letters, management, reader, redrive
-from odradek.node.share.acknowledgements import RENEW, ShareError
-from odradek.node.share.fetch import ShareRequest
-from odradek.node.share.open_records import OpenRecords
-from odradek.node.share.partition import SharePartition
-from odradek.node.share.queue import ShareQueue
-from odradek.node.share.queue_upkeep import QueueUpkeep
-from odradek.node.share.reader import BatchReader, StoredBatch
-from odradek.node.share.sweeping import Sweeper
+from odradek.node.queues.catalog import queue_start
+from odradek.node.queues.consuming.settler import Settler
+from odradek.node.queues.leader import reader
+from odradek.node.queues.leader.fetch import ShareRequest
+from odradek.node.queues.leader.partition import SharePartition
+from odradek.node.queues.leader.reader import BatchReader, StoredBatch
+from odradek.node.queues.leader.sweeping import Sweeper
+from odradek.node.queues.letters import dead_letters
+from odradek.node.queues.management import actions as management
+from odradek.node.queues.management import redrive
+from odradek.node.queues.state import claims
+from odradek.node.queues.state.acknowledgements import RENEW, ShareError
+from odradek.node.queues.state.open_records import OpenRecords
+from odradek.node.queues.state.queue import ShareQueue
+from odradek.node.queues.upkeep.queue_upkeep import QueueUpkeep
 from odradek.proto.routes import Bindings
 from odradek.storage.log.recent_writes import RecentWrites
 from odradek.storage.log_config import LogConfig

@@ -38,7 +38,7 @@ LIMITS = {
     "node.replication.isr_publisher": {"PROPOSALS_MAX": 1},
     "node.partition.replicas": {"_UNPAUSED_STEPS": 0, "_UNPAUSED_WAKE_STEPS": 0},
     "node.partition.waiters": {"_PARTITIONS_PER_STEP": 1},
-    "node.share.fetch": {"_FEW_PARTITIONS": 1, "_UNPAUSED_STEPS": 0},
+    "node.queues.leader.fetch": {"_FEW_PARTITIONS": 1, "_UNPAUSED_STEPS": 0},
     "node.runtime.memory_limit": {"SMALL_BYTES": 1000},
     "storage.log.backlog": {"SYNCS_PER_ROUND": 2},
     "storage.validation.batch_validator": {"LARGE_BYTES": 150},

@@ -8,9 +8,9 @@ from tests.sim.settings.stage import Stage
 from tests.support.clients.kafka_messages import build
 
 from odradek.node.api.kafka.handlers import backup
-from odradek.node.share import queue_upkeep
-from odradek.node.share.management import manage
-from odradek.node.share.queue_upkeep import QueueUpkeep
+from odradek.node.queues.management.actions import manage
+from odradek.node.queues.upkeep import queue_upkeep
+from odradek.node.queues.upkeep.queue_upkeep import QueueUpkeep
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (

@@ -52,6 +52,12 @@ from odradek.node.net.peer import Peers
 from odradek.node.offsets_view.view import OffsetsView
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.ports import NodePorts
+from odradek.node.queues.leader.ports import SharePorts
+from odradek.node.queues.leader.service import ShareService
+from odradek.node.queues.letters.dead_letter_limits import DeadLetterLimits
+from odradek.node.queues.service import QueueService
+from odradek.node.queues.upkeep.queue_upkeep import QueueUpkeep
+from odradek.node.queues.upkeep.returning_topics import ReturningTopics
 from odradek.node.quorum.feed import MetadataFeed
 from odradek.node.quorum.quorum import LocalQuorum
 from odradek.node.quorum.remote_quorum import RemoteQuorum
@@ -68,11 +74,6 @@ from odradek.node.security.authorization.rules import authorize
 from odradek.node.security.dialer import Dialer
 from odradek.node.security.http_access import HttpAccess
 from odradek.node.security.tls.certificates import Certificates
-from odradek.node.share.dead_letter_limits import DeadLetterLimits
-from odradek.node.share.ports import SharePorts
-from odradek.node.share.queue_upkeep import QueueUpkeep
-from odradek.node.share.returning_topics import ReturningTopics
-from odradek.node.share.service import ShareService
 from odradek.node.telemetry import ClientMetrics
 from odradek.node.transactions.markers import MarkerSender
 from odradek.node.transactions.producer_id_allocator import ProducerIdAllocator
@@ -334,6 +335,9 @@ class Node:
             self.memory,
             self.fetch.bytes_max,
         )
+        self.queues = QueueService(
+            self.call_ports, self.controller, self.shares, self.broker_epoch, self.data_format
+        )
         self.queue_upkeep = QueueUpkeep(
             self.shares, self.log_dirs.schedule, lambda: self.coordinators.shard_count
         )
@@ -346,14 +350,7 @@ class Node:
         if self.loaded_amqp is None:
             from odradek.node.amqp.service import AmqpService
 
-            self.loaded_amqp = AmqpService(
-                self.call_ports,
-                self.controller,
-                self.shares,
-                self.quotas,
-                self.broker_epoch,
-                self.data_format,
-            )
+            self.loaded_amqp = AmqpService(self.queues, self.quotas, self.node_id)
         return self.loaded_amqp
 
     @property
@@ -407,6 +404,7 @@ class Node:
         """Answer the parked requests, and stop sending requests to other nodes."""
         self.replication.stop()
         self.queue_upkeep.stop()
+        self.queues.stop()
         if self.loaded_amqp is not None:
             self.loaded_amqp.stop()
         if self._schemas is not None:
@@ -523,6 +521,7 @@ class Node:
         self.coordinators.on_image(delta, image)
         self.shares.on_image(delta)
         self.queue_upkeep.on_image(delta)
+        self.queues.on_image(delta, image)
         if image.amqp_queues or self.loaded_amqp is not None:
             self.amqp.on_image(delta, image)
         if delta.deleted_topics:

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from odradek.node.amqp.messages import AmqpMessage, Destination, changed
-from odradek.node.amqp.writer import MessageWriter, RecordCopy
 from odradek.node.gateway.call import CallPorts
+from odradek.node.queues.publishing.writer import MessageWriter, RecordCopy
 from odradek.node.runtime.clock import wall_ms
 
 _NO_VALUE: Final = b"V"

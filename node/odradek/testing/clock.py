@@ -37,7 +37,7 @@ class _AdvancedNode(Node):
             from odradek.testing.celery_clock import CountdownWriter
 
             name = f"amqp-test-{service.random.getrandbits(64):x}"
-            service.writer = CountdownWriter(service.ports, name, lambda: clock.ahead_ms)
+            service.queues.writer = CountdownWriter(service.ports, name, lambda: clock.ahead_ms)
         return service
 
     def log_config(self, name: str) -> LogConfig:

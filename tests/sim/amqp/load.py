@@ -31,7 +31,8 @@ from tests.sim.cluster import Node
 from tests.sim.disk import DiskHealth
 from tests.sim.sharing import align_clocks
 
-from odradek.node.amqp import upkeep, writer
+from odradek.node.queues.publishing import writer
+from odradek.node.queues.upkeep import amqp_upkeep as upkeep
 
 if TYPE_CHECKING:
     from tests.sim.world import World

@@ -2,9 +2,9 @@
 
 import asyncio
 
-from odradek.node.amqp import writer
-from odradek.node.amqp.writer import MessageWriter
 from odradek.node.api.amqp.publisher import ChannelPublisher
+from odradek.node.queues.publishing import writer
+from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.proto.kafka.messages.produce import ProduceRequest
 
 

@@ -16,7 +16,7 @@ from tests.sim.amqp.letters import (
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
-from odradek.node.share import management
+from odradek.node.queues.management import actions as management
 
 
 @pytest.fixture

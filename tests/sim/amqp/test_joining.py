@@ -5,7 +5,7 @@ from tests.sim.amqp.client import Closed
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
-from odradek.node.amqp import queues
+from odradek.node.queues.catalog import catalog as queues
 
 
 def test_a_consumer_whose_node_counts_as_fenced_is_sent_away_and_not_refused(monkeypatch):

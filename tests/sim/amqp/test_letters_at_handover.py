@@ -8,8 +8,8 @@ from tests.sim.amqp.staged import StagedClient, hanging_disk, listening
 from tests.sim.health.checks import CheckedStage
 from tests.sim.settings.stage import Stage
 
-from odradek.node.amqp.writer import MessageWriter
-from odradek.node.share import dead_letters
+from odradek.node.queues.letters import dead_letters
+from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.proto import queue_headers
 
 

@@ -4,7 +4,7 @@ from tests.sim.amqp import leftovers
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
-from odradek.node.amqp.subscription import QueueSubscription
+from odradek.node.queues.consuming.subscription import QueueSubscription
 
 
 def test_a_session_ends_with_its_queue(monkeypatch):

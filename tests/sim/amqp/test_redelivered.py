@@ -6,7 +6,7 @@ import pytest
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
-from odradek.node.share import partition, request_line
+from odradek.node.queues.leader import partition, request_line
 from odradek.proto.kafka.messages.between_nodes import UpdateShareStateRequest
 
 SETTINGS = {"default.replication.factor": 3, "broker.session.timeout.ms": 3000}

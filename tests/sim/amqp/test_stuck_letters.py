@@ -11,7 +11,7 @@ from tests.sim.settings.stage import Stage
 
 from odradek.node.amqp import dead_lettering
 from odradek.node.amqp.service import AmqpService
-from odradek.node.amqp.writer import MessageWriter
+from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.proto.kafka.errors import ErrorCode
 
 CYCLE = "would cycle: its route leads back to the queue 'work'"

@@ -6,8 +6,6 @@ from tests.sim.cluster import everywhere
 from tests.sim.month import memory
 from tests.sim.month.rounds import DAY, NEVER
 
-from odradek.node.amqp import upkeep as amqp_upkeep
-from odradek.node.amqp.orphans import OrphanedGroups
 from odradek.node.amqp.routing import ExchangeRouter
 from odradek.node.amqp.service import AmqpService
 from odradek.node.amqp.topology import ClientTopology
@@ -16,6 +14,8 @@ from odradek.node.controller import amqp_topology
 from odradek.node.groups.cleanup import OffsetCleanup
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord
 from odradek.node.partition.replicas import Replicas
+from odradek.node.queues.upkeep import amqp_upkeep
+from odradek.node.queues.upkeep.orphans import OrphanedGroups
 from odradek.storage.log import upkeep
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.manager.log_schedule import LogSchedule

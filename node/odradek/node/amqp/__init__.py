@@ -14,7 +14,8 @@ docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the small
 
 * The mechanism `ANONYMOUS` is not offered, the server's `product` is Odradek, and `amq.rabbitmq.trace` does not exist.
 * A confirm usually arrives before its message is delivered. A requeued message keeps its place in the queue, also with
-  `x-delivery-limit=-1`, until `share/failing` lets others pass. A limit from 32,766 up ends at 32,767 deliveries.
+  `x-delivery-limit=-1`, until `queues/state/failing` lets others pass. A limit from 32,766 up ends at 32,767
+  deliveries.
 * Classic and quorum queues accept each other's flags, arguments and methods. In a quorum queue without
   `x-max-priority`, priorities above 4 always come first.
 * A redeclaration may differ in `x-queue-type`, `x-queue-mode`, `x-queue-version`, `x-overflow` and

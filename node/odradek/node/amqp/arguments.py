@@ -11,6 +11,7 @@ from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from odradek.node.amqp.errors import AmqpError, ReplyCode, precondition_failed
+from odradek.node.queues.options import queue_options
 from odradek.proto.amqp.tables import Table, read_table, value_of, write_table
 
 ARGUMENTS_BYTES_MAX: Final = 4096
@@ -56,38 +57,11 @@ _OF_BINDING: Final[dict[str, _Allowed]] = {"x-match": ("all", "any", "all-with-x
 _NOT_FOR_CONSUMERS: Final = ("x-priority", "x-stream-offset", "x-credit")
 
 
-class QueueArguments(NamedTuple):
-    """What the arguments of a queue ask for. None stands for an argument that it does not have."""
-
-    ttl_ms: int | None
-    expires_ms: int | None
-    max_priority: int | None
-    delivery_limit: int | None
-    dead_letter_exchange: str | None
-    dead_letter_routing_key: str | None
-    target_topic: str | None
-    target_group: str | None
-    is_quorum: bool
-    keeps_unrouted: bool
-    """Whether a dead letter that reaches no queue waits for one."""
-
-
 class ExchangeArguments(NamedTuple):
     """What the arguments of an exchange ask for."""
 
     alternate: str | None
     delayed_type: str | None
-
-
-@lru_cache(1024)
-def queue_options(arguments: bytes) -> QueueArguments:
-    table = read_table(arguments)
-    values = [value_of(table.get(name)) for name in _OF_QUEUE]
-    kind, strategy, overflow = (
-        value_of(table.get(f"x-{one}")) for one in ("queue-type", "dead-letter-strategy", "overflow")
-    )
-    keeps_unrouted = (strategy, overflow) == ("at-least-once", "reject-publish")  # RabbitMQ needs both
-    return QueueArguments._make([*values, kind == "quorum", keeps_unrouted])
 
 
 @lru_cache(256)

@@ -1,6 +1,7 @@
 """Publishes the dead messages of a queue to its dead-letter exchange, with their history in the header `x-death`.
 
-`share/exchange_letters` finishes a message only after that. `permissions` decides which queues may get a letter.
+`queues/letters/exchange_letters` finishes a message only after that. `permissions` decides which queues may get a
+letter.
 
 A letter skips the queues that would close a cycle. If that leaves none, the letter is dropped, or with
 `x-dead-letter-strategy=at-least-once` waits for another route.
@@ -14,17 +15,17 @@ import asyncio
 from collections import defaultdict
 from typing import Final, NamedTuple
 
-from odradek.node.amqp.arguments import queue_options
 from odradek.node.amqp.errors import AmqpError
 from odradek.node.amqp.messages import PUBLISHER_HEADER, AmqpMessage, Destination, changed, message_of
 from odradek.node.amqp.permissions import RefusedQueue
 from odradek.node.amqp.publishing import destinations_of_letter
 from odradek.node.amqp.routing import ExchangeRouter, ReachedQueue, find_exchange
-from odradek.node.amqp.writer import MessageWriter, RecordCopy
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
-from odradek.node.share.ports import DeadMessage, LetterRound, LetterState
-from odradek.node.share.queue import EXCEEDED, EXPIRED
+from odradek.node.queues.leader.ports import DeadMessage, LetterRound, LetterState
+from odradek.node.queues.options import queue_options
+from odradek.node.queues.publishing.writer import MessageWriter, RecordCopy
+from odradek.node.queues.state.queue import EXCEEDED, EXPIRED
 from odradek.proto.amqp.tables import (
     Table,
     array_field,

@@ -8,9 +8,7 @@ from copy import copy
 from typing import Final
 
 from odradek.common import slices
-from odradek.node.amqp.errors import AmqpError
 from odradek.node.amqp.permissions import checks_each_queue
-from odradek.node.amqp.queues import QueueRequests
 from odradek.node.controller.amqp_authorization import (
     AMQP_AUTHORIZATION,
     AT_EACH_QUEUE,
@@ -19,6 +17,8 @@ from odradek.node.controller.amqp_authorization import (
 )
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.image import MetadataImage, ResourceType
+from odradek.node.queues.catalog.catalog import QueueCatalog
+from odradek.node.queues.errors import QueueError
 from odradek.node.requests.router import after
 from odradek.node.security.authorization.authorizer import WriteGrants
 from odradek.proto.kafka.messages.between_nodes import AmqpChange
@@ -46,7 +46,7 @@ async def keep_earlier_rule(ports: CallPorts, first_image: MetadataImage) -> Non
         await asyncio.sleep(_PAUSE_S)
 
 
-async def note_declarers(ports: CallPorts, queues: QueueRequests) -> None:
+async def note_declarers(ports: CallPorts, queues: QueueCatalog) -> None:
     """Under the present rule, store for the queues of 0.4.0 what their declarers may write now."""
     if checks_each_queue(ports) or not ports.access.is_enabled:
         return
@@ -67,5 +67,5 @@ async def note_declarers(ports: CallPorts, queues: QueueRequests) -> None:
             noted = copy(queue)
             noted.declarer_allowed = grants.allowed
             noted.declarer_denied = grants.denied
-            with suppress(AmqpError):  # the node's next start tries again
+            with suppress(QueueError):  # the node's next start tries again
                 await queues.change(AmqpChange.SET_DECLARER, noted)

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from enum import IntEnum
+from typing import Final
+
+from odradek.node.queues.errors import ErrorKind, QueueError
 
 
 class ReplyCode(IntEnum):
@@ -32,6 +35,18 @@ class AmqpError(Exception):
         super().__init__(f"{code.name} - {text}")
         self.code = code
         self.ends_connection = code // 100 != 4
+
+
+_CODES: Final = {
+    ErrorKind.UNAVAILABLE: ReplyCode.CONNECTION_FORCED,
+    ErrorKind.NOT_FOUND: ReplyCode.NOT_FOUND,
+    ErrorKind.IN_USE: ReplyCode.ACCESS_REFUSED,
+    ErrorKind.REFUSED: ReplyCode.PRECONDITION_FAILED,
+}
+
+
+def translated(error: QueueError) -> AmqpError:
+    return AmqpError(_CODES[error.kind], str(error))
 
 
 def precondition_failed(text: str) -> AmqpError:

@@ -13,8 +13,9 @@ from functools import lru_cache
 from itertools import count
 from typing import Final, NamedTuple
 
-from odradek.node.amqp.arguments import TIME_MS_MAX, QueueArguments
+from odradek.node.amqp.arguments import TIME_MS_MAX
 from odradek.node.amqp.errors import precondition_failed
+from odradek.node.queues.options import QueueArguments
 from odradek.proto import queue_headers
 from odradek.proto.amqp.properties import (
     EXCHANGE_HEADER,

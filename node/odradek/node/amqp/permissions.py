@@ -29,12 +29,12 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from odradek.common.rate_limited_log import RateLimitedLog
-from odradek.node.amqp.arguments import queue_options
 from odradek.node.amqp.errors import AmqpError, ReplyCode, named
 from odradek.node.amqp.routing import ReachedQueue
 from odradek.node.controller.amqp_authorization import AT_EXCHANGE
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord, AmqpQueueRecord
+from odradek.node.queues.options import queue_options
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.authorization.authorizer import WriteGrants

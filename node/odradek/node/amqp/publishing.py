@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from odradek.node.amqp.arguments import queue_options
 from odradek.node.amqp.messages import PUBLISHER_HEADER, Destination
 from odradek.node.amqp.permissions import LetterPermissions, RefusedQueue, permitted_for_message
 from odradek.node.amqp.routing import ReachedQueue
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord, AmqpQueueRecord
+from odradek.node.queues.options import queue_options
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.partitioner import partition_for
 from odradek.proto.kafka.record_batch import Record

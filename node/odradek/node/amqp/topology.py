@@ -13,7 +13,7 @@ from typing import Final
 
 from odradek.common import slices
 from odradek.node.amqp import arguments
-from odradek.node.amqp.errors import AmqpError, ReplyCode, named, not_found, precondition_failed
+from odradek.node.amqp.errors import AmqpError, ReplyCode, named, not_found, precondition_failed, translated
 from odradek.node.amqp.permissions import checks_each_queue, declarer_of
 from odradek.node.amqp.routing import find_exchange, routing_type
 from odradek.node.amqp.service import AmqpService
@@ -25,6 +25,8 @@ from odradek.node.metadata.amqp_tables import (
     AmqpQueueRecord,
 )
 from odradek.node.metadata.tables import AmqpRow
+from odradek.node.queues.errors import ErrorKind, QueueError
+from odradek.node.queues.options import QueueArguments, queue_options
 from odradek.node.quotas.rules import QuotaType
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
@@ -50,7 +52,7 @@ class ClientTopology:
         self.vhost = vhost
         self.owner = owner
         self._ports = service.ports
-        self._queues = service.queues
+        self._catalog = service.queues.catalog
         self._owned: dict[str, bool] = {}
         """The keys of its exclusive queues, each with whether the outcome of its creation is known."""
         self._owned_max = 0
@@ -108,7 +110,7 @@ class ClientTopology:
             text = f"{named('queue', queue.name, self.vhost)} stands for the topic '{queue.topic}', and only takes"
             raise precondition_failed(f"{text} messages: to read them, declare a queue with x-odradek-queue")
         self.check_readable(method, queue, [])
-        topics = await self._queues.topics_of(queue.group) if queue.target_group else [queue.key]
+        topics = await self._catalog.topics_of(queue.group) if queue.target_group else [queue.key]
         self.check_readable(method, queue, topics)
         return topics
 
@@ -145,11 +147,11 @@ class ClientTopology:
         for _ in range(_DECLARATIONS_MAX):
             queue, is_new = await self._declare_queue(asked, table)
             # Counting is a use, so that the time which the declaration took does not shorten `x-expires`.
-            needs_count = not is_new or arguments.queue_options(queue.arguments).expires_ms is not None
+            needs_count = not is_new or queue_options(queue.arguments).expires_ms is not None
             try:
                 ready, _, consumers = await self.counts(queue) if needs_count else (0, 0, 0)
-            except AmqpError as failure:
-                if failure.code is not ReplyCode.NOT_FOUND or queue.target_topic:
+            except QueueError as failure:
+                if failure.kind is not ErrorKind.NOT_FOUND or queue.target_topic:
                     raise
             else:
                 return queue, ready, consumers
@@ -164,9 +166,9 @@ class ClientTopology:
         asked.arguments = arguments.of_queue(table, what)
         if not exists:
             if current is not None:
-                await self._queues.delete(current, self._queues.topic_id(current))
+                await self._catalog.delete(current, self._catalog.topic_id(current))
             await self._create_queue(asked, what)
-        await self._queues.spread()
+        await self._catalog.spread()
         if (current := self._ports.image().amqp_queues.get(key)) is None:
             return asked, False
         if current.owner != asked.owner:
@@ -180,7 +182,7 @@ class ClientTopology:
 
     async def _replace_declarer(self, queue: AmqpQueueRecord) -> None:
         """Have dead letters written as this client if it could create their queue, and its declarer no longer can."""
-        options = arguments.queue_options(queue.arguments)
+        options = queue_options(queue.arguments)
         if not (options.dead_letter_exchange or options.dead_letter_routing_key):
             return  # their publishers have chosen any queue that they liked
         own, allows = self.context, self._ports.access.allows
@@ -205,7 +207,7 @@ class ClientTopology:
         _check_room(
             len(self._ports.image().amqp_queues), self._ports.config().amqp_max_queues, "queues", "queues"
         )
-        options = arguments.queue_options(queue.arguments)
+        options = queue_options(queue.arguments)
         queue.has_dead_letters = options.dead_letter_exchange is not None
         if queue.has_dead_letters:
             self.require("queue.declare", Operation.WRITE, _letters_key(queue))
@@ -218,7 +220,7 @@ class ClientTopology:
         if queue.owner:
             self._owned[queue.key] = False
         await self._throttle()
-        await self._audited("queue.declare", queue, self._queues.create(queue))
+        await self._audited("queue.declare", queue, self._catalog.create(queue))
         if queue.owner:
             self._owned[queue.key] = True
             if len(self._owned) > self._owned_max:
@@ -229,12 +231,10 @@ class ClientTopology:
         self._owned = {key: is_sure for key, is_sure in self._owned.items() if key in queues or not is_sure}
         self._owned_max = 2 * len(self._owned)
 
-    async def _find_target(
-        self, alias: AmqpQueueRecord, options: arguments.QueueArguments, what: str
-    ) -> None:
+    async def _find_target(self, alias: AmqpQueueRecord, options: QueueArguments, what: str) -> None:
         others = options._replace(target_topic=None, target_group=None, is_quorum=False)
         is_both = options.target_topic is not None and options.target_group is not None
-        if is_both or alias.owner or alias.is_auto_delete or others != arguments.queue_options(b""):
+        if is_both or alias.owner or alias.is_auto_delete or others != queue_options(b""):
             raise precondition_failed(
                 f"{what} only stands for a topic or a queue, so it takes one of x-odradek-topic and x-odradek-queue,"
                 " no other argument, and is neither exclusive nor auto-delete"
@@ -244,7 +244,7 @@ class ClientTopology:
             raise precondition_failed(f"{what} cannot stand for '{target}', which is an AMQP queue")
         if options.target_group is not None:
             self.require("queue.declare", Operation.DESCRIBE, target, Resource.GROUP)
-            topics = await self._queues.topics_of(target)
+            topics = await self._catalog.topics_of(target)
             alias.target_group, target = target, target if target in topics else topics[0]
         self.require("queue.declare", Operation.DESCRIBE, target)
         await self._ports.router.catch_up()
@@ -256,34 +256,34 @@ class ClientTopology:
         """Return the numbers of ready messages, of other waiting ones and of consumers. That counts as a use."""
         if queue.target_group:
             self.require("queue.declare", Operation.DESCRIBE, queue.group, Resource.GROUP)
-        await self.service.caught_up(queue)
-        counts = await self._queues.count(queue, is_use=True)
+        await self.service.queues.caught_up(queue)
+        counts = await self._catalog.count(queue, is_use=True)
         stuck_letters = counts.archiving if counts.problem else 0
-        return counts.ready, counts.delayed + stuck_letters, len(await self._queues.consumers(queue))
+        return counts.ready, counts.delayed + stuck_letters, len(await self._catalog.consumers(queue))
 
     async def purge_queue(self, name: str) -> int:
         queue = self.queue("queue.purge", Operation.READ, name)
         await self.readable_topics("queue.purge", queue)
-        await self.service.caught_up(queue)
+        await self.service.queues.caught_up(queue)
         self._ports.access.audit.change(self.context, "queue.purge", {"key": queue.key}, [])
-        return await self._queues.purge(queue)
+        return await self._catalog.purge(queue)
 
     async def delete_queue(self, name: str, *, if_unused: bool, if_empty: bool) -> int:
         """Return how many messages the queue had. An alias has none, and leaves its target as it is."""
         if (queue := self._find_queue("queue.delete", Operation.DELETE, name)) is None:
             return 0
-        topic_id, ready, delayed, consumers = self._queues.topic_id(queue), 0, 0, 0
+        topic_id, ready, delayed, consumers = self._catalog.topic_id(queue), 0, 0, 0
         try:
             if not queue.target_topic:
                 ready, delayed, consumers = await self.counts(queue)
-        except AmqpError as failure:
-            if failure.code is not ReplyCode.NOT_FOUND:
+        except QueueError as failure:
+            if failure.kind is not ErrorKind.NOT_FOUND:
                 raise
         if (if_unused and consumers) or (if_empty and ready + delayed):
             state = "in use" if if_unused and consumers else "not empty"
             raise precondition_failed(f"{named('queue', name, self.vhost)} {state}")
         await self._throttle()
-        await self._audited("queue.delete", queue, self._queues.delete(queue, topic_id))
+        await self._audited("queue.delete", queue, self._catalog.delete(queue, topic_id))
         return ready + delayed
 
     async def delete_exclusive(self) -> None:
@@ -297,9 +297,9 @@ class ClientTopology:
             if queue is None or queue.owner != self.owner:
                 queue = AmqpQueueRecord(key=key, owner=self.owner)
             try:
-                await self._queues.delete(queue, self._queues.topic_id(queue))
-            except AmqpError as failure:
-                if failure.ends_connection:
+                await self._catalog.delete(queue, self._catalog.topic_id(queue))
+            except QueueError as failure:
+                if failure.kind is ErrorKind.UNAVAILABLE:
                     continue
             del self._owned[key]
 
@@ -326,7 +326,7 @@ class ClientTopology:
             image, most = self._ports.image(), self._ports.config().amqp_max_queues
             _check_room(len(image.amqp_exchanges), most, "exchanges", "queues")
             await self._change("exchange.declare", AmqpChange.EXCHANGE, asked)
-        await self._queues.spread()
+        await self._catalog.spread()
         if not passive and (current := find_exchange(self._ports.image(), self.vhost, name)) is not None:
             _check_flags(asked, current, _EXCHANGE_FLAGS, what)
             compared = arguments.compared_of_exchange
@@ -376,7 +376,7 @@ class ClientTopology:
             await self._change(method, AmqpChange.BINDING, asked)
         elif current and (asked.is_removed or current.is_of_subscriber != asked.is_of_subscriber):
             await self._change(method, AmqpChange.BINDING, asked)
-        await self._queues.spread()
+        await self._catalog.spread()
 
     def _owns(self, exchange: AmqpExchangeRecord) -> bool:
         """Whether the client may create an exchange and publish to it. Write alone is what several teams share."""
@@ -385,15 +385,15 @@ class ClientTopology:
         return all(allows(self.context, one, Resource.TOPIC, exchange.key) for one in needed)
 
     async def _change(self, method: str, kind: AmqpChange, row: AmqpRow) -> None:
-        await self._audited(method, row, self._queues.change(kind, row))
+        await self._audited(method, row, self._catalog.change(kind, row))
 
     async def _audited(self, method: str, row: AmqpRow, change: Awaitable[None]) -> None:
         fields = ("source", "destination", "routing_key") if isinstance(row, AmqpBindingRecord) else ("key",)
         errors = []
         try:
             await change
-        except AmqpError as failure:
-            errors.append(failure.code.name)
+        except QueueError as failure:
+            errors.append(translated(failure).code.name)
             raise
         finally:
             self._ports.access.audit.change(
@@ -403,7 +403,7 @@ class ClientTopology:
 
 def _letters_key(queue: AmqpQueueRecord) -> str:
     """Return the key of the dead-letter exchange, or for the default one, of the queue that it leads to."""
-    options = arguments.queue_options(queue.arguments)
+    options = queue_options(queue.arguments)
     return resource_name(
         queue.vhost, options.dead_letter_exchange or options.dead_letter_routing_key or queue.name
     )

@@ -57,7 +57,7 @@ log = logging.getLogger(__name__)
 
 
 class TopicQueues(Protocol):
-    """What queues add to the deletion and the creation of topics (`share/returning_topics`)."""
+    """What queues add to the deletion and the creation of topics (`queues/upkeep/returning_topics`)."""
 
     def notes(self, image: MetadataImage, outcomes: Sequence[topics.TopicOutcome]) -> Steps[list[Record]]: ...
 

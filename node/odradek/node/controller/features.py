@@ -68,6 +68,9 @@ release would fence it when it becomes the coordinator."""
 HORIZON_LEVEL: Final = 17
 """From this level of `odradek.data.version` on, an AMQP queue's state may say how far its leader delivers without a
 write. An earlier release would deliver further, and its successor would not flag those messages as redelivered."""
+QUEUES_LEVEL: Final = 18
+"""From this level of `odradek.data.version` on, nodes share requests and connections among queues, and remove finished
+messages from the middle of a log. An earlier release knows neither those requests nor such gaps in a queue."""
 _DATA_LEVELS: Final = {GROUP_VERSION: GROUPS_LEVEL, STREAMS_VERSION: GROUPS_LEVEL, SHARE_VERSION: SHARE_LEVEL}
 
 
@@ -87,7 +90,7 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
         GROUP_VERSION: FeatureRange(0, 1),
         STREAMS_VERSION: FeatureRange(0, 1),
         SHARE_VERSION: FeatureRange(0, 2),
-        DATA_VERSION: FeatureRange(0, HORIZON_LEVEL),
+        DATA_VERSION: FeatureRange(0, QUEUES_LEVEL),
     }
 )
 """Every feature that this release knows. Level 0 is 'switched off'."""
@@ -100,7 +103,7 @@ BOOTSTRAP_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
         GROUP_VERSION: 1,
         STREAMS_VERSION: 1,
         SHARE_VERSION: 2,
-        DATA_VERSION: HORIZON_LEVEL,
+        DATA_VERSION: QUEUES_LEVEL,
     }
 )
 

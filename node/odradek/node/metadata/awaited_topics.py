@@ -1,4 +1,4 @@
-"""Stores which deleted topics the queues wait for. `share/returning_topics` has the rules.
+"""Stores which deleted topics the queues wait for. `queues/upkeep/returning_topics` has the rules.
 
 They are the configs of one resource, whose type no request can name. So no client reads or changes them, and an earlier
 release keeps them without using them.

@@ -19,7 +19,7 @@ from odradek.client.patterns import (
     running,
 )
 from odradek.client.patterns.dead_letters import attempts_of
-from odradek.node.gateway.queue.settler import Settler
+from odradek.node.queues.consuming.settler import Settler
 from odradek.testing import Broker
 
 

@@ -12,13 +12,14 @@ from typing import Any, Final
 
 from pamqp import commands
 
-from odradek.node.amqp.errors import AmqpError, ReplyCode, precondition_failed
+from odradek.node.amqp.errors import AmqpError, ReplyCode, precondition_failed, translated
 from odradek.node.api.amqp import frames
 from odradek.node.api.amqp.deliveries import Deliveries
 from odradek.node.api.amqp.frames import ACK, METHOD, PUBLISH, TAG_AND_BIT, method_frame, read_method
 from odradek.node.api.amqp.link import ClientLink
 from odradek.node.api.amqp.publisher import ChannelPublisher
 from odradek.node.api.amqp.topology_methods import TopologyMethods
+from odradek.node.queues.errors import QueueError
 
 _FRAME_BYTES: Final = 100
 """About what a waiting frame takes besides its payload."""
@@ -156,6 +157,8 @@ class AmqpChannel:
             self._link.hold(-sum(len(payload) + _FRAME_BYTES for _, payload in backlog))
 
     def _on_error(self, error: Exception, payload: bytes) -> Awaitable[None] | None:
+        if isinstance(error, QueueError):
+            error = translated(error)
         if isinstance(error, AmqpError) and not error.ends_connection:
             self.deliveries.stop()
             return self._close(

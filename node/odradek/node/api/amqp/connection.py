@@ -213,7 +213,7 @@ class AmqpConnection(ClientLink):
             raise AmqpError(ReplyCode.NOT_ALLOWED, "the virtual host is empty: write / as %2F in a URL")
         if self.node.lease.lapsed_ms() > _LAPSED_LEASE_MS:
             raise unavailable("this node has no contact with the cluster's controller")
-        connection_id = self.service.new_id()
+        connection_id = self.service.queues.new_id()
         context = RequestContext(
             self._client_name,
             self._login.principal,

@@ -12,11 +12,8 @@ from typing import Any, Final
 from pamqp import commands
 
 from odradek.node.amqp import arguments
-from odradek.node.amqp.consumer import AmqpConsumer, Credit, Delivery
-from odradek.node.amqp.consuming import QueueMembership, get_one
 from odradek.node.amqp.errors import AmqpError, ReplyCode, named, precondition_failed
 from odradek.node.amqp.messages import AmqpMessage, changed, message_of
-from odradek.node.amqp.subscription import ACCEPT, REJECT, REQUEUE, RETURN, QueueSubscription
 from odradek.node.api.amqp import frames
 from odradek.node.api.amqp.frames import (
     BASIC_CLASS,
@@ -31,8 +28,14 @@ from odradek.node.api.amqp.frames import (
 )
 from odradek.node.api.amqp.link import CONSUMERS_MAX, ClientLink
 from odradek.node.api.amqp.topology_methods import REPLY_TO, TopologyMethods
-from odradek.node.gateway.queue.settler import Verdict
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+from odradek.node.queues.consuming.admission import QueueMembership
+from odradek.node.queues.consuming.consumer import AmqpConsumer, Credit, Delivery
+from odradek.node.queues.consuming.settler import Verdict
+from odradek.node.queues.consuming.single_message import get_one
+from odradek.node.queues.consuming.subscription import ACCEPT, REJECT, REQUEUE, RETURN, QueueSubscription
+from odradek.node.queues.errors import QueueError
+from odradek.node.queues.options import queue_options
 from odradek.node.requests.api import Operation
 from odradek.proto.amqp.tables import field_of, short
 from odradek.proto.kafka.record_batch import Record
@@ -108,10 +111,12 @@ class Deliveries:
             raise AmqpError(ReplyCode.NOT_ALLOWED, f"a connection may have {CONSUMERS_MAX} consumers")
         queue = await (self._reply_queue(method) if method.queue == REPLY_TO else self._queue_for(method))
         topics = await topology.readable_topics("basic.consume", queue)
-        membership = QueueMembership(topology, queue, topics, is_exclusive=method.exclusive)
+        membership = QueueMembership(
+            self._link.service.queues, topology.context, queue, topics, is_exclusive=method.exclusive
+        )
         try:
             consuming = _Consuming(membership, await membership.join(), method)
-        except AmqpError:
+        except QueueError:
             await membership.leave()
             raise
         own, shared = (Credit(), Credit()) if method.no_ack else (Credit(self._prefetch), self._shared)
@@ -248,7 +253,10 @@ class Deliveries:
         while self._link.is_open and not self._link.takes_deliveries():
             self._writable = asyncio.Event()
             await self._writable.wait()
-        if self._link.is_open and not await get_one(self._topology, queue, deliver):
+        if not self._link.is_open:
+            return
+        topics = await self._topology.readable_topics("basic.get", queue)
+        if not await get_one(self._link.service.queues, queue, topics, deliver):
             self._reply(Basic.GetEmpty, "")
 
     # -- answers
@@ -330,7 +338,7 @@ class Deliveries:
 
 def _message(subscription: QueueSubscription, record: Record, count: int) -> AmqpMessage:
     message = message_of(record, subscription.queue.name)
-    if count > 1 and arguments.queue_options(subscription.queue.arguments).is_quorum:
+    if count > 1 and queue_options(subscription.queue.arguments).is_quorum:
         headers = message.content.headers | {"x-delivery-count": field_of(count - 1)}
         return message._replace(content=changed(message.content, message.content.properties, headers))
     return message

@@ -21,12 +21,12 @@ from odradek.node.amqp.publishing import destinations_of
 from odradek.node.amqp.revocations.memory import Revoker
 from odradek.node.amqp.revocations.names import CONTROL_SUFFIX
 from odradek.node.amqp.routing import find_exchange
-from odradek.node.amqp.writer import RecordCopy
 from odradek.node.api.amqp import frames
 from odradek.node.api.amqp.deliveries import Deliveries
 from odradek.node.api.amqp.frames import BODY, CONTENT_HEAD, HEADER, METHOD, TAG_AND_BIT, method_frame
 from odradek.node.api.amqp.link import ClientLink
 from odradek.node.api.amqp.topology_methods import REPLY_TO
+from odradek.node.queues.publishing.writer import RecordCopy
 from odradek.proto.amqp.tables import MalformedError
 
 _MANDATORY, _IMMEDIATE = 1, 2
@@ -136,7 +136,7 @@ class ChannelPublisher:
         if exchange.endswith(CONTROL_SUFFIX):
             self._confirm_after_revocation(message, self._last_number)
         if copies:
-            self._link.hold(self._service.writer.write(copies, self._on_written, self._last_number))
+            self._link.hold(self._service.queues.writer.write(copies, self._on_written, self._last_number))
         else:
             self._on_written([self._last_number], 0, "")
 
@@ -186,7 +186,7 @@ class ChannelPublisher:
     def _copies(self, message: AmqpMessage, destinations: list[Destination], bits: int) -> list[RecordCopy]:
         """Return the records of a message. One that reaches no queue is returned if it is mandatory."""
         self._service.counts["published"] += 1
-        copies = self._service.writer.copies_of(message, destinations)
+        copies = self._service.queues.writer.copies_of(message, destinations)
         if not copies:
             self._service.counts["unroutable"] += 1
         if not copies and bits & _MANDATORY:
@@ -251,7 +251,7 @@ class ChannelPublisher:
                 await asyncio.sleep(0)
         self._link.hold(size)
         try:
-            if failure := await self._service.writer.write_all(copies):
+            if failure := await self._service.queues.writer.write_all(copies):
                 raise precondition_failed(f"partial tx completion: {failure}")
             commands_sent = [one for one, _, _ in messages if one.exchange.endswith(CONTROL_SUFFIX)]
             await asyncio.gather(*map(self._revoke, commands_sent))

@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 
 
 class ServedConsumer(Protocol):
-    """The node's side of a stream: `consume/consumer` for Consume, and `queue/worker` for Receive."""
+    """The node's side of a stream: `consume/consumer` for Consume, and `queues/consuming/worker` for Receive."""
 
     @property
     def is_static_member(self) -> bool: ...

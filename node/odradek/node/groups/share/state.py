@@ -1,8 +1,8 @@
 """Stores what share groups have taken from each partition, and which of these records are not finished.
 
-The partition's leader decides (`share/`), and is the only writer from its LOAD on. A LOAD by another leader, a reset
-and a deletion all end that. The machine checks this when it applies a record, so it needs no leader state, and a
-request that is repeated or arrives late changes nothing.
+The partition's leader decides (`queues/leader`), and is the only writer from its LOAD on. A LOAD by another leader,
+a reset and a deletion all end that. The machine checks this when it applies a record, so it needs no leader state, and
+a request that is repeated or arrives late changes nothing.
 """
 
 from __future__ import annotations

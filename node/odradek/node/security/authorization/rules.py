@@ -459,7 +459,7 @@ _RULES: Final[dict[Key, Rule]] = {
     Key.OFFSET_FOR_LEADER_EPOCH: (unless(_is_node, each(Op.DESCRIBE, TOPIC)),),
     Key.DELETE_RECORDS: (each(Op.DELETE, TOPIC),),
     Key.DESCRIBE_PRODUCERS: (each(Op.READ, TOPIC),),
-    # `share/fetch` asks for each topic, because a session has partitions that no request names.
+    # `queues/leader/fetch` asks for each topic, because a session has partitions that no request names.
     Key.SHARE_FETCH: (_MEMBER,),
     Key.SHARE_ACKNOWLEDGE: (_MEMBER,),
     # Transactions

@@ -194,7 +194,7 @@ class ShareRange(Struct):
     holder: str = string("0+", tag=3)
     """The member id of the Receive stream that has their lock. `deliveries` does not count that delivery."""
     suspicion: int = int8("0+", tag=4)
-    """See `share/suspects` in the node."""
+    """See `queues/state/suspects` in the node."""
 
 
 class ShareUpdateKind(IntEnum):

@@ -19,8 +19,8 @@ from odradek.client.connection import ClusterConnection
 from odradek.client.descriptions import Acl
 from odradek.common.version import VERSION
 from odradek.node.metadata.image import MetadataImage
+from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
-from odradek.node.share.partition import SharePartition
 from odradek.testing import BrokerThread
 
 SETTINGS = {"group.initial.rebalance.delay.ms": 0, "num.partitions": 1, "log.retention.ms": 604_800_000}

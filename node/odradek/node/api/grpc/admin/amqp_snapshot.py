@@ -23,7 +23,7 @@ def is_transient(image: MetadataImage, name: str) -> bool:
 
 
 def is_orphan(image: MetadataImage, group: pb.GroupSnapshot) -> bool:
-    """Whether a group is what a deleted queue leaves for a moment (`amqp/orphans`)."""
+    """Whether a group is what a deleted queue leaves for a moment (`queues/upkeep/orphans`)."""
     is_empty = not (group.partitions or image.config(ResourceType.GROUP, group.group_id))
     return group.is_share_group and is_empty and group.group_id.startswith(PREFIXES)
 

@@ -25,10 +25,10 @@ from odradek.node.gateway.consume.subscription import LATEST
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.tables import ScramRecord
+from odradek.node.queues.management.restoring import restored_state
+from odradek.node.queues.state.settings import share_settings
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authentication.scram import ITERATIONS_MAX, ITERATIONS_MIN, MECHANISMS
-from odradek.node.share.restoring import restored_state
-from odradek.node.share.settings import share_settings
 from odradek.proto.kafka.codec import DecodeError, decode_exactly, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (

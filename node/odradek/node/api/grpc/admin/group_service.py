@@ -15,12 +15,12 @@ from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.records.log_service import timestamp_of
 from odradek.node.api.grpc.refusal import StatusError, check, error_message, invalid, is_retriable, refused
 from odradek.node.gateway.admin.leader_offsets import RETRY_S, look_up, look_up_deadline_s
-from odradek.node.gateway.admin.queue_deletion import delete_queue
 from odradek.node.gateway.admin.unread_records import UnreadSearch, find_unread
 from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
 from odradek.node.gateway.partition_requests import PARTITIONS_MAX, ListedOffset, drained
 from odradek.node.history.lag import unread_offsets
 from odradek.node.metadata import guards
+from odradek.node.queues.catalog.queue_deletion import delete_queue
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.coordinator_proxy import proxy_of
 from odradek.proto.kafka.errors import ErrorCode

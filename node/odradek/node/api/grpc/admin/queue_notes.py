@@ -9,7 +9,7 @@ from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.refusal import check
 from odradek.node.metadata.awaited_topics import awaited_topics
 from odradek.node.metadata.image import MetadataImage, ResourceType
-from odradek.node.share.dead_letter_limits import inherited_limits
+from odradek.node.queues.letters.dead_letter_limits import inherited_limits
 from odradek.proto.kafka.messages.between_nodes import (
     ExportShardResponse,
     RestoreMetadataRequest,

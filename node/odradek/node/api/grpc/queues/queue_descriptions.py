@@ -10,9 +10,9 @@ from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.queues.amqp_descriptions import describe_amqp
 from odradek.node.api.grpc.refusal import StatusError, check, error_message, refused
 from odradek.node.controller.features import SHARE_VERSION
-from odradek.node.gateway.admin.queues import offsets_by_topic, patterns_of, queue_exists, settings_of
 from odradek.node.metadata.amqp_clients import is_gone
 from odradek.node.metadata.image import ResourceType
+from odradek.node.queues.catalog.lookup import offsets_by_topic, patterns_of, queue_exists, settings_of
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.amqp.names import DEFAULT_VHOST, PREFIXES, resource_name
 from odradek.proto.kafka.codec import decode

@@ -19,9 +19,9 @@ from odradek.node.api.grpc.queues.queue_descriptions import authorized_queue, de
 from odradek.node.api.grpc.refusal import StatusError, check, invalid, refused
 from odradek.node.controller.features import ARRIVAL_LEVEL
 from odradek.node.controller.operations import ControllerError
-from odradek.node.gateway.admin import queue_bindings, queue_creation, queues
+from odradek.node.queues.catalog import lookup, queue_bindings, queue_creation
+from odradek.node.queues.letters.dead_letters import PREFIX
 from odradek.node.requests.api import Operation
-from odradek.node.share.dead_letters import PREFIX
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
@@ -62,7 +62,7 @@ async def create_queue(call: GrpcCall, request: pb.CreateQueueRequest) -> pb.Cre
 
 
 async def bind_queue(call: GrpcCall, request: pb.BindQueueRequest) -> pb.BindQueueResponse:
-    if not await queues.queue_exists(
+    if not await lookup.queue_exists(
         call, authorized_queue(call, "BindQueue", Operation.READ, request.queue)
     ):
         raise no_queue(request.queue)
@@ -94,7 +94,7 @@ async def peek_queue(call: GrpcCall, request: pb.PeekQueueRequest) -> pb.PeekQue
     partitions = await _partitions(call, "PeekQueue", request.queue, Operation.READ)
     await queue_stream.await_accepts(call, request.queue)
     if request.state == pb.MESSAGE_STATE_DEAD and (
-        topic := queues.settings_of(call, request.queue).dead_letter_topic
+        topic := lookup.settings_of(call, request.queue).dead_letter_topic
     ):
         call.require("PeekQueue", Operation.READ, topic)
     answer, limit, room = pb.PeekQueueResponse(), request.limit or PEEK_LIMIT, PEEK_BYTES_MAX
@@ -246,9 +246,9 @@ async def _partitions(
 ) -> list[ManageSharePartitionRequest]:
     """Begin a request for each partition of a queue, if the client may read the group and do this to its topics."""
     name = authorized_queue(call, method, Operation.READ, queue)
-    if not await queues.queue_exists(call, name):
+    if not await lookup.queue_exists(call, name):
         raise no_queue(name)
-    topics = await queues.offsets_by_topic(
+    topics = await lookup.offsets_by_topic(
         call, name, as_node=True, include_counts=True, only_stored=only_stored
     )
 

@@ -15,12 +15,12 @@ from odradek.node.api.grpc.methods import GrpcCall, Stream
 from odradek.node.api.grpc.queues.queue_descriptions import authorized_queue, no_queue
 from odradek.node.api.grpc.records.consume_stream import TOPICS_MAX, first_request, serve_consumer
 from odradek.node.api.grpc.refusal import StatusError, error_of, invalid, refused
-from odradek.node.gateway.admin import queues
-from odradek.node.gateway.queue.held import Receipt
-from odradek.node.gateway.queue.settler import Answer, Pipelining, Verdict
-from odradek.node.gateway.queue.worker import CREDIT_MAX, StreamWorker, WorkerSettings
 from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.metadata.topic_names import name_error
+from odradek.node.queues.catalog import lookup
+from odradek.node.queues.consuming.held import Receipt
+from odradek.node.queues.consuming.settler import Answer, Pipelining, Verdict
+from odradek.node.queues.consuming.worker import CREDIT_MAX, StreamWorker, WorkerSettings
 from odradek.node.requests.api import Operation
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
@@ -83,9 +83,9 @@ async def _settings_of(call: GrpcCall, join: pb.Join, credit: int) -> WorkerSett
             raise refused(ErrorCode.INVALID_TOPIC_EXCEPTION, f"join: {reason}")
     topics = set(join.topics)
     if not topics:
-        if not await queues.queue_exists(call, name):
+        if not await lookup.queue_exists(call, name):
             raise no_queue(name)
-        topics = {one.topic_name for one in await queues.offsets_by_topic(call, name, as_node=True)}
+        topics = {one.topic_name for one in await lookup.offsets_by_topic(call, name, as_node=True)}
         topics = topics or set(awaited_by(call.node.image, name))
         if not topics:
             message = (
@@ -94,11 +94,11 @@ async def _settings_of(call: GrpcCall, join: pb.Join, credit: int) -> WorkerSett
             raise refused(ErrorCode.INVALID_GROUP_ID, message, queue=name)
         if not all(map(call.node.image.topic, topics)):
             await call.node.router.catch_up()  # another node has just created the queue
-        topics |= queues.settings_of(call, name).bindings.keys()
+        topics |= lookup.settings_of(call, name).bindings.keys()
     member_id = _member_id(call, join)
 
     def joined_of(topics: list[str]) -> pb.Joined:
-        settings = queues.settings_of(call, name)
+        settings = lookup.settings_of(call, name)
         return pb.Joined(
             member_id=member_id,
             topics=topics,

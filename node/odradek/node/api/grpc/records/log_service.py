@@ -12,7 +12,6 @@ from odradek.node.api.grpc.arguments import non_empty, one_of, short_id
 from odradek.node.api.grpc.methods import RESPONSE_COPIES, GrpcCall
 from odradek.node.api.grpc.records.log_messages import ProduceBatches, encode_fetched
 from odradek.node.api.grpc.refusal import check, error_of, invalid, refused
-from odradek.node.gateway.admin.queue_names import may_be_mistaken, warning_for_publisher
 from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
 from odradek.node.gateway.partition_requests import (
     FEW,
@@ -27,6 +26,7 @@ from odradek.node.metadata.awaited_topics import awaited_configs
 from odradek.node.metadata.image import TopicImage
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.partition.replica import LED_ELSEWHERE
+from odradek.node.queues.catalog.queue_names import may_be_mistaken, warning_for_publisher
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.proto.kafka.errors import ErrorCode

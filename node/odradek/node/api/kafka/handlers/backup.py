@@ -23,9 +23,9 @@ from odradek.node.metadata.image import MIGRATION_NOTES, MetadataImage
 from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record
 from odradek.node.metadata.tables import ScramRecord
 from odradek.node.node import Node
+from odradek.node.queues.letters.dead_letter_limits import inheriting_record
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
-from odradek.node.share.dead_letter_limits import inheriting_record
 from odradek.node.transactions.shard import TransactionShard
 from odradek.node.transactions.states import TxnState
 from odradek.proto.kafka.codec import DecodeError, decode_exactly

@@ -15,7 +15,6 @@ from odradek.common.slices import Steps, collect, release, run
 from odradek.node.api.kafka.handlers.queue_ends import find_ends
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.coordinator.runtime import EXPELLING
-from odradek.node.gateway.admin.queue_deletion import mark_queues
 from odradek.node.gateway.call import ClientCall
 from odradek.node.groups import commands
 from odradek.node.groups.commands import GroupDescription, JoinResult, LeaveResult, SyncResult
@@ -26,6 +25,7 @@ from odradek.node.metadata import guards
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, TRANSACTION_STATE
 from odradek.node.node import Node
+from odradek.node.queues.catalog.queue_deletion import mark_queues
 from odradek.node.requests.api import Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.coordinator_proxy import proxy_of

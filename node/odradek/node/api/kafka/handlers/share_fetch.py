@@ -1,6 +1,6 @@
 """Handles ShareFetch and ShareAcknowledge, and the two requests that nodes send for share partitions.
 
-`share/fetch` has the rules. Version 2 adds renewal (KIP-1222) and the acquire mode `record_limit` (KIP-1206).
+`queues/leader/fetch` has the rules. Version 2 adds renewal (KIP-1222) and the acquire mode `record_limit` (KIP-1206).
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.groups.share.updates import update_share_state
 from odradek.node.node import Node
 from odradek.node.partition.replica import LED_ELSEWHERE
+from odradek.node.queues.leader.acquired import AcquiredBatches
+from odradek.node.queues.leader.fetch import ShareRemark, ShareRequest
+from odradek.node.queues.management.actions import manage
+from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.runtime.memory_limit import SMALL_BYTES
-from odradek.node.share.acknowledgements import ShareError
-from odradek.node.share.acquired import AcquiredBatches
-from odradek.node.share.fetch import ShareRemark, ShareRequest
-from odradek.node.share.management import manage
 from odradek.proto.kafka.api import request_class
 from odradek.proto.kafka.codec import Buffer, decoder_of
 from odradek.proto.kafka.error_responses import error_response

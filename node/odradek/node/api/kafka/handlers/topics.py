@@ -19,10 +19,10 @@ from odradek.node.config.describe import ConfigEntry
 from odradek.node.controller import topics as rules
 from odradek.node.controller.operations import ControllerError
 from odradek.node.controller.topics import NewPartitions, NewTopic, TopicOutcome
-from odradek.node.gateway.admin.queue_names import log_if_mistaken
 from odradek.node.metadata.image import RESTORE_ID
 from odradek.node.metadata.topic_names import SCHEMAS_CONFIGS
 from odradek.node.node import Node
+from odradek.node.queues.catalog.queue_names import log_if_mistaken
 from odradek.node.quotas.buckets import QuotaType
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext

@@ -9,9 +9,9 @@ from tests.support.in_process.stream_node import on_node
 from odradek.node.api.grpc.admin import group_service, topic_service
 from odradek.node.api.grpc.queues import queue_service
 from odradek.node.api.grpc.refusal import StatusError, with_statuses
-from odradek.node.gateway.admin.queue_deletion import delete_queue
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord
+from odradek.node.queues.catalog.queue_deletion import delete_queue
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.proto.kafka.messages.share import DeleteShareGroupOffsetsRequest
 from odradek.v1 import queue_service_pb2 as pb

@@ -248,7 +248,7 @@ async def test_cipher_suites_that_grpc_cannot_follow_are_a_warning_unless_they_a
 
 
 async def test_a_worker_keeps_its_message_while_it_gets_a_new_token(ca, monkeypatch):
-    monkeypatch.setattr("odradek.node.gateway.queue.worker.RESUME_GRACE_S", 0)
+    monkeypatch.setattr("odradek.node.queues.consuming.worker.RESUME_GRACE_S", 0)
     async with Broker(settings=secured(ca)) as broker, channel_to(broker, ca) as channel:
         node, metadata = broker._server._node, [("authorization", f"Bearer {token('root', 100)}")]
         queue = await Queue(node).create()

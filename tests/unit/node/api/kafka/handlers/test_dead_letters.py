@@ -20,9 +20,10 @@ from tests.support.in_process.share_members import (
 )
 from tests.support.waiting import until
 
-from odradek.node.share import dead_letters, redrive
-from odradek.node.share.acknowledgements import ShareError
-from odradek.node.share.open_records import REDRIVEN
+from odradek.node.queues.letters import dead_letters
+from odradek.node.queues.management import redrive
+from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.state.open_records import REDRIVEN
 from odradek.proto.kafka.compression import GZIP
 from odradek.proto.kafka.errors import ErrorCode
 

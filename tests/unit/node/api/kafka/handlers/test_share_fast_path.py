@@ -11,7 +11,7 @@ from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
 from tests.unit.node.api.kafka.handlers.responses import error
 
 from odradek.node.api.kafka.session import KafkaSession
-from odradek.node.share import fetch, partition
+from odradek.node.queues.leader import fetch, partition
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.codec import decode_exactly
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame

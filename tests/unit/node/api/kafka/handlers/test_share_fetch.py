@@ -24,10 +24,10 @@ from tests.unit.node.api.kafka.handlers.responses import error
 from odradek.common.slices import finish
 from odradek.node.cluster.lease import Lease
 from odradek.node.groups.share.state import ShareStates
-from odradek.node.share import partition as share_partition
-from odradek.node.share import sessions, store
-from odradek.node.share.expiry_watch import ExpiryWatch
-from odradek.node.share.reader import decode_batches
+from odradek.node.queues.leader import partition as share_partition
+from odradek.node.queues.leader import sessions, store
+from odradek.node.queues.leader.reader import decode_batches
+from odradek.node.queues.upkeep.expiry_watch import ExpiryWatch
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, compute_crc, iter_records, parse_header
 from odradek.storage.log.local_log import LocalLog
@@ -623,7 +623,7 @@ async def test_a_fetch_behind_a_parked_one_stores_its_acknowledgements_later(
 async def poll_during_a_store(kafka, monkeypatch, patience_ms=600_000):
     """Accept offset 0 in a fetch, and hold the coordinator's response back."""
     monkeypatch.setattr(share_partition, "_OWNED_MS", 600_000)
-    monkeypatch.setattr("odradek.node.share.fetch.SLOW_CONFIRMATION_MS", patience_ms)
+    monkeypatch.setattr("odradek.node.queues.leader.fetch.SLOW_CONFIRMATION_MS", patience_ms)
     await make_queue(kafka)
     await publish(kafka, {}, {}, {})
     member, held = ShareMember(kafka), asyncio.Queue()

@@ -6,8 +6,8 @@ import pytest
 from tests.support.in_process.share_members import ACCEPT, ShareMember, counts, make_queue, publish
 
 from odradek.node.groups.share.state import ShareStates, _part
-from odradek.node.share import partition, store
-from odradek.node.share.partition import SharePartition
+from odradek.node.queues.leader import partition, store
+from odradek.node.queues.leader.partition import SharePartition
 from odradek.proto.kafka.messages.between_nodes import ShareRange
 
 

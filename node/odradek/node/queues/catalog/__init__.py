@@ -1,0 +1,4 @@
+"""Declares, finds, counts and deletes queues.
+
+Start at `catalog`.
+"""

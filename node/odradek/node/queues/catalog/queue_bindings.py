@@ -1,0 +1,137 @@
+"""Changes the bindings of a queue, and asks the leaders how many waiting messages that drops and adds.
+
+The controller adds and removes single patterns, so that concurrent calls do not undo each other.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from odradek.node.controller.configs import ConfigOperation
+from odradek.node.gateway.call import CallError, ClientCall, check
+from odradek.node.metadata import guards
+from odradek.node.metadata.image import ResourceType
+from odradek.node.queues.catalog import lookup
+from odradek.node.requests.api import Operation
+from odradek.proto.kafka.config_types import split_list
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import (
+    ManageSharePartitionRequest,
+    ManageSharePartitionResponse,
+    ShareAction,
+)
+from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
+from odradek.proto.queue_configs import BINDINGS
+from odradek.v1 import queue_service_pb2 as pb
+
+_REQUESTS_AT_ONCE: Final = 16
+_LEADERS_S: Final = 5.0
+
+
+async def bind_queue(call: ClientCall, request: pb.BindQueueRequest) -> pb.BindQueueResponse:
+    """Serve BindQueue for a queue that exists. Raises CallError."""
+    name = request.queue
+    had = [one.topic_name for one in await lookup.offsets_by_topic(call, name, as_node=True)]
+    topic = request.topic or (had[0] if len(had) == 1 else name)
+    call.require("BindQueue", Operation.READ, topic)
+    if topic not in had:
+        message = f"queue '{name}' does not read topic '{topic}': name one of its topics"
+        raise CallError(ErrorCode.INVALID_REQUEST, message, field="topic")
+    await call.ports.router.catch_up()
+    if refusal := guards.config_change(call.ports.image(), (ResourceType.GROUP, name), {BINDINGS: topic}):
+        raise CallError(ErrorCode.INVALID_REQUEST, refusal.message)
+    added, removed = patterns_in(request.add), patterns_in(request.remove)
+    old = lookup.patterns_of(lookup.settings_of(call, name)).get(topic, [])
+    missing = sorted({*removed}.difference(old))
+    if not (patterns := sorted({*(() if request.replace else old), *added}.difference(removed))):
+        state = "would have no binding, and so get" if old else "has no binding, and so gets"
+        message = f"queue '{name}' {state} every message: bind another pattern first, or '#'"
+        raise CallError(ErrorCode.INVALID_REQUEST, message)
+    await _alter(call, name, topic, ConfigOperation.SET, entries_of(topic, patterns), validate_only=True)
+    dropped, gained = await count_changes(call, name, topic, patterns)
+    if not request.validate_only:
+        operation = ConfigOperation.SET if request.replace else ConfigOperation.APPEND
+        await _alter(call, name, topic, operation, entries_of(topic, sorted({*added}.difference(removed))))
+        # As they are stored, because `config set` allows spaces around the colon.
+        stored = split_list(call.ports.image().config(ResourceType.GROUP, name).get(BINDINGS, ""))
+        unwanted = {(topic, ":", pattern) for pattern in removed}
+        gone = [one for one in stored if tuple(map(str.strip, one.partition(":"))) in unwanted]
+        await _alter(call, name, topic, ConfigOperation.SUBTRACT, ",".join(gone))
+        await drop_taken(call, name, topic)
+    return pb.BindQueueResponse(
+        topic=topic, bindings=patterns, dropped=dropped, added=gained, missing=missing
+    )
+
+
+def patterns_in(given: Collection[str]) -> list[str]:
+    """Return the distinct patterns of a request. Raises CallError."""
+    if any("," in pattern for pattern in given):
+        message = "bindings: a pattern cannot have a comma; give each pattern by itself"
+        raise CallError(ErrorCode.INVALID_REQUEST, message, field="bindings")
+    return sorted({pattern.strip() for pattern in given})
+
+
+def entries_of(topic: str, patterns: Iterable[str]) -> str:
+    return ",".join(f"{topic}:{pattern}" for pattern in patterns)
+
+
+async def count_changes(
+    call: ClientCall, name: str, topic: str, patterns: list[str]
+) -> tuple[int | None, int | None]:
+    """Return how many waiting messages these bindings would drop and add. Both are None if a leader does not tell."""
+    answers = await _ask_leaders(call, name, topic, ShareAction.COUNT_UNBOUND, patterns)
+    if any(one.unbound < 0 for one in answers):
+        return None, None
+    return sum(one.unbound for one in answers), sum(one.added for one in answers)
+
+
+async def drop_taken(call: ClientCall, name: str, topic: str) -> None:
+    """Apply changed bindings to what the leaders have taken ahead. One that does not answer still delivers that."""
+    await _ask_leaders(call, name, topic, ShareAction.DROP_UNBOUND, [])
+
+
+async def _ask_leaders(
+    call: ClientCall, name: str, topic: str, action: ShareAction, patterns: list[str]
+) -> list[ManageSharePartitionResponse]:
+    if (found := call.ports.image().topic(topic)) is None:
+        return []
+    answers, router = [ManageSharePartitionResponse()] * len(found.partitions), call.ports.router
+    indexes, deadline_s = iter(range(len(answers))), call.now_s() + min(_LEADERS_S, call.timeout_ms() / 4000)
+
+    async def ask() -> None:
+        while call.now_s() < deadline_s and (index := next(indexes, None)) is not None:
+            asked = ManageSharePartitionRequest(
+                group_id=name,
+                topic=topic,
+                topic_id=found.topic_id,
+                partition=index,
+                action=action,
+                patterns=patterns,
+            )
+            answers[index] = await router.send(router.own, asked, deadline_s)
+
+    await asyncio.gather(*(ask() for _ in range(_REQUESTS_AT_ONCE)))
+    return answers
+
+
+async def _alter(
+    call: ClientCall,
+    name: str,
+    topic: str,
+    operation: ConfigOperation,
+    entries: str,
+    *,
+    validate_only: bool = False,
+) -> None:
+    if entries:
+        asked = IncrementalAlterConfigsRequest(validate_only=validate_only)
+        change = asked.AlterableConfig(
+            name=BINDINGS, config_operation=operation, value=entries, only_key=topic
+        )
+        asked.resources = [
+            asked.AlterConfigsResource(resource_type=ResourceType.GROUP, resource_name=name, configs=[change])
+        ]
+        (result,) = (await call.send(asked)).responses
+        check(result.error_code, result.error_message, queue=name)

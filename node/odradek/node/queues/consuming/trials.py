@@ -1,0 +1,68 @@
+"""Keeps apart, within one worker, the messages that may have killed another (`queues/state/suspects`). Pure.
+
+A trial keeps only other trials away, and only for `PATIENCE_S`, halved for each that runs already: waiting does not
+separate long tasks. A retrial waits until the worker holds nothing, and nothing else is acquired until it ends, each
+for at most `PATIENCE_S`. After that it still keeps other retrials away, and from its second time on all suspects.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from odradek.node.queues.consuming.held import HeldMessages
+from odradek.node.queues.state.suspects import (
+    FURTHER_RETRIAL,
+    NO_RETRIALS,
+    NO_SUSPECTS,
+    NO_TRIALS,
+    RETRIAL,
+    TAKES_ALL,
+    TRIAL,
+)
+
+PATIENCE_S: Final = 10.0
+_LASTING_CAUTION: Final = {RETRIAL: NO_RETRIALS, FURTHER_RETRIAL: NO_SUSPECTS}
+_SPREAD_STEP_MS: Final = 500
+_SPREAD_PARTS: Final = 20
+_DELIVERIES_LEFT: Final = (2, 3)
+
+
+def spread(held: HeldMessages, max_deliveries: int) -> Iterator[tuple[range, int]]:
+    """Yield the ids of a dead worker's messages that are to come back later, with their delays in ms.
+
+    The two deliveries before the last are spread over time. So most suspects finish without the culprit beside them,
+    and few need trials, which run one by one."""
+    runs = [one.ids for one in held.runs if max_deliveries - one.delivery_count in _DELIVERIES_LEFT]
+    size, passed = -(-sum(map(len, runs)) // _SPREAD_PARTS), 0
+    for ids in runs:
+        for at in range(0, len(ids), size):
+            yield ids[at : at + size], (passed + at) // size * _SPREAD_STEP_MS
+        passed += len(ids)
+
+
+class Trials:
+    """The trials and retrials among the messages of one stream. Times are those of the event loop."""
+
+    def __init__(self, held: HeldMessages) -> None:
+        self._held = held
+        self._running: list[tuple[range, int, float]] = []
+        self.caution = TAKES_ALL
+        self.wants_quiet = False
+        """Whether no message may be acquired."""
+
+    def add(self, ids: range, risk: int, delivered_s: float) -> None:
+        if risk >= TRIAL:
+            patience_s = PATIENCE_S * 0.5 ** len(self._running) if risk == TRIAL else PATIENCE_S
+            self._running.append((ids, risk, delivered_s + patience_s))
+
+    def update(self, now_s: float) -> bool:
+        """Bring `caution` and `wants_quiet` up to date. True if time alone can change them."""
+        if not self._running:
+            return False
+        self._running = [one for one in self._running if self._held.parts_of(one[0])]
+        young = [risk for _, risk, until_s in self._running if now_s < until_s]
+        lasting = [_LASTING_CAUTION.get(risk, TAKES_ALL) for _, risk, _ in self._running]
+        self.caution = max([NO_TRIALS if young else TAKES_ALL, *lasting])
+        self.wants_quiet = any(risk >= RETRIAL for risk in young)
+        return bool(young)

@@ -1,0 +1,43 @@
+"""Defines the error of a call to the queues, which each protocol translates into its own."""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+
+
+class ErrorKind(Enum):
+    """Why a call has failed."""
+
+    UNAVAILABLE = "unavailable"
+    """The cluster has not answered in time. The call may have taken effect, and may be repeated."""
+    NOT_FOUND = "not found"
+    IN_USE = "in use"
+    """A consumer cannot run beside an exclusive one."""
+    REFUSED = "refused"
+
+
+class QueueError(Exception):
+    """Ends a call to the queues. Its text is for the client."""
+
+    def __init__(self, kind: ErrorKind, text: str) -> None:
+        super().__init__(text)
+        self.kind = kind
+
+
+def named(queue: AmqpQueueRecord) -> str:
+    """Name a queue as RabbitMQ does, because programs search its texts."""
+    return f"queue '{queue.name}' in vhost '{queue.vhost}'"
+
+
+def not_found(queue: AmqpQueueRecord) -> QueueError:
+    return QueueError(ErrorKind.NOT_FOUND, f"no {named(queue)}")
+
+
+def refused(text: str) -> QueueError:
+    return QueueError(ErrorKind.REFUSED, text)
+
+
+def unavailable(text: str) -> QueueError:
+    return QueueError(ErrorKind.UNAVAILABLE, text)

@@ -1,0 +1,392 @@
+"""Serves ShareFetch and ShareAcknowledge: applies the acknowledgements, and fetches while they are being stored.
+
+A fetch is answered as soon as they are stored and it has acquired a record. `MaxRecords` is for the whole request, and
+the partitions take turns at being first. One with `MaxRecords` 0 that is unordered acquires nothing: it waits until
+there is something to acquire, so that a consumer with a small credit can wait at several leaders.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from odradek.common.slices import Steps, begin
+from odradek.node.metadata import guards
+from odradek.node.partition.replica import LED_ELSEWHERE
+from odradek.node.queues.leader.acquired import AcquiredBatches
+from odradek.node.queues.leader.partition import SLOW_CONFIRMATION_MS, SharePartition
+from odradek.node.queues.leader.service import ShareService
+from odradek.node.queues.leader.sessions import CLOSING, OPENING, PartitionKey, ShareSession
+from odradek.node.queues.leader.store import LINGER_MS
+from odradek.node.queues.state.acknowledgements import ShareError, invalid
+from odradek.node.queues.state.suspects import RISK_MAX, SUSPECT, TRIAL
+from odradek.node.requests.api import Operation
+from odradek.node.requests.context import RequestContext
+from odradek.node.runtime.memory_limit import SMALL_BYTES
+from odradek.node.security.authorization.access import Denial
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.share import ShareAcknowledgeRequest, ShareFetchRequest
+
+BATCH_OPTIMIZED: Final = 0
+_MEMBER_ID_LENGTH_MAX: Final = 255
+_FEW_PARTITIONS: Final = 64
+"""A request with no more partitions, also in its session, needs no time slices."""
+_UNPAUSED_STEPS: Final = 16
+_LOOK_AGAIN_MS: Final = 500
+"""A parked fetch tries again after so long, because the wall clock may have jumped, or the lease come back."""
+
+
+class ShareRemark:
+    """What a response says of one partition besides its records. A Kafka client needs one only for an error."""
+
+    failure: ShareError | None = None
+    acknowledge_failure: ShareError | None = None
+    has_records = False
+    lock_epoch = -1
+    """The leader epoch in which a stream has acquired its records."""
+
+
+class ShareRequest:
+    """One ShareFetch or ShareAcknowledge, which begins at once. Unless it `is_over` then, its owner sets `on_answer`.
+
+    `readable` has the ids of topics that the client is known to be allowed to read. The request adds to it."""
+
+    def __init__(
+        self,
+        shares: ShareService,
+        context: RequestContext,
+        request: ShareFetchRequest | ShareAcknowledgeRequest,
+        readable: set[bytes],
+    ) -> None:
+        self.context = context
+        self.request: Any = request
+        self.is_fetch = type(request) is ShareFetchRequest
+        self.is_over = False
+        self.on_answer: Callable[[], None] | None = None
+        """Called when the request is over, unless it was abandoned."""
+        self.failure: ShareError | None = None
+        """The top-level error of the response."""
+        self.answered: dict[PartitionKey, AcquiredBatches | None] = {}
+        """The partitions of the response, with their records."""
+        self.remarks: dict[PartitionKey, ShareRemark] = {}
+        self.lock_ms = 0
+        self.batch_size: int | None = None
+        """The request's `BatchSize` in the mode `batch_optimized`, and None in `record_limit`."""
+        self._shares = shares
+        self._acls = shares.acls if shares.access.is_enabled else None
+        self._readable = readable
+        self._refusals: dict[bytes, Denial] = {}
+        self._started_ms = shares.timer.monotonic_ms()
+        self._session: ShareSession | None = None  # while this is its fetch
+        self._sources: list[SharePartition] = []
+        self._awaited = 1  # the answers of the coordinator, and the end of `_prepare`
+        self._is_parked = self._awaits_ownership = False
+        begin(self._prepare(), _UNPAUSED_STEPS)
+
+    def _prepare(self) -> Steps[None]:
+        request, shares = self.request, self._shares
+        try:
+            _check(request, self.is_fetch)
+            # With ACLs, a request that another node forwards has the context of its gRPC call.
+            if request.stream_number and shares.access.is_enabled and self.context.connected_ms is not None:
+                raise invalid("Only a node speaks for a Receive stream.")
+            session = shares.sessions.use(request, self.context.liveness, self._started_ms)
+            if request.stream_number != session.stream_number:
+                shares.follow_stream(session, request.stream_number)
+            fetches = self.is_fetch and request.share_session_epoch != CLOSING
+            named: list[PartitionKey] = []
+            for topic in request.topics:
+                for one in topic.partitions:
+                    named.append(key := (topic.topic_id, one.partition_index))
+                    partition = session.partitions.get(key)
+                    if one.acknowledgement_batches:
+                        try:
+                            if self._acls is not None and topic.topic_id not in self._readable:
+                                self._authorize(topic.topic_id)
+                            if partition is None or not partition.is_led:
+                                partition = yield from self._find(session.group_id, key)
+                            self._acknowledge(session, partition, one.acknowledgement_batches)
+                        except ShareError as failure:
+                            self._remark(key).acknowledge_failure = failure.with_traceback(None)
+                    elif request.share_session_epoch == OPENING:
+                        self.answered[key] = None
+                    if fetches and key not in session.partitions:
+                        shares.sessions.add_partition(session, key)
+                    if len(named) > _FEW_PARTITIONS:
+                        yield
+            if fetches:
+                yield from self._open_sources(session, named)
+            elif request.share_session_epoch == CLOSING:
+                for released in shares.close_session(session):
+                    self._awaited += 1
+                    released.then(self._on_stored)
+        except ShareError as failure:
+            self.failure, self._sources = failure.with_traceback(None), []
+        self._awaited -= 1
+        if not self._awaited:
+            self._fetch()
+
+    def _remark(self, key: PartitionKey) -> ShareRemark:
+        self.answered.setdefault(key)
+        return self.remarks.get(key) or self.remarks.setdefault(key, ShareRemark())
+
+    def _authorize(self, topic_id: bytes) -> None:
+        """Raise ShareError unless the client may read the topic. A session has topics that no request names."""
+        api = "SHARE_FETCH" if self.is_fetch else "SHARE_ACKNOWLEDGE"
+        if refusal := self._refusals.get(topic_id) or self._shares.access.topic_refusal(
+            self.context, api, Operation.READ, None, topic_id
+        ):
+            self._refusals[topic_id] = refusal
+            raise ShareError(*refusal)
+        self._readable.add(topic_id)
+
+    def _find(self, group_id: str, key: PartitionKey) -> Steps[SharePartition]:
+        """Find a share partition that the group may read. A fetch needs no heartbeat before it. Raises ShareError."""
+        image = self._shares.ports.image()
+        topic = image.topics_by_id.get(key[0])
+        if topic is not None and (refusal := guards.share_subscription(image, group_id, topic.name)):
+            raise ShareError(*refusal)
+        return self._shares.find(group_id, key)
+
+    # -- acknowledging
+
+    def _acknowledge(self, session: ShareSession, partition: SharePartition, batches: list[Any]) -> None:
+        request, self.answered[partition.key] = self.request, None
+        if session.stream_number:
+            partition.add_stream(session.member_id)
+        if partition.acknowledge(session.member_id, batches, request.is_renew_ack, request.is_unordered):
+            self._awaited += 1
+            may_linger = self._will_park(session) if partition.fetches else False
+            partition.confirm(self._on_stored, self._started_ms, may_linger)
+            partition.while_storing.append(self._fetch_ahead)
+
+    def _will_park(self, session: ShareSession) -> bool:
+        """Whether this is a fetch that will probably be parked behind others, in each of its few partitions."""
+        request = self.request
+        if not self.is_fetch or len(session.partitions) > _FEW_PARTITIONS:
+            return False
+        for one in session.partitions.values():
+            if one is None or not one.fetches:
+                return False
+        return bool(request.max_records > 0 and request.min_bytes > 0 and request.max_wait_ms > LINGER_MS)
+
+    def _on_stored(self, error: ErrorCode, acknowledged: PartitionKey | None = None) -> None:
+        if error and acknowledged is not None:
+            self._remark(acknowledged).acknowledge_failure = ShareError(error)
+            self._put_back()
+        self._awaited -= 1
+        if not self._awaited:
+            (self._finish if self._shares.unsent.pop(self._put_back, None) else self._fetch)()
+
+    # -- fetching
+
+    def _open_sources(self, session: ShareSession, named: list[PartitionKey]) -> Steps[None]:
+        """Drop the partitions that the request forgets, and find the share partitions to fetch from."""
+        request, started_ms, sources = self.request, self._started_ms, self._sources
+        for gone in request.forgotten_topics_data:
+            for index in gone.partitions:
+                self._shares.sessions.forget_partition(session, (gone.topic_id, index))
+                yield
+        if request.is_renew_ack or (request.max_records <= 0 and not request.is_unordered):
+            return
+        if request.share_acquire_mode == BATCH_OPTIMIZED:
+            self.batch_size = request.batch_size
+        keys = dict.fromkeys(named) if request.is_unordered else session.partitions
+        is_large = len(keys) > _FEW_PARTITIONS
+        for key in [*keys]:
+            try:
+                if self._acls is not None and key[0] not in self._readable:
+                    self._authorize(key[0])
+                partition = session.partitions.get(key)
+                if partition is None or partition.error:
+                    partition = yield from self._join(session, key)
+                else:
+                    if partition.absent:
+                        partition.on_heard(session.member_id)
+                    if started_ms >= partition.owned_until_ms and started_ms >= partition.empty_until_ms:
+                        self._await_ownership(session, partition)
+                sources.append(partition)
+            except ShareError as failure:
+                self._remark(key).failure = failure.with_traceback(None)
+            if is_large:
+                yield
+        if request.stream_number != session.stream_number:  # replaced meanwhile
+            return
+        if session.end_fetch is not None:
+            session.end_fetch()
+        if session.is_open and not self.is_over:
+            self._session, session.end_fetch = session, self._displace
+            session.fetch_count += 1
+            if sources and (turn := session.fetch_count % len(sources)):
+                self._sources = sources[turn:] + sources[:turn]
+
+    def _join(self, session: ShareSession, key: PartitionKey) -> Steps[SharePartition]:
+        """Find a share partition that the session has not fetched from yet. Raises ShareError."""
+        partition = yield from self._find(session.group_id, key)
+        if session.stream_number:
+            partition.add_stream(session.member_id)
+        partition.verify()
+        if key in session.partitions:
+            session.partitions[key] = partition
+        return partition
+
+    def _await_ownership(self, session: ShareSession, partition: SharePartition) -> None:
+        """Wait until a partition with records may deliver, or those with acknowledgements would always win."""
+        if partition.has_records(session.member_id, self._shares.timer.monotonic_ms()):
+            self._awaited, self._awaits_ownership = self._awaited + 1, True
+            partition.confirm(lambda error, _: self._on_stored(error), self._started_ms)
+
+    def _displace(self) -> None:
+        """Give up fetching. The acknowledgements are still answered when they are stored."""
+        assert self._session is not None
+        self._session.end_fetch, self._session = None, None
+        self._put_back()
+        if not self._awaited:
+            self._finish()
+
+    def _fetch_ahead(self, now_ms: int) -> None:
+        """Acquire what is ready during the sync, so that only the response is left to do after it."""
+        unsent = self._shares.unsent
+        if not self._awaited or self._session is None or self._awaits_ownership or self._put_back in unsent:
+            return
+        if self._acquire(self._sources, now_ms, True) and self._awaited:  # a disk error ends the wait
+            unsent[self._put_back] = due_ms = now_ms + SLOW_CONFIRMATION_MS
+            if len(unsent) == 1:
+                self._shares.timer.schedule(due_ms)
+
+    def _put_back(self) -> None:
+        """Undo `_fetch_ahead`, so that records which the member has not seen lose no delivery and no lock time."""
+        for partition in self._sources if self._shares.unsent.pop(self._put_back, None) else ():
+            if acquired := self.answered.get(partition.key):
+                self.answered[partition.key] = None
+                if partition.queue is not None:
+                    for first, end, _ in acquired.ranges(None):
+                        partition.queue.put_back(first, end, self.request.member_id)
+                    partition.serve_soon()
+
+    def _fetch(self) -> None:
+        """Answer, or else park the request. Its timer calls this again."""
+        request, shares = self.request, self._shares
+        if self.is_over:
+            return
+        now_ms = shares.timer.monotonic_ms()
+        left_ms = self._started_ms + request.max_wait_ms - now_ms if self.is_fetch else 0
+        if self.failure is not None:  # clients that get no session try again without a pause
+            is_answer = (
+                self.failure.error is not ErrorCode.SHARE_SESSION_LIMIT_REACHED or request.is_unordered
+            )
+        elif self._session is None:
+            is_answer = True
+        else:
+            may_park = left_ms > 0 and not request.min_bytes <= 0 < request.max_records
+            if self.remarks and any(map(self._ends_wait, self.remarks.values())):
+                may_park = False
+            is_answer = self._acquire(self._sources, now_ms, may_park) or not may_park
+        if is_answer or left_ms <= 0:
+            self._finish()
+            return
+        if not self._is_parked:
+            self._is_parked = True
+            for partition in self._sources:
+                (partition.fetches if request.max_records > 0 else partition.watchers)[self] = None
+        deadline_ms = now_ms + min(left_ms, _LOOK_AGAIN_MS)
+        shares.deadlines.add(self._fetch, deadline_ms)
+        shares.timer.schedule(deadline_ms)
+
+    def _ends_wait(self, remark: ShareRemark) -> bool:
+        """Whether a partition has an error to answer before the deadline. Kafka clients repeat most without a pause."""
+        failure = remark.failure
+        return failure is not None and (self.request.is_unordered or failure.error in LED_ELSEWHERE)
+
+    def attempt(self, woken_by: SharePartition) -> bool:
+        if self._is_parked and self._acquire([woken_by], self._shares.timer.monotonic_ms(), False):
+            self._finish()
+        return not self._is_parked
+
+    def _acquire(self, sources: list[SharePartition], now_ms: int, skips_empty: bool) -> bool:
+        """Acquire from these partitions, and return whether the request is to be answered now."""
+        request, session = self.request, self._session
+        assert session is not None
+        if self._acls is not None and self._shares.acls is not self._acls:
+            return True  # the next request is authorized anew
+        bytes_max = SMALL_BYTES if self._shares.memory.is_tight else self._shares.response_bytes_max
+        most, room = request.max_records, request.max_bytes if request.max_bytes < bytes_max else bytes_max
+        is_answer, is_first, whole_batches = False, True, self.batch_size is not None
+        risk_max = SUSPECT if session.trial_in and session.has_trial() else RISK_MAX[request.caution]
+        for partition in sources:
+            if skips_empty and now_ms < partition.empty_until_ms and partition.has_not_grown():
+                continue
+            try:
+                if request.max_records <= 0:
+                    if partition.has_records(session.member_id, now_ms, risk_max):
+                        is_answer = self._remark(partition.key).has_records = True
+                    continue
+                acquired = partition.acquire(
+                    session.member_id, most, room, self._started_ms, now_ms, is_first, whole_batches, risk_max
+                )
+            except ShareError as failure:
+                remark = self._remark(partition.key)
+                remark.failure = failure.with_traceback(None)
+                is_answer = is_answer or self._ends_wait(remark)
+                partition.fetches.pop(self, None)
+                partition.watchers.pop(self, None)
+                continue
+            if acquired is not None:
+                self.answered[partition.key], is_answer, is_first = acquired, True, False
+                if session.stream_number or self.remarks:
+                    remark = self._remark(partition.key)
+                    remark.failure, remark.lock_epoch = None, partition.partition.replica.leader_epoch
+                if acquired.risk >= TRIAL:  # it comes alone. A stream looks after its own, at all leaders
+                    session.trial_in = None if session.stream_number else partition
+                    break
+                most, room = most - acquired.count, acquired.room
+                if most <= 0 or room <= 0:
+                    break
+                risk_max = min(risk_max, SUSPECT)
+        return is_answer
+
+    def _finish(self) -> None:
+        if self._session is not None:
+            self._session.end_fetch, self._session = None, None
+        if self._is_parked:
+            self._is_parked = False
+            self._shares.deadlines.discard(self._fetch)
+            for partition in self._sources:
+                partition.fetches.pop(self, None)
+                partition.watchers.pop(self, None)
+        if (group := self._shares.groups.get(self.request.group_id)) is not None:
+            self.lock_ms = group.settings.lock_ms
+        self.is_over, on_answer, self.on_answer = True, self.on_answer, None
+        if on_answer is not None:
+            on_answer()
+
+    def abandon(self) -> None:
+        """Stop waiting for records, because nobody waits for the response."""
+        self.on_answer = None
+        self._put_back()
+        self._finish()
+
+
+def _check(request: Any, is_fetch: bool) -> None:
+    """Raise ShareError for a request that is wrong as a whole."""
+    if not request.group_id:
+        raise invalid("The group id is missing.")
+    if not 0 < len(request.member_id or "") <= _MEMBER_ID_LENGTH_MAX:
+        raise invalid(f"The member id must have 1 to {_MEMBER_ID_LENGTH_MAX} characters.")
+    is_opening = request.share_session_epoch == OPENING
+    if not is_fetch:
+        if is_opening:
+            raise ShareError(ErrorCode.INVALID_SHARE_SESSION_EPOCH, "Only a ShareFetch opens a session.")
+        return
+    if is_opening and any(
+        one.acknowledgement_batches for topic in request.topics for one in topic.partitions
+    ):
+        raise invalid("The request that opens a session may have no acknowledgements.")
+    if request.is_renew_ack and (
+        request.max_bytes or request.min_bytes or request.max_records or request.max_wait_ms
+    ):
+        raise invalid("With IsRenewAck, MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0.")
+    if request.share_acquire_mode not in (0, 1):
+        raise invalid(f"{request.share_acquire_mode} is no acquire mode.")
+    if request.caution not in RISK_MAX:
+        raise invalid(f"{request.caution} is no caution.")

@@ -1,0 +1,140 @@
+"""Passes a share partition from a leader that still runs to its successor, with all its locks.
+
+A leader stores the lock of a Receive stream late (`claims`). When it stops leading, it therefore sends a last write,
+which has all locks and says that no stream fetches. The successor's load would fence that write, so the successor first
+asks its predecessor to finish. Neither waits long: without the write, the successor does the same as after a crash.
+
+The last write also finishes the records whose dead letters are written, or the successor would write these again. For
+that it waits a little for the letters in flight.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from functools import partial
+from typing import Final, NamedTuple
+
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.queues.leader.ports import SharePorts
+from odradek.node.queues.leader.request_line import RequestLine
+from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.state.queue import ShareQueue
+from odradek.node.requests.router import after
+from odradek.proto.kafka.messages.between_nodes import (
+    ManageSharePartitionRequest,
+    ShareAction,
+    SharePartitionUpdate,
+    ShareUpdateKind,
+    UpdateShareStateRequest,
+)
+
+_LETTERS_S: Final = 1.0
+"""How long the last write waits for dead letters. Its successor waits longer for the write."""
+_NEW_LEADER_S: Final = 5.0
+"""After so long as the leader, a node does not ask its predecessor, which may be gone by then."""
+
+_Key = tuple[str, bytes, int]
+"""A group id, a topic id and a partition."""
+
+
+class LastWrite(NamedTuple):
+    """What a closed share partition has yet to store."""
+
+    updates: list[SharePartitionUpdate]
+    queue: ShareQueue
+    letters: asyncio.Task[None] | None
+    """Writes the dead letters in flight, and then finishes their records in `queue`."""
+
+    async def add_letters(self) -> None:
+        """Wait for the letters in flight, and add an update with their outcome."""
+        if self.letters is None:
+            return
+        with suppress(TimeoutError, ShareError):  # the successor writes the letters of unfinished records
+            await asyncio.wait_for(self.letters, _LETTERS_S)
+        before = self.updates[-1]
+        update = SharePartitionUpdate(
+            kind=ShareUpdateKind.WRITE,
+            topic_id=before.topic_id,
+            partition=before.partition,
+            owner=before.owner,
+            version=before.version + 1,
+        )
+        self.queue.take_update(update)
+        self.updates.append(update)
+
+    def cancel_letters(self) -> None:
+        if self.letters is not None:
+            self.letters.cancel()
+
+
+class Handovers:
+    """Both sides of the handovers of one broker."""
+
+    def __init__(self, ports: SharePorts) -> None:
+        self._ports = ports
+        self._writes: dict[_Key, asyncio.Task[None]] = {}
+        self._writing = RequestLine(ports.router)
+        self._asking = RequestLine(ports.router)
+        self._is_stopped = False
+
+    # -- the predecessor
+
+    def write(self, group_id: str, last: LastWrite) -> None:
+        """Begin to send the last updates of a share partition that is closed."""
+        if self._is_stopped:
+            last.cancel_letters()
+            return
+        key = group_id, last.updates[0].topic_id, last.updates[0].partition
+        self._writes[key] = asyncio.create_task(self._write(group_id, last))
+        self._writes[key].add_done_callback(lambda _: last.cancel_letters())
+        self._writes[key].add_done_callback(partial(self._on_written, key))
+
+    async def _write(self, group_id: str, last: LastWrite) -> None:
+        await last.add_letters()
+        await self._writing.send(UpdateShareStateRequest(group_id=group_id, updates=last.updates))
+
+    def _on_written(self, key: _Key, write: asyncio.Task[None]) -> None:
+        if self._writes.get(key) is write:
+            del self._writes[key]
+
+    async def written(self, group_id: str, topic_id: bytes, index: int) -> None:
+        """Wait until this broker's last write of a share partition has ended, if there is one."""
+        if (write := self._writes.get((group_id, topic_id, index))) is not None:
+            await asyncio.wait([write])
+
+    async def all_written(self) -> None:
+        if self._writes:
+            await asyncio.wait(self._writes.values())
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        for write in self._writes.values():
+            write.cancel()
+
+    # -- the successor
+
+    def may_be_under_way(self, group_id: str, partition: LocalPartition) -> bool:
+        """Whether a load must wait for `received`. After a new leader epoch, this broker is its own predecessor."""
+        is_writing = (group_id, partition.topic_id, partition.index) in self._writes
+        return is_writing or self._has_running_predecessor(partition)
+
+    async def received(self, group_id: str, partition: LocalPartition) -> None:
+        await self.written(group_id, partition.topic_id, partition.index)
+        if not self._has_running_predecessor(partition):
+            return
+        request = ManageSharePartitionRequest(
+            group_id=group_id,
+            topic=partition.topic,
+            topic_id=partition.topic_id,
+            partition=partition.index,
+            action=ShareAction.HAND_OVER,
+        )
+        await self._asking.send(request, to=partition.replica.predecessor)
+
+    def _has_running_predecessor(self, partition: LocalPartition) -> bool:
+        replica = partition.replica
+        broker = self._ports.image().brokers.get(replica.predecessor)
+        if broker is None or after(0) > replica.elected_ms / 1000 + _NEW_LEADER_S:
+            return False
+        return broker.in_controlled_shutdown or not broker.fenced

@@ -1,0 +1,170 @@
+"""Holds what all share groups of a broker have in common: their loaded partitions, sessions and parked fetches."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from odradek.common.slices import Steps, begin
+from odradek.node.metadata.amqp_clients import is_gone
+from odradek.node.metadata.delta import MetadataDelta
+from odradek.node.metadata.image import ResourceType
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.queues.leader.handover import Handovers
+from odradek.node.queues.leader.partition import SharePartition
+from odradek.node.queues.leader.ports import SharePorts
+from odradek.node.queues.leader.sessions import PartitionKey, ShareSession, ShareSessions
+from odradek.node.queues.leader.store import GroupStore
+from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.runtime.deadlines import Deadlines
+from odradek.node.runtime.deferred import Deferred
+from odradek.node.runtime.memory_limit import MemoryLimit
+from odradek.node.security.authorization.access import Access
+from odradek.proto.kafka.errors import ErrorCode
+
+_UNPAUSED_STEPS = 24
+_RESPONSE_BYTES_MAX = 4 * 1024 * 1024
+"""The records of a response are copied into memory, without a pause."""
+
+
+class ShareService:
+    """Finds and loads the share partitions that this broker leads, like Kafka's `SharePartitionManager`."""
+
+    def __init__(self, ports: SharePorts, access: Access, memory: MemoryLimit, fetch_bytes_max: int) -> None:
+        self.ports = ports
+        self.access = access
+        self.memory = memory
+        self.response_bytes_max = min(fetch_bytes_max, _RESPONSE_BYTES_MAX)
+        self.groups: dict[str, GroupStore] = {}
+        self.acls = ports.image().acls
+        sessions_max = int(str(ports.config().value("group.share.max.share.sessions")))
+        self.sessions = ShareSessions(sessions_max, self.close_session, ports.image)
+        self.deadlines: Deadlines[Callable[[], None]] = Deadlines()
+        """The timeout callbacks of parked fetches."""
+        self.unsent: dict[Callable[[], None], int] = {}
+        """Callbacks that release the records of a fetch whose acknowledgements are slow to store, with deadlines."""
+        self.timer = ports.new_timer(self._on_due)
+        self._handovers = Handovers(ports)
+        self._is_stopped = False
+
+    def loaded(self, group_id: str, key: PartitionKey) -> SharePartition | None:
+        """Return a share partition if it is in memory, and belongs to the present leader epoch."""
+        group = self.groups.get(group_id)
+        found = None if group is None else group.partitions.get(key)
+        if found is None or found.is_led:
+            return found
+        found.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        return None
+
+    def find(self, group_id: str, key: PartitionKey) -> Steps[SharePartition]:
+        """Return a share partition, and begin to load it if necessary. Raises ShareError."""
+        if (found := self.loaded(group_id, key)) is not None:
+            return found
+        topic = self.ports.image().topics_by_id.get(key[0])
+        if topic is not None:
+            yield from self.ports.replicas.prepare(topic.name, key[1])
+        partition = self.ports.replicas.find(topic.name, key[1]) if topic else ErrorCode.UNKNOWN_TOPIC_ID
+        if not isinstance(partition, LocalPartition):
+            raise ShareError(partition)
+        if partition.topic_id != key[0]:
+            raise ShareError(ErrorCode.UNKNOWN_TOPIC_ID)
+        if partition.log.is_offline or self._is_stopped:
+            raise ShareError(
+                ErrorCode.NOT_LEADER_OR_FOLLOWER if self._is_stopped else ErrorCode.KAFKA_STORAGE_ERROR
+            )
+        if (found := self.loaded(group_id, key)) is not None:  # by another request, during a pause
+            return found
+        if group_id not in self.groups:
+            self.groups[group_id] = GroupStore(self.ports, group_id, self._handovers, self.groups.pop)
+        return self.groups[group_id].open(partition)
+
+    def close_session(self, session: ShareSession) -> list[Deferred[ErrorCode]]:
+        """Remove a session, and release its member's records. The results resolve when that is stored."""
+        self.sessions.remove(session)
+        partitions, member_id = self._partitions_of(session), session.member_id
+        held = sum(span.end - span.first for one in partitions for span in one.held_by(member_id))
+        return [one.release_all(member_id, is_alone=held == 1) for one in partitions]
+
+    def follow_stream(self, session: ShareSession, stream_number: int) -> None:
+        """Hand a session to a later Receive stream of its worker. Raises ShareError for an earlier one."""
+        if stream_number < session.stream_number:
+            raise ShareError(ErrorCode.FENCED_INSTANCE_ID, "The worker has opened a later stream.")
+        earlier, session.stream_number = session.stream_number, stream_number
+        if not earlier:
+            return
+        if session.end_fetch is not None:
+            session.end_fetch()
+        for partition in self._partitions_of(session):
+            partition.on_new_stream(session.member_id)
+
+    def _partitions_of(self, session: ShareSession) -> list[SharePartition]:
+        group = self.groups.get(session.group_id)
+        return list(group.partitions.values()) if group else []
+
+    def on_image(self, delta: MetadataDelta) -> None:
+        self.acls = self.ports.image().acls
+        if self.groups:
+            begin(self._configure(self._reconfigured(delta)), _UNPAUSED_STEPS)
+        if delta.changed_brokers and delta.before.amqp_queues:
+            begin(self._release_gone(), _UNPAUSED_STEPS)
+        if delta.deleted_topics and self.sessions.of_amqp:
+            self._remove_sessions_of({topic.name for topic in delta.deleted_topics.values()})
+
+    def _remove_sessions_of(self, queues: set[str]) -> None:
+        """Remove the sessions of deleted AMQP queues. A consumer's node asks for that only once, and may be cut off."""
+        for session in [one for one in self.sessions.of_amqp if one.group_id in queues]:
+            self.sessions.remove(session)
+
+    def _release_gone(self) -> Steps[None]:
+        """End the locks and the sessions of the AMQP consumers at fenced or restarted nodes."""
+        gone = [one for one in self.sessions.of_amqp if is_gone(self.ports.image(), one.member_id)]
+        for session in gone:
+            self.sessions.remove(session)  # first, or its parked fetch would get the released records
+        for partition in [one for group in self.groups.values() for one in group.partitions.values()]:
+            partition.release_gone()
+            yield
+        for session in gone:
+            self.close_session(session)
+            yield
+
+    def _reconfigured(self, delta: MetadataDelta) -> list[str]:
+        """Return the groups whose settings may have changed. A topic that comes or goes changes none."""
+        image, before, names = self.ports.image(), delta.before, []
+        for kind, name in delta.changed_configs:
+            if kind == ResourceType.GROUP:
+                names.append(name)
+            elif kind != ResourceType.TOPIC or (image.topic(name) and before.topic(name)):
+                return list(self.groups)
+        return names if image.features == before.features else list(self.groups)
+
+    def _configure(self, names: list[str]) -> Steps[None]:
+        for group in filter(None, map(self.groups.get, names)):
+            group.configure()
+            yield
+
+    def _on_due(self, now_ms: int) -> int | None:
+        late = [put_back for put_back, due_ms in self.unsent.items() if due_ms <= now_ms]
+        begin((expire() for expire in late + self.deadlines.pop_due(now_ms)), _UNPAUSED_STEPS)
+        return min(filter(None, [self.deadlines.next_deadline_ms(), *self.unsent.values()]), default=None)
+
+    async def hand_over(self, group_id: str, key: PartitionKey) -> None:
+        """Serve a new leader: return when this broker has stored its last changes of a share partition."""
+        if self.loaded(group_id, key) is not None:  # this broker has yet to hear of the election
+            await self.ports.router.catch_up()
+        if (partition := self.loaded(group_id, key)) is not None:
+            partition.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        await self._handovers.written(group_id, *key)
+
+    async def hand_over_all(self) -> None:
+        """Serve no more, and store the last changes of all share partitions."""
+        self._close_all()
+        await self._handovers.all_written()
+
+    def stop(self) -> None:
+        self._handovers.stop()
+        self._close_all()
+
+    def _close_all(self) -> None:
+        self._is_stopped = True
+        for group in list(self.groups.values()):
+            for partition in list(group.partitions.values()):
+                partition.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)

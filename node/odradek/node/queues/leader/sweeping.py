@@ -1,0 +1,207 @@
+"""Takes out of a queue what no worker will get, without waiting for one: expired, void and deleted records.
+
+It needs a queue index. `ShareProgress.accounted`, `lost_untaken` and the untaken records add up to the end of the log,
+so a loss shows even if the index no longer knows the records.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_right
+from collections.abc import Callable
+from functools import partial
+from operator import attrgetter
+from typing import Final
+
+from odradek.common import slices
+from odradek.common.slices import Steps
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.queues.letters.dead_letters import DeadLetters
+from odradek.node.queues.state.open_records import ARCHIVING, BACKING_OFF, READY, Span
+from odradek.node.queues.state.queue import LogMoment, ShareQueue
+from odradek.storage.disk.port import DiskError
+from odradek.storage.queue.index import QueueIndex
+from odradek.storage.queue.lanes import Backlog, QueueSelection
+from odradek.storage.queue.marks import OVERDUE, VOID, WINDOW, marked
+from odradek.storage.queue.run import ranges_of
+from odradek.storage.queue.skipped import Skipped
+
+_END: Final = attrgetter("end")
+_STEPS_AT_ONCE: Final = 8
+_EXPIRED_AT_ONCE: Final = 500
+
+
+def selection_of(queue: ShareQueue) -> QueueSelection:
+    """Return what a queue has yet to take. It shares the queue's cursors and skipped records."""
+    settings = queue.settings
+    bindings = settings.bindings.get(queue.topic)
+    return QueueSelection(
+        queue.cursors, queue.progress.first_offset, bindings, settings.reads_committed, queue.skipped
+    )
+
+
+def sweep_open(queue: ShareQueue, index: QueueIndex, end: int, now_ms: int) -> Steps[None]:
+    """Finish the void records below `end` that are ready or back off, and expire the overdue ones. Raises DiskError."""
+    spans, at = queue.open.spans, 0
+    while (number := bisect_right(spans, at, key=_END)) < len(spans):
+        if (first := max(at, spans[number].first)) >= end:
+            return
+        stop = min(queue.open.overlapping(first, first + WINDOW)[-1].end, end)
+        marks = yield from index.marks(first, stop, now_ms, queue.settings.reads_committed, Skipped())
+        for mark, remove in (VOID, queue.finish), (OVERDUE, partial(queue.expire, now_ms=now_ms)):
+            for low, high in marked(marks, first, mark):
+                for span in queue.open.overlapping(low, high):
+                    if span.state in (READY, BACKING_OFF) and not span.is_redriven:
+                        remove(max(low, span.first), min(high, span.end))
+                yield
+        at = first + len(marks)
+        yield
+
+
+class Sweeper:
+    """Counts the untaken records of one share partition, and gives up those that have expired or left the log."""
+
+    def __init__(self, partition: LocalPartition) -> None:
+        self._partition = partition  # a move to another directory replaces its log
+        self._following: tuple[ShareQueue, Steps[int]] | None = None
+        self._expiring: asyncio.Task[None] | None = None
+        self._corrections = 0
+
+    def follow_log_start(self, queue: ShareQueue, view: LogMoment) -> int:
+        """Work a little on moving the first offset to the log start. Returns the messages that this has lost."""
+        if self._following is None or self._following[0] is not queue:
+            self._following = queue, _follow_log_start(queue, view)
+        following, self._following = self._following, None
+        try:
+            for _ in range(_STEPS_AT_ONCE):
+                next(following[1])
+        except StopIteration as end:
+            return int(end.value)
+        self._following = following
+        return 0
+
+    def count(
+        self, queue: ShareQueue, view: LogMoment, report_loss: Callable[[int], None], *, with_age: bool = True
+    ) -> Steps[Backlog]:
+        """Count what is untaken at the call. Note a loss that the index has missed. Raises DiskError."""
+        progress, index, end, selection = (
+            queue.progress,
+            view.queue_index,
+            view.end_offset,
+            selection_of(queue),
+        )
+        assert index is not None
+        expected, corrections = end - progress.accounted - progress.lost_untaken, self._corrections
+        first, decided = progress.first_offset, self.decided_end(queue, view)
+        is_behind = first > end or any(one.offset > end for one in queue.cursors.values())
+        backlog = yield from index.backlog(selection, end, view.wall_ms, with_age=with_age)
+        has_moved = max(progress.first_offset, self._partition.log.log_start_offset) != first
+        if is_behind or has_moved or corrections != self._corrections or index.end_offset < end:
+            return backlog
+        if (missing := expected - backlog.untaken) > 0:
+            if lost := min(missing, max(view.start_offset - progress.waiting_offset, 0)):
+                report_loss(lost)
+            progress.lost_untaken += lost
+            progress.accounted += missing - lost
+            queue.has_progressed, self._corrections = True, corrections + 1
+        waiting = decided if backlog.first_offset < 0 else min(backlog.first_offset, decided)
+        queue.has_progressed |= backlog.untaken > 0 and waiting != progress.waiting_offset
+        progress.waiting_offset = waiting
+        # Later counts and workers need not walk through void records. Unmatched ones after them stay for new bindings.
+        if first < (passed := min(waiting, backlog.void_end)):
+            cursors = dict(queue.cursors)
+            untaken = (
+                yield from index.backlog(QueueSelection(cursors, first, None, False, Skipped()), passed, 0)
+            ).untaken
+            if (cursors, first) == (queue.cursors, progress.first_offset):
+                progress.accounted += untaken
+                queue.pass_to(passed)
+        return backlog
+
+    def decided_end(self, queue: ShareQueue, view: LogMoment) -> int:
+        """Return the offset below which no open transaction can still add a message to the queue."""
+        stable = self._partition.log.offsets.last_stable
+        return min(view.end_offset, stable) if queue.settings.reads_committed else view.end_offset
+
+    def expire(
+        self,
+        queue: ShareQueue,
+        offsets: range,
+        now_ms: int,
+        letters: DeadLetters,
+        may_go_on: Callable[[], bool],
+    ) -> asyncio.Task[None] | None:
+        """Begin to expire untaken records and write their letters, unless that is under way.
+
+        No overdue record may be before `offsets`."""
+        if self._expiring is not None and not self._expiring.done():
+            return None
+        self._expiring = asyncio.create_task(self._expire(queue, offsets, now_ms, letters, may_go_on))
+        return self._expiring
+
+    async def _expire(
+        self,
+        queue: ShareQueue,
+        offsets: range,
+        now_ms: int,
+        letters: DeadLetters,
+        may_go_on: Callable[[], bool],
+    ) -> None:
+        log = self._partition.log
+
+        def is_undisturbed() -> bool:
+            return may_go_on() and not log.is_offline and log.log_start_offset <= queue.progress.first_offset
+
+        assert log.queue is not None
+        left: range | None = offsets
+        try:
+            while left is not None:
+                steps = _expire_some(queue, log.queue, left, now_ms)
+                left = await slices.run(slices.as_long_as(is_undisturbed, steps)) or None
+                if not may_go_on():
+                    return
+                letters.write_soon(queue)
+                if left is not None or not letters.problem:  # stuck letters must not put off the next expiry
+                    await letters.written(queue)
+        except DiskError as error:
+            log.log_dir.on_error(error)
+
+
+def _expire_some(queue: ShareQueue, index: QueueIndex, offsets: range, now_ms: int) -> Steps[range]:
+    """Expire untaken records until many wait for their letters, and return the offsets that are left."""
+    at = offsets.start
+    swept = 0
+    # The rest of the open records is for live messages, which must flow even if no letter can be written.
+    while at < offsets.stop and (room := queue.settings.max_open // 4 - queue.open.counts[ARCHIVING]) > 0:
+        end = min(offsets.stop, at + min(room, _EXPIRED_AT_ONCE))
+        found = yield from index.untaken(lambda: selection_of(queue), at, end, now_ms, OVERDUE)
+        if found is None:
+            return range(0)
+        at, by_lane = found
+        for lane, overdue in by_lane.items():
+            for first, end in ranges_of(overdue):
+                queue.open.add(Span(first, end, lane))
+        # In the order of their offsets, together with those that a fetch has taken ahead since `sweep_open`.
+        for span in queue.open.overlapping(swept, at):
+            if span.state == READY and not span.is_redriven:
+                queue.expire_in(span, index, now_ms)
+        swept = at
+        if by_lane:
+            queue.skipped.add_sweep(at, now_ms)
+        yield
+    return range(at, offsets.stop)
+
+
+def _follow_log_start(queue: ShareQueue, view: LogMoment) -> Steps[int]:
+    """Move the first offset to the log start, and return how many messages it passed. No cursor may move meanwhile."""
+    progress, index, first = queue.progress, view.queue_index, queue.progress.first_offset
+    assert index is not None
+    yield from sweep_open(queue, index, view.start_offset, 0)
+    gone = yield from index.backlog(selection_of(queue), view.start_offset, 0)
+    if progress.first_offset != first:
+        return 0
+    lost = gone.ready + gone.delayed
+    progress.lost_untaken += lost
+    progress.accounted += gone.untaken - lost
+    queue.pass_to(view.start_offset)
+    return lost

@@ -1,0 +1,177 @@
+"""Hands the dead messages of an AMQP queue to its dead-letter exchange, in the order in which they died.
+
+It works in *rounds*, each of which begins with the oldest. A message whose letter cannot be routed or written is
+*stuck*: it keeps its place, and holds up only the later letters for a queue that has not taken it (`LetterRound`).
+A slow write also makes its letters stuck. It goes on, and its queue gets no other letter until it has ended.
+A round reads a stuck message again only if the attempt could end differently.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.queues.leader.ports import DeadMessage, LetterRound, LetterState, SharePorts
+from odradek.node.queues.leader.reader import BatchReader
+from odradek.node.queues.letters.letter_sending import LetterSending
+from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.state.open_records import ARCHIVING
+from odradek.node.queues.state.queue import ShareQueue
+from odradek.node.runtime.deferred import Deferred
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.queue.run import ranges_of
+
+_RECORDS_AT_ONCE_MAX: Final = 200
+_BYTES_AT_ONCE_MAX: Final = 1024 * 1024
+_SKIPPED_AT_ONCE_MAX: Final = 2_000
+_REST_S_PER_FAILURE: Final = 0.000_2
+"""A few times what an attempt costs, so that many stuck letters cannot keep a node busy."""
+
+_Dead = tuple[int, str]
+"""The offset of a dead record, and why it died."""
+
+
+class ExchangeLetters:
+    """Finishes the archiving records of one AMQP queue. `stored` is `SharePartition.stored`."""
+
+    def __init__(
+        self,
+        ports: SharePorts,
+        partition: LocalPartition,
+        stored: Callable[[], Deferred[ErrorCode]],
+        sending: LetterSending,
+    ) -> None:
+        self.stuck: dict[int, LetterState] = {}
+        """By offset. Until the next round, it may have records that were purged."""
+        self.rest_s = 0.0
+        """How long the next round should wait, for the work that the last one has done in vain."""
+        self._ports = ports
+        self._partition = partition
+        self._stored = stored
+        self._sending = sending
+        self._writes: dict[asyncio.Task[None], dict[str, str]] = {}
+        self._tried_at: int | None = None
+        """The `applied_index` of the last round's metadata, if that round has come to its end."""
+
+    def reset(self) -> None:
+        """Forget the stuck letters, and stop waiting for their writes."""
+        self.stuck.clear()
+        for write in self._writes:
+            write.cancel()
+
+    async def write(self, queue: ShareQueue, amqp: AmqpQueueRecord) -> None:
+        """Run one round, for the records that are dead now. Raises ShareError if any is left."""
+        unanswered = {key: why for queues in self._writes.values() for key, why in queues.items()}
+        this_round = LetterRound(self._ports.image(), unanswered, self._writes)
+        is_unchanged = this_round.image.applied_index == self._tried_at
+        self._tried_at = None
+        self.rest_s = 0.0
+        spans = [(one.first, one.end, one.reason) for one in queue.open.archiving]
+        reader = BatchReader(self._partition, queue.settings.reads_committed)
+        due: list[_Dead] = []
+        for number, (offset, reason) in enumerate(_records_of(spans), 1):
+            if not (is_unchanged and self._is_in_vain(offset, reason, this_round)):
+                due.append((offset, reason))
+            if len(due) == _RECORDS_AT_ONCE_MAX:
+                await self._write_all(queue, amqp, reader, due, this_round)
+                due = []
+            elif number % _SKIPPED_AT_ONCE_MAX == 0:
+                await asyncio.sleep(0)
+        await self._write_all(queue, amqp, reader, due, this_round)
+        self._tried_at = this_round.image.applied_index
+        if self.stuck:
+            self.stuck = {
+                offset: self.stuck[offset] for offset, _ in _records_of(spans) if offset in self.stuck
+            }
+        if oldest := next(iter(self.stuck.values()), None):
+            raise ShareError(ErrorCode.POLICY_VIOLATION, oldest.problem)
+
+    def _is_in_vain(self, offset: int, reason: str, this_round: LetterRound) -> bool:
+        """Whether a letter would stay stuck, provided that the metadata is the same as at its last attempt."""
+        state = self.stuck.get(offset)
+        return state is not None and state.reason == reason and state.waits_for <= this_round.failed.keys()
+
+    async def _write_all(
+        self,
+        queue: ShareQueue,
+        amqp: AmqpQueueRecord,
+        reader: BatchReader,
+        due: list[_Dead],
+        this_round: LetterRound,
+    ) -> None:
+        while due:
+            # Or a new leader could deliver a record that has a letter.
+            if error := await self._stored().wait():
+                raise ShareError(error, f"the group's coordinator answers {error.name}")
+            states, dead = await self._read(queue, reader, due)
+            await self._sending.run(self._send(queue, amqp, states, dead, this_round))
+            due = due[len(states) :]
+
+    async def _send(
+        self,
+        queue: ShareQueue,
+        amqp: AmqpQueueRecord,
+        states: dict[int, LetterState],
+        dead: list[DeadMessage],
+        this_round: LetterRound,
+    ) -> None:
+        await self._ports.dead_letter_exchange(amqp, dead, this_round)
+        self._finish(queue, states)
+
+    async def _read(
+        self, queue: ShareQueue, reader: BatchReader, due: list[_Dead]
+    ) -> tuple[dict[int, LetterState], list[DeadMessage]]:
+        """Return new states for as many of the first records as fit a batch, and those of them that need a letter."""
+        states: dict[int, LetterState] = {}
+        dead = []
+        room = _BYTES_AT_ONCE_MAX
+        for offset, reason in due:
+            state = states[offset] = LetterState(reason)
+            if (earlier := self.stuck.get(offset)) is not None:
+                state.written_to = earlier.written_to
+            if offset < self._partition.replica.offsets.log_start or not is_dead(queue, offset):
+                continue
+            try:
+                record = (await reader.records_at(offset))[0].get(offset)
+            except ShareError as failure:
+                if failure.error is not ErrorCode.CORRUPT_MESSAGE:
+                    raise
+                state.problem = failure.message or failure.error.name
+                await asyncio.sleep(0)  # each of its records reads the batch again
+                continue
+            if record is not None:
+                dead.append(DeadMessage(record, state))
+                room -= len(record.value or b"")
+                if room < 0:
+                    break
+        return states, dead
+
+    def _finish(self, queue: ShareQueue, states: dict[int, LetterState]) -> None:
+        """Finish the records whose letters are written, and note the others as stuck."""
+        done = []
+        for offset, state in states.items():
+            if state.problem and is_dead(queue, offset):
+                self.stuck[offset] = state
+                self.rest_s += _REST_S_PER_FAILURE
+            else:
+                self.stuck.pop(offset, None)
+                done.append(offset)
+        for first, end in ranges_of(sorted(done)):
+            for span in queue.open.isolate(first, end):
+                if span.state == ARCHIVING:  # else an operator has redriven it meanwhile
+                    queue.open.remove(span)
+
+
+def is_dead(queue: ShareQueue, offset: int) -> bool:
+    """Whether a record waits for its letter."""
+    spans = queue.open.overlapping(offset, offset + 1)
+    return bool(spans) and spans[0].state == ARCHIVING
+
+
+def _records_of(spans: list[tuple[int, int, str]]) -> Iterator[_Dead]:
+    for first, end, reason in spans:
+        for offset in range(first, end):
+            yield offset, reason

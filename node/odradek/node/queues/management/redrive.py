@@ -1,0 +1,275 @@
+"""Reads the dead letters of a share partition back from their topic, and makes their records ready again.
+
+A redrive opens the record's own offset in the one group. That and the new place of the remaining letters are stored in
+one write, so no letter is redriven twice.
+
+A consumer group on the dead-letter topic could not guarantee that, because its commit would be a second write.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_left, insort
+from collections.abc import AsyncIterator
+from copy import copy
+from typing import Final
+
+from odradek.common import slices
+from odradek.node.queues.leader.partition import SharePartition
+from odradek.node.queues.leader.reader import decode_batches
+from odradek.node.queues.letters.dead_letters import PREFIX, publish
+from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.state.progress import REMOVED_MAX, DeadLetterPlace
+from odradek.node.queues.state.queue import ShareQueue
+from odradek.node.requests.router import NoAnswerError, after
+from odradek.proto.kafka.compression import ZSTD
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import (
+    ManageSharePartitionRequest,
+    ManageSharePartitionResponse,
+)
+from odradek.proto.kafka.messages.fetch import FetchRequest
+from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
+from odradek.proto.kafka.record_batch import CODEC_MASK, Entry, Record, iter_headers
+from odradek.proto.queue_headers import DEFAULT_LANE
+
+_TIMEOUT_S: Final = 5.0
+_GLANCE_S: Final = 1.0
+_REDRIVE_MS: Final = 10_000
+"""How long a request that names no time redrives."""
+_LETTERS_AT_ONCE: Final = 500
+"""Also the most copies that the death of a leader can double."""
+_FETCH_BYTES: Final = 256 * 1024
+_EARLIEST: Final = -2
+_REFUSALS: Final = (ErrorCode.INVALID_RECORD, ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
+
+
+async def drop_deleted_letters(share: SharePartition, queue: ShareQueue) -> None:
+    """Count the letters that their topic no longer has as lost. If others write there too, that may come late."""
+    ports = share.ports
+    for place in list(queue.progress.letters):
+        topic, start = ports.image().topics_by_id.get(place.topic_id), place.end
+        if topic is not None:
+            request = ListOffsetsRequest(replica_id=-1)
+            asked = request.ListOffsetsPartition(partition_index=place.partition, timestamp=_EARLIEST)
+            request.topics = [request.ListOffsetsTopic(name=topic.name, partitions=[asked])]
+            try:
+                response = await ports.router.attempt(ports.router.own, request, after(_GLANCE_S))
+            except NoAnswerError:
+                continue
+            start = response.topics[0].partitions[0].offset
+        _advance(share, queue, place, start, 0)
+
+
+def _advance(
+    share: SharePartition, queue: ShareQueue, place: DeadLetterPlace, first: int, count: int
+) -> None:
+    """Note that `count` letters below `first` have left a place. Those that the rest of it cannot hold are lost."""
+    if first > place.first:
+        left, place.removed = place.count - count, place.removed[bisect_left(place.removed, first) :]
+        place.first, place.count = first, max(min(left, place.end - first - len(place.removed)), 0)
+        if (lost := left - place.count) > 0:
+            queue.progress.lost_open += lost
+            share.report_loss(lost, "dead letters")
+        queue.progress.letters = [one for one in queue.progress.letters if one.first < one.end]
+        queue.has_progressed = True
+
+
+async def read_letters(
+    share: SharePartition, place: DeadLetterPlace, end: int
+) -> AsyncIterator[tuple[list[tuple[int, Record]], int]]:
+    """Yield the partition's letters in a place below `end`, each after its record's offset, and how far they reach."""
+    ports, offset, series = share.ports, place.first, b"%d" % place.series
+    removed = set(place.removed)
+    while offset < end and (topic := ports.image().topics_by_id.get(place.topic_id)) is not None:
+        request = FetchRequest(replica_id=-1, max_wait_ms=500, min_bytes=1, max_bytes=_FETCH_BYTES)
+        asked = request.FetchPartition(
+            partition=place.partition, fetch_offset=offset, partition_max_bytes=_FETCH_BYTES
+        )
+        request.topics = [request.FetchTopic(topic=topic.name, partitions=[asked])]
+        response = await ports.router.send(ports.router.own, request, after(_TIMEOUT_S))
+        answer = response.responses[0].partitions[0]
+        batches = list(iter_headers(answer.records or b""))
+        if answer.error_code or not batches:
+            error = ErrorCode(answer.error_code or ErrorCode.OFFSET_NOT_AVAILABLE)
+            raise ShareError(error, f"{topic.name}-{place.partition} answers {error.name} at offset {offset}")
+        # A compressed letter can be a thousand times its size, so one is decoded at a time.
+        at, last = next((one for one in batches if one[1].attributes & CODEC_MASK == ZSTD), batches[-1])
+        letters = []
+        for letter in await slices.run(decode_batches(answer.records[: at + last.size])):
+            facts = dict(letter.headers)
+            number = facts.get(f"{PREFIX}offset") or b""
+            is_own = offset <= letter.offset < end and facts.get(f"{PREFIX}series") == series
+            if is_own and letter.offset not in removed and number.isdigit() and len(number) < 19:
+                letters.append((int(number), letter))
+        offset = min(last.last_offset + 1, end)
+        yield letters, offset
+
+
+class Redrive:
+    """Redrives the letters that exist at its start, as far as the request's limit and time and the queue's room go."""
+
+    def __init__(
+        self, share: SharePartition, queue: ShareQueue, request: ManageSharePartitionRequest
+    ) -> None:
+        self._share, self._queue, self._request = share, queue, request
+        self._response = ManageSharePartitionResponse()
+        self._deadline = after((request.time_ms or _REDRIVE_MS) / 1000)
+        self._stays: DeadLetterPlace | None = None
+
+    async def run(self) -> ManageSharePartitionResponse:
+        """Return how many letters were sent back, stay dead, and were not reached. Raises ShareError."""
+        response, known = self._response, self._queue.progress.letters
+        # Records may die again meanwhile, and their new letters are left for the next redrive.
+        places = [(one, one.end) for one in known if self._request.copies or not one.is_passed]
+        response.remaining = sum(place.count for place, _ in places)
+        response.gone = sum(place.count for place in known) - response.remaining
+        for place, end in places:
+            self._stays, holes = None, place.removed
+            async for letters, reached in read_letters(self._share, place, end):
+                while letters:
+                    if not (most := self._room()):
+                        return response
+                    step = asyncio.create_task(self._step(place, letters[:most], holes))
+                    try:
+                        count = await asyncio.shield(step)
+                    finally:  # also if the caller gives up: a copy whose letter stays would be published again
+                        await asyncio.wait([step])
+                    if not count:
+                        return response
+                    del letters[:count]
+                _advance(self._share, self._queue, place, reached, 0)
+        response.remaining = 0
+        return response
+
+    def _room(self) -> int:
+        """Return how many letters the next step may take."""
+        queue, limit, changed = self._queue, self._request.limit, self._response.changed
+        is_full = len(queue.open.spans) + len(queue.progress.letters) >= queue.settings.max_open
+        if is_full or self._share.queue is not queue or after(0) > self._deadline:
+            return 0
+        return min(limit - changed, _LETTERS_AT_ONCE) if limit > 0 else _LETTERS_AT_ONCE
+
+    async def _step(self, place: DeadLetterPlace, letters: list[tuple[int, Record]], holes: list[int]) -> int:
+        """Redrive the first letters of a place, and store that. Returns how many of them have left the place."""
+        share, queue, response, count, copied = self._share, self._queue, self._response, 0, 0
+        for offset, letter in letters:
+            if _is_lane_unknown(share, offset):
+                break
+            if self._request.copies and not copied:
+                copied = await _copy(share, letters[count:])
+            if copied or _reopen(share, queue, offset):
+                response.changed += 1
+                self._stays, copied = None, max(copied - 1, 0)
+            else:
+                response.gone += 1
+                self._stays = stays = _keep(queue, place, letter.offset, self._stays)
+                stays.removed = holes[bisect_left(holes, stays.first) : bisect_left(holes, stays.end)]
+            response.remaining, count = max(response.remaining - 1, 0), count + 1
+            _advance(share, queue, place, letter.offset + 1, 1)
+        share.serve_soon()
+        if error := await share.stored().wait():
+            raise ShareError(error)
+        return count
+
+
+async def remove_letter(
+    share: SharePartition, queue: ShareQueue, offset: int, *, redrives: bool, copies: bool
+) -> None:
+    """Redrive or drop the letter of the record at `offset`. Raises ShareError."""
+    place, letter, is_first = await _find_letter(share, queue, offset)
+    if not is_first and sum(len(one.removed) for one in queue.progress.letters) >= REMOVED_MAX:
+        message = (
+            f"{REMOVED_MAX} dead letters of its partition have left out of order: redrive or drop the oldest"
+        )
+        raise ShareError(ErrorCode.POLICY_VIOLATION, message)
+    if redrives and _is_lane_unknown(share, offset):
+        raise ShareError(ErrorCode.LEADER_NOT_AVAILABLE, "the new leader is catching up")
+    if redrives and len(queue.open.spans) >= queue.settings.max_open:
+        message = "the queue is at odradek.share.max.open.records: repeat this when workers have caught up"
+        raise ShareError(ErrorCode.POLICY_VIOLATION, message)
+    if redrives and not (
+        _reopen(share, queue, offset) or (copies and await _copy(share, [(offset, letter)]))
+    ):
+        advice = "its dead letter cannot replace it" if copies else "the option `copy` publishes it again"
+        raise ShareError(ErrorCode.OFFSET_OUT_OF_RANGE, f"the topic no longer has it, and {advice}")
+    if is_first:
+        _advance(share, queue, place, place.end if place.count == 1 else letter.offset + 1, 1)
+    else:
+        insort(place.removed, letter.offset)
+        place.count, queue.has_progressed = place.count - 1, True
+    share.serve_soon()
+
+
+async def _find_letter(
+    share: SharePartition, queue: ShareQueue, offset: int
+) -> tuple[DeadLetterPlace, Record, bool]:
+    """Return the place of a record's letter, the letter, and whether it is the first there. Raises ShareError."""
+    for place in list(queue.progress.letters):
+        is_first = True
+        async for letters, _ in read_letters(share, place, place.end):
+            for its_offset, letter in letters:
+                if its_offset == offset:
+                    return place, letter, is_first
+                is_first = False
+    message = "the queue has no dead letter of it: it is not dead, or was redriven or dropped"
+    if any(span.reason for span in queue.open.overlapping(offset, offset + 1)):
+        message = "its dead letter is not written yet"
+    raise ShareError(ErrorCode.RESOURCE_NOT_FOUND, message)
+
+
+def _keep(
+    queue: ShareQueue, place: DeadLetterPlace, offset: int, last: DeadLetterPlace | None
+) -> DeadLetterPlace:
+    """Note a letter that stays behind a redrive. `last` is the place of the letter before, if that stays too."""
+    if last is None:
+        last = copy(place)
+        last.first, last.count, last.is_passed, last.deaths = offset, 0, True, []
+        queue.progress.letters.append(last)
+    last.end, last.count = offset + 1, last.count + 1
+    return last
+
+
+def _is_lane_unknown(share: SharePartition, offset: int) -> bool:
+    """Whether the log has a record that its index has not reached, as on a new leader."""
+    offsets, index = share.partition.replica.offsets, share.partition.log.queue
+    return index is not None and max(index.end_offset, offsets.log_start) <= offset < offsets.log_end
+
+
+def _reopen(share: SharePartition, queue: ShareQueue, offset: int) -> bool:
+    """Make a record ready again, unless it is open or, after a reset, not taken. False if the log no longer has it."""
+    offsets, index = share.partition.replica.offsets, share.partition.log.queue
+    if offset < offsets.log_start:
+        return False
+    lane = DEFAULT_LANE if index is None else index.lane_at(offset)
+    is_swept = index is not None and any(
+        offset < end and index.expired(offset, offset + 1, time_ms) for end, time_ms in queue.skipped.sweeps
+    )
+    if (is_swept or offset < queue.cursors[lane].offset) and not queue.open.overlapping(offset, offset + 1):
+        queue.reopen(offset, lane)
+    return True
+
+
+async def _copy(share: SharePartition, letters: list[tuple[int, Record]]) -> int:
+    """Publish the records of the first letters again, in one batch, and return how many. Raises ShareError.
+
+    It stops at a record that the log still has, that its letter lacks, or that the topic refuses."""
+    topic = share.ports.image().topics_by_id.get(share.partition.topic_id)
+    entries: list[Entry] = []
+    for offset, letter in letters:
+        if offset >= share.partition.replica.offsets.log_start or f"{PREFIX}omitted" in dict(letter.headers):
+            break
+        headers = [one for one in letter.headers if not one[0].startswith(PREFIX)]
+        if letter.key is None and letter.value is None and not headers:
+            break
+        entries.append((share.ports.wall_ms(), letter.key, letter.value, headers))
+    while entries and topic is not None:
+        try:
+            await publish(share.ports, topic, share.partition.index, entries)
+        except ShareError as failure:
+            if failure.error not in _REFUSALS:
+                raise
+            del entries[len(entries) // 2 :]
+        else:
+            return len(entries)
+    return 0

@@ -1,0 +1,86 @@
+"""Fits a share partition's state from a backup to the logs of the cluster that it is restored to. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from copy import copy
+from random import Random
+
+from odradek.node.metadata.image import TopicImage
+from odradek.node.queues.state.progress import CANCELLED_BASE, REMOVED_MAX, ShareProgress
+from odradek.node.queues.state.queue import ShareQueue
+from odradek.node.queues.state.settings import ShareSettings
+from odradek.proto.kafka.codec import DecodeError, decode
+from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate, ShareUpdateKind
+
+
+def progress_of(state: SharePartitionUpdate) -> ShareProgress:
+    """Decode a state's progress. Raises DecodeError."""
+    return decode(ShareProgress, 0, state.progress) if state.progress else ShareProgress()
+
+
+def restored_state(
+    state: SharePartitionUpdate,
+    topic: TopicImage,
+    end_offsets: Mapping[tuple[str, int], int],
+    letter_topics: Sequence[TopicImage | None],
+    omitted_letters: Mapping[int, Iterable[int]],
+    settings: ShareSettings,
+) -> SharePartitionUpdate:
+    """Return the PUT for a state, whose topics have new ids and whose log may end earlier. Raises DecodeError.
+
+    `letter_topics` has the topic of each place of dead letters, and `omitted_letters` the offsets of the letters that
+    are not restored, by series."""
+    end_offset = end_offsets[topic.name, state.partition]
+    new = SharePartitionUpdate(
+        kind=ShareUpdateKind.PUT,
+        topic_id=topic.topic_id,
+        partition=state.partition,
+        partition_count=state.partition_count,
+        start_offset=min(state.start_offset, end_offset),
+        is_reset=state.is_reset,
+    )
+    if not state.progress:
+        return new
+    progress = progress_of(state)
+    # The log may have letters that the state does not count yet, and the next ones must not share their series.
+    progress.leader_epoch, progress.series, progress.has_streams = -1, 0, False
+    for place, letter_topic in zip(progress.letters, letter_topics):
+        omitted = {one for one in omitted_letters.get(place.series, ()) if place.first <= one < place.end}
+        omitted.difference_update(place.removed)
+        place.count -= len(omitted)
+        if letter_topic is not None:  # else the partition's leader counts the letters as lost
+            place.topic_id = letter_topic.topic_id
+            place.end = min(place.end, end_offsets.get((letter_topic.name, place.partition), place.end))
+        # A dead-letter topic that was not restored still has the omitted letters.
+        holes = (*place.removed, *sorted(omitted)[:REMOVED_MAX])
+        place.removed = sorted(one for one in holes if one < place.end)
+    progress.letters = [place for place in progress.letters if place.count > 0]
+    queue = ShareQueue(topic.name, progress, settings, Random(0))
+    pages = {one.first - CANCELLED_BASE: one.due_ms for one in state.ranges if one.first >= CANCELLED_BASE}
+    queue.skipped.cancelled, queue.skipped.changed_pages = pages, set(pages)
+    queue.truncate(end_offset)
+    for stored in state.ranges:
+        if stored.holder:
+            queue.doubt(stored.lane, min(stored.end, end_offset))
+    written = SharePartitionUpdate()
+    queue.take_update(written)
+    new.progress = written.progress
+    for stored in state.ranges:
+        if stored.first < end_offset:
+            new.ranges.append(kept := copy(stored))
+            kept.end, kept.holder = min(kept.end, end_offset), ""
+    new.ranges += written.ranges
+    return new
+
+
+def taken_end(state: SharePartitionUpdate | None) -> int:
+    """Return the offset after the last record that a group has taken."""
+    if state is None:
+        return 0
+    offsets = [0, state.start_offset]
+    with suppress(DecodeError):
+        progress = progress_of(state)
+        offsets += [progress.first_offset, *progress.cursors[1::4]]
+    return max(offsets)

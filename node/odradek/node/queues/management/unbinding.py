@@ -1,0 +1,64 @@
+"""Counts and drops the waiting records of a share partition that new bindings do not match.
+
+Cursors pass such records by themselves. But a leader takes records ahead of its workers, and these are dropped here. A
+record that was delivered or redriven stays, whatever the bindings.
+"""
+
+from __future__ import annotations
+
+from odradek.common.slices import Steps
+from odradek.node.queues.leader.sweeping import selection_of
+from odradek.node.queues.state.open_records import BACKING_OFF, READY, Span
+from odradek.node.queues.state.queue import LogMoment, ShareQueue
+from odradek.proto.routes import Bindings
+from odradek.storage.queue.marks import LIVE
+
+
+def count_changes(queue: ShareQueue, log: LogMoment, bindings: Bindings) -> Steps[tuple[int, int]]:
+    """Return how many records the queue would drop and gain with these bindings. Raises DiskError."""
+    if log.queue_index is None:
+        return 0, 0
+    now = selection_of(queue)._replace(cursors=dict(queue.cursors))
+    taken = len((yield from _taken_ahead(queue, log, bindings)))
+    # What only one set of bindings matches is what either matches, less what the other matches.
+    either, counts = now.bindings and Bindings(now.bindings.patterns | bindings.patterns), {}
+    for matching in dict.fromkeys((either, bindings, now.bindings)):
+        backlog = yield from log.queue_index.backlog(
+            now._replace(bindings=matching), log.end_offset, log.wall_ms
+        )
+        counts[matching] = backlog.ready + backlog.delayed
+    return taken + counts[either] - counts[bindings], counts[either] - counts[now.bindings]
+
+
+def drop_unbound(queue: ShareQueue, log: LogMoment) -> Steps[None]:
+    """Finish the records that were taken ahead, and that the queue's bindings do not match. Raises DiskError."""
+    if (bindings := queue.settings.bindings.get(queue.topic)) is None:
+        return
+    for offset in (yield from _taken_ahead(queue, log, bindings)):
+        if any(map(_is_undelivered, queue.open.overlapping(offset, offset + 1))):
+            queue.finish(offset, offset + 1)
+        yield
+
+
+def _is_undelivered(span: Span) -> bool:
+    return span.state in (READY, BACKING_OFF) and not (span.deliveries or span.is_redriven)
+
+
+def _taken_ahead(queue: ShareQueue, log: LogMoment, bindings: Bindings) -> Steps[list[int]]:
+    """Return the offsets of the open, undelivered records that do not match."""
+    unmatched: list[int] = []
+    index, matching = (
+        log.queue_index,
+        selection_of(queue)._replace(cursors={}, first_offset=0, bindings=bindings),
+    )
+    every = matching._replace(bindings=None)
+    for first, end in [(span.first, span.end) for span in queue.open.spans if _is_undelivered(span)]:
+        while index is not None and first < end:
+            found = yield from index.untaken(lambda: every, first, end, log.wall_ms, LIVE)
+            kept = yield from index.untaken(lambda: matching, first, end, log.wall_ms, LIVE)
+            if found is None or kept is None or found[0] != kept[0]:  # the index is being rebuilt
+                break
+            unmatched += sorted(set().union(*found[1].values()).difference(*kept[1].values()))
+            first = found[0]
+            yield
+    return unmatched

@@ -1,0 +1,4 @@
+"""Stores published messages in their queues.
+
+Start at `writer`.
+"""

@@ -1,0 +1,129 @@
+"""Holds the queues of a node: what the protocols call to declare, publish, subscribe and settle."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Coroutine
+from itertools import count
+from typing import Any, Final
+
+from odradek.node.cluster.data_format import DataFormatUpgrade
+from odradek.node.controller.controller import Controller
+from odradek.node.gateway.call import CallPorts
+from odradek.node.metadata.amqp_clients import client_id_of, is_gone
+from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+from odradek.node.metadata.delta import MetadataDelta
+from odradek.node.metadata.image import MetadataImage
+from odradek.node.queues.catalog.catalog import QueueCatalog
+from odradek.node.queues.consuming.membership import ShareMember
+from odradek.node.queues.consuming.subscription import QueueSubscription
+from odradek.node.queues.leader.service import ShareService
+from odradek.node.queues.publishing.writer import MessageWriter
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import after
+
+_STOP_S: Final = 3.0
+
+log = logging.getLogger(__name__)
+
+
+class QueueService:
+    """Handlers get it as `node.queues`."""
+
+    def __init__(
+        self,
+        ports: CallPorts,
+        controller: Controller,
+        shares: ShareService,
+        broker_epoch: Callable[[], int],
+        data_format: DataFormatUpgrade,
+    ) -> None:
+        self.ports = ports
+        self.shares = shares
+        self.catalog = QueueCatalog(ports, controller.node_id, data_format)
+        producer_name = f"amqp-{controller.node_id}-{shares.ports.random.getrandbits(64):x}"
+        self.writer = MessageWriter(ports, producer_name)
+        self.subscriptions: dict[tuple[str, ...], QueueSubscription] = {}
+        self._controller = controller
+        self._memory = shares.memory
+        self._broker_epoch = broker_epoch
+        self._numbers = count(1)
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._is_stopped = False
+
+    def new_id(self) -> str:
+        return client_id_of(self._controller.node_id, self._broker_epoch(), next(self._numbers))
+
+    def new_member(self, context: RequestContext, group_id: str, topics: list[str]) -> ShareMember:
+        return ShareMember(self.ports.router, context, group_id, self.new_id(), 1, topics, lambda: None)
+
+    def subscription(self, queue: AmqpQueueRecord, topics: list[str]) -> QueueSubscription:
+        """Return this node's subscription of a queue. Add a consumer to it before the next pause."""
+        if (found := self.subscriptions.get(key := (queue.key, *topics))) is None:
+            member = self.new_member(self.ports.router.own, queue.group, topics)
+            found = self.subscriptions[key] = QueueSubscription(
+                queue, self.catalog.topic_id(queue), member, self._controller, self._memory, self._end
+            )
+        return found
+
+    def _end(self, subscription: QueueSubscription) -> None:
+        del self.subscriptions[subscription.queue.key, *subscription.member.topics]
+        subscription.end()
+        self.spawn(subscription.close_sessions())
+
+    async def caught_up(self, queue: AmqpQueueRecord) -> None:
+        """Wait until a queue has what this node's clients have published and requeued so far."""
+        await self.writer.drained(queue.topic)
+        keys = (
+            [key for key in self.subscriptions if key[0] == queue.key]
+            if queue.target_group
+            else [(queue.key,) * 2]
+        )
+        for subscription in filter(None, map(self.subscriptions.get, keys)):
+            await subscription.settled(with_accepts=False)
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Run work that a stopping node waits for."""
+        self._tasks.add(task := asyncio.create_task(work))
+        task.add_done_callback(self._on_done)
+        if self._is_stopped:
+            task.cancel()
+        return task
+
+    def _on_done(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if not task.cancelled() and (bug := task.exception()) is not None:
+            log.error("bug: work for a queue's client has failed", exc_info=bug)
+
+    def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        if delta.changed_brokers or delta.changed_topics or image.amqp_queues is not delta.before.amqp_queues:
+            self._follow_queues(delta, image)
+
+    def _follow_queues(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        changed = {one.name for one in (*delta.changed_topics.values(), *delta.deleted_topics.values())}
+        for one in list(self.subscriptions.values()):
+            queue, is_changed = one.queue, not changed.isdisjoint(one.member.topics)
+            if not (is_changed or queue.target_group or delta.changed_brokers):
+                continue
+            if not self.catalog.exists(queue, one.topic_id) or is_gone(image, one.member.member_id):
+                self._end(one)
+            elif is_changed:
+                one.follow_leaders()
+
+    async def drain(self) -> None:
+        """End the subscriptions, and give the last writes and the return of their messages some time."""
+        deadline = after(_STOP_S)
+        while (self._tasks or self.subscriptions) and (left_s := deadline - after(0)) > 0:
+            if self._tasks:
+                await asyncio.wait(self._tasks, timeout=left_s)
+            for one in list(self.subscriptions.values()):
+                self._end(one)
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        for one in list(self.subscriptions.values()):
+            self._end(one)
+        for task in self._tasks:
+            task.cancel()
+        self.writer.stop()

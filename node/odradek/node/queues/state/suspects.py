@@ -1,0 +1,25 @@
+"""Defines how a message that kills its worker is told from the messages that the worker held with it.
+
+All that a member holds when it ends are *suspects*. The last delivery of a suspect is its *trial*, and a worker has one
+trial at a time, beside other messages. If it ends again while it holds several, nobody knows which one is to blame. So
+a queue does not count that delivery, and repeats it as a *retrial*, for which `queues/consuming/trials` clears the
+worker.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+HARMLESS, SUSPECT, TRIAL, RETRIAL, FURTHER_RETRIAL = range(5)
+"""The *risk* of a delivery."""
+TAKES_ALL, NO_RETRIALS, NO_TRIALS, NO_SUSPECTS = range(4)
+"""The *caution* of a fetch."""
+RISK_MAX: Final = {TAKES_ALL: FURTHER_RETRIAL, NO_RETRIALS: TRIAL, NO_TRIALS: SUSPECT, NO_SUSPECTS: HARMLESS}
+RETRIALS_MAX: Final = 3
+
+
+def risk_of(suspicion: int, *, is_last: bool) -> int:
+    """Return the risk of a delivery. `suspicion` is 1 for a suspect, and one more for each retrial."""
+    if not suspicion:
+        return HARMLESS
+    return min(SUSPECT + suspicion, FURTHER_RETRIAL) if is_last else SUSPECT

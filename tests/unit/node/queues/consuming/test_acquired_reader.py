@@ -1,0 +1,44 @@
+"""The reader gives each acquired offset once, as a record or a gap, and no other record."""
+
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from odradek.common.slices import finish
+from odradek.node.queues.consuming.reading import AcquiredReader
+from odradek.proto.kafka.messages.share import ShareFetchResponse
+from odradek.proto.kafka.record_batch import build_batch
+from odradek.proto.kafka.records import Record
+from odradek.v1.queue_service_pb2 import Delivery
+
+offsets = st.sets(st.integers(0, 24))
+
+
+@settings(max_examples=150)
+@given(offsets, offsets, offsets, st.sampled_from([0, 25, 10_000]))
+def test_acquired_offsets_come_as_runs_of_records_and_gaps(missing, batch_starts, free, room):
+    batches, ranges = [[]], []
+    for offset in range(25):
+        if offset in batch_starts:
+            batches.append([])
+        if offset not in missing:
+            batches[-1].append(Record(offset, 0, None, b"%d" % offset, ()))
+        if offset not in free and ranges and ranges[-1].last_offset == offset - 1 and offset % 9:
+            ranges[-1].last_offset = offset
+        elif offset not in free:
+            ranges.append(
+                ShareFetchResponse.AcquiredRecords(first_offset=offset, last_offset=offset, delivery_count=3)
+            )
+    records = b"".join(build_batch(one) for one in batches if one)
+    reader, found = (
+        AcquiredReader(ShareFetchResponse.PartitionData(records=records, acquired_records=ranges)),
+        [],
+    )
+    while not reader.is_done:
+        run = finish(reader.read(room, needs_one=False)) or finish(reader.read(room, needs_one=True))
+        data = b"".join(run.pieces)
+        values = [one.value for one in Delivery.FromString(data).records] or [None] * run.length
+        assert (
+            run.delivery_count == 3 and len(values) == run.length and (len(data) <= room or run.length == 1)
+        )
+        found += enumerate(values, run.first_offset)
+    assert found == [(one, None if one in missing else b"%d" % one) for one in range(25) if one not in free]

@@ -1,0 +1,67 @@
+"""Which records count as possibly delivered, also in a state that release 0.4.0 has written."""
+
+from random import Random
+
+from odradek.node.queues.state import claims
+from odradek.node.queues.state.open_records import UNCLAIMED, Span
+from odradek.node.queues.state.progress import ShareProgress
+from odradek.node.queues.state.queue import LogMoment, ShareQueue
+from odradek.node.queues.state.settings import ShareSettings
+from odradek.node.queues.state.unsure import UnsureRecords
+from odradek.proto.kafka.codec import decode, encode_to_bytes
+from odradek.storage.queue.lanes import Cursor
+from odradek.storage.queue.skipped import Skipped
+
+OF_0_4_0 = bytes.fromhex(
+    "000000000000000001ffffffff000000000000000000000000000000000000000000000000000000"
+    "000000000000000000000000000000000000000000010207010108080000000000000046"
+)
+"""A progress with `has_streams`, and with an `unsure_end` of 70."""
+SETTINGS = ShareSettings(30_000, 5, 100, 100, 0, 0, "earliest", False, True, "", False, {}, True)
+
+
+def is_unsure(progress, lane, offset):
+    stored = decode(ShareProgress, 0, encode_to_bytes(progress, 0))
+    return offset < UnsureRecords(stored, Skipped()).end_among([Span(offset, offset + 1, lane)], None)
+
+
+def test_each_lane_has_its_own_end_and_release_0_4_0_gets_the_highest():
+    progress = ShareProgress()
+    unsure = UnsureRecords(progress, Skipped())
+    for lane, end in (1, 10), (2, 500), (1, 5):
+        unsure.add(lane, Cursor(end))
+    asked = (1, 9), (1, 10), (2, 499), (3, 0)
+    assert [is_unsure(progress, *one) for one in asked] == [True, False, True, False]
+    assert progress.unsure_end == 500
+    unsure.forget_below(500)
+    assert (progress.unsure, progress.unsure_end) == ([], 0)
+
+
+def test_a_state_of_release_0_4_0_holds_for_all_lanes():
+    progress = decode(ShareProgress, 0, OF_0_4_0)
+    unsure = UnsureRecords(progress, Skipped())
+    unsure.add(1, Cursor(10))
+    assert [is_unsure(progress, 7, offset) for offset in (69, 70)] == [True, False]
+    unsure.add_unstored(log_end=900)
+    assert [is_unsure(progress, 7, offset) for offset in (899, 900)] == [True, False]
+
+
+def locked_queue():
+    """Return a queue of ten records, of which a member holds three."""
+    queue = ShareQueue("jobs", ShareProgress(), SETTINGS, Random(0))
+    (span,) = queue.acquire("member", 3, LogMoment(0, 10, None, 0, 0))
+    return queue, span
+
+
+def test_a_lock_that_nobody_claims_leaves_its_records_unsure_and_uses_no_attempt():
+    queue, span = locked_queue()
+    span.lease = UNCLAIMED
+    assert queue.expire_locks(LogMoment(0, 10, None, 0, SETTINGS.lock_ms))
+    assert span.deliveries == 0
+    assert [is_unsure(queue.progress, span.lane, offset) for offset in (2, 3)] == [True, False]
+
+
+def test_the_records_of_a_kafka_client_are_unsure_after_a_handover():
+    queue, span = locked_queue()
+    claims.store_all_locks(queue)
+    assert [is_unsure(queue.progress, span.lane, offset) for offset in (2, 3)] == [True, False]
