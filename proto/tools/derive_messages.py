@@ -42,6 +42,7 @@ OWN_APIS = {
     10015: "CloseConnections",
     10016: "AppendRestored",
     10017: "RevokeTasks",
+    10018: "WatchQueues",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 

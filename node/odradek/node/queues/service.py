@@ -18,7 +18,9 @@ from odradek.node.metadata.image import MetadataImage
 from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.consuming.membership import ShareMember
 from odradek.node.queues.consuming.subscription import QueueSubscription
+from odradek.node.queues.consuming.watches import Watches
 from odradek.node.queues.leader.service import ShareService
+from odradek.node.queues.leader.watch import WatchSessions
 from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
@@ -45,6 +47,8 @@ class QueueService:
         producer_name = f"amqp-{controller.node_id}-{shares.ports.random.getrandbits(64):x}"
         self.writer = MessageWriter(ports, producer_name)
         self.subscriptions: dict[tuple[str, ...], QueueSubscription] = {}
+        self.watches = Watches(controller.node_id, shares)
+        self.watch_sessions = WatchSessions(shares)
         self._controller = controller
         self._memory = shares.memory
         self._broker_epoch = broker_epoch
@@ -97,6 +101,8 @@ class QueueService:
             log.error("bug: work for a queue's client has failed", exc_info=bug)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        self.watches.on_image(delta)
+        self.watch_sessions.on_image(delta)
         if delta.changed_brokers or delta.changed_topics or image.amqp_queues is not delta.before.amqp_queues:
             self._follow_queues(delta, image)
 
@@ -127,3 +133,5 @@ class QueueService:
         for task in self._tasks:
             task.cancel()
         self.writer.stop()
+        self.watches.stop()
+        self.watch_sessions.stop()

@@ -178,6 +178,7 @@ TABLE: Final = (
     Api(Key.APPEND_RESTORED, 0, 0, backup.append_restored, LEADER, CLUSTER, Op.CLUSTER_ACTION, by.managed_partition),
     Api(Key.CHANGE_AMQP, 0, 0, amqp.change, CONTROLLER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.AWAIT_METADATA, 0, 0, amqp.await_metadata, BROKER, CLUSTER, Op.CLUSTER_ACTION),
+    Api(Key.WATCH_QUEUES, 0, 0, share_fetch.watch_queues, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.REVOKE_TASKS, 0, 0, amqp.revoke_tasks, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.CLOSE_CONNECTIONS, 0, 0, users.close_connections, BROKER, CLUSTER, Op.CLUSTER_ACTION),
 )

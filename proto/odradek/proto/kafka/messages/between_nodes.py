@@ -606,6 +606,41 @@ class RevokeTasksResponse(Message, key=10017, versions="0", flexible="0+"):
     error_code: int = int16("0+")
 
 
+class WatchQueuesRequest(Message, key=10018, versions="0", flexible="0+"):
+    """Sets and cancels a node's watches at a leader, or polls for those that have woken (`queues/consuming/watches`).
+
+    From level 18 of `odradek.data.version` on."""
+
+    class WatchedPartition(Struct):
+        topic_id: bytes = uuid("0+")
+        index: int = int32("0+")
+
+    class AddedWatch(Struct):
+        watch_id: int = int64("0+")
+        group_id: str = string("0+")
+        member_id: str = string("0+")
+        caution: int = int8("0+")
+        partitions: list[WatchQueuesRequest.WatchedPartition] = array("WatchedPartition", "0+")
+
+    node_id: int = int32("0+")
+    session_id: int = int64("0+")
+    opens_session: bool = boolean("0+")
+    """The session is new, and replaces the node's last one."""
+    is_poll: bool = boolean("0+")
+    """The request changes nothing, and waits for a watch to wake."""
+    added: list[AddedWatch] = array("AddedWatch", "0+")
+    cancelled: list[int] = array(int64, "0+")
+
+
+class WatchQueuesResponse(Message, key=10018, versions="0", flexible="0+"):
+    class WokenWatch(Struct):
+        watch_id: int = int64("0+")
+        error_code: int = int16("0+")
+
+    error_code: int = int16("0+")
+    woken: list[WokenWatch] = array("WokenWatch", "0+")
+
+
 class AppendRestoredRequest(Message, key=10016, versions="0", flexible="0+"):
     """Asks a partition's leader to append the batches of a backup. Not for a node before 0.5.0."""
 

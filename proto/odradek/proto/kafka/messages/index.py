@@ -118,6 +118,7 @@ class ApiKey(IntEnum):
     CLOSE_CONNECTIONS = 10015
     APPEND_RESTORED = 10016
     REVOKE_TASKS = 10017
+    WATCH_QUEUES = 10018
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -231,4 +232,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10015: ("CloseConnections", "between_nodes", 0, 0, 0, False),
     10016: ("AppendRestored", "between_nodes", 0, 0, 0, False),
     10017: ("RevokeTasks", "between_nodes", 0, 0, 0, False),
+    10018: ("WatchQueues", "between_nodes", 0, 0, 0, False),
 }

@@ -1,4 +1,4 @@
-"""Handles ShareFetch and ShareAcknowledge, and the two requests that nodes send for share partitions.
+"""Handles ShareFetch and ShareAcknowledge, and the requests that nodes send for share partitions.
 
 `queues/leader/fetch` has the rules. Version 2 adds renewal (KIP-1222) and the acquire mode `record_limit` (KIP-1206).
 """
@@ -32,6 +32,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionResponse,
     ShareAction,
     UpdateShareStateRequest,
+    WatchQueuesRequest,
 )
 from odradek.proto.kafka.messages.share import (
     ShareAcknowledgeRequest,
@@ -202,6 +203,10 @@ def _acknowledged(index: int, remark: ShareRemark) -> ShareAcknowledgeResponse.P
 
 def update_state(node: Node, context: RequestContext, request: UpdateShareStateRequest, version: int) -> Any:
     return update_share_state(node.coordinators.shard(request.group_id), request)
+
+
+def watch_queues(node: Node, context: RequestContext, request: WatchQueuesRequest, version: int) -> Any:
+    return node.queues.watch_sessions.serve(request)
 
 
 async def manage_partition(
