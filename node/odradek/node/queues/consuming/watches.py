@@ -28,7 +28,7 @@ from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.membership import ShareMember
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.service import ShareService
-from odradek.node.queues.leader.watch import POLL_MS, LeaderWatch
+from odradek.node.queues.leader.watch import POLL_MS, PartitionsWatch
 from odradek.node.queues.state.suspects import TAKES_ALL
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.proto.kafka.errors import ErrorCode
@@ -127,7 +127,7 @@ class Watches:
         return watch
 
     def _set_locally(self, watch: Watch) -> None:
-        local = LeaderWatch(self._shares, watch.member.member_id, watch.caution, watch.wake)
+        local = PartitionsWatch(self._shares, watch.member.member_id, watch.caution, watch.wake)
         watch.withdraw = local.cancel
         begin(local.start(watch.member.group_id, watch.partitions), _UNPAUSED_STEPS)
 

@@ -31,7 +31,7 @@ _WOKEN_MAX: Final = 500
 _UNPAUSED_STEPS: Final = 32
 
 
-class LeaderWatch:
+class PartitionsWatch:
     """Calls `on_wake` once, when one of some share partitions may have a record for a member, or has failed."""
 
     __slots__ = ("_member_id", "_on_wake", "_risk_max", "_shares", "_watched")
@@ -93,7 +93,7 @@ class WatchSession:
         self.is_open = True
         self._shares = shares
         self._loop = asyncio.get_running_loop()
-        self._watches: dict[int, LeaderWatch] = {}
+        self._watches: dict[int, PartitionsWatch] = {}
         self._woken: dict[int, ErrorCode] = {}
         """The watches that no response has reported yet."""
         self._poll: Deferred[WatchQueuesResponse] | None = None
@@ -110,7 +110,7 @@ class WatchSession:
                 break
             self._cancel(added.watch_id)
             on_wake = partial(self._on_wake, added.watch_id)
-            watch = LeaderWatch(self._shares, added.member_id, added.caution, on_wake)
+            watch = PartitionsWatch(self._shares, added.member_id, added.caution, on_wake)
             self._watches[added.watch_id] = watch
             yield from watch.start(added.group_id, ((one.topic_id, one.index) for one in added.partitions))
             yield
