@@ -43,6 +43,7 @@ OWN_APIS = {
     10016: "AppendRestored",
     10017: "RevokeTasks",
     10018: "WatchQueues",
+    10019: "ShareRoster",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 

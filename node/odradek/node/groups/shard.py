@@ -73,10 +73,11 @@ from odradek.node.groups.share.protocol import ShareProtocol
 from odradek.node.groups.stored import StoredGroup, StoredGroups, TopicOffsets, group_record, load_group
 from odradek.node.groups.streams.group import StreamsGroup
 from odradek.node.groups.streams.protocol import StreamsProtocol
-from odradek.node.groups.table import EXPIRY, GroupTable
+from odradek.node.groups.table import EXPIRY, ROSTER, GroupTable
 from odradek.node.metadata import guards
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import ShareRosterRequest, ShareRosterResponse
 
 _EXAMINED_TOPICS_MAX: Final = 100
 _PREFIX_MAX: Final = 8000
@@ -210,6 +211,9 @@ class GroupShard(Machine):
             (self._jobs if self._jobs else self._cleanup).step(now, out)
             return out
         kind, group_id, member_id = key
+        if kind == ROSTER:
+            self._shares.rosters.end(member_id, now)
+            return out
         group = self.groups.get(group_id)
         if group is None:
             return out
@@ -277,6 +281,15 @@ class GroupShard(Machine):
         self, command: GroupHeartbeat, token: Token, now: MachineContext
     ) -> Steps[Result[HeartbeatResult]]:
         return self._shares.heartbeat(command, token, now)
+
+    def share_roster(
+        self, request: ShareRosterRequest, token: Token, now: MachineContext
+    ) -> Result[ShareRosterResponse]:
+        return self._shares.roster(request, token, now)
+
+    def on_share_topics(self, group_id: str) -> None:
+        """Note that a share group has state in other topics than before, which its gRPC workers follow."""
+        self._shares.rosters.on_group_changed(group_id)
 
     def create_share_group(self, group_id: str, now: MachineContext, out: Result[object]) -> None:
         """Add the records of an empty share group to another command's result, unless the id is in use."""
@@ -366,6 +379,8 @@ class GroupShard(Machine):
         if _changes_partitions(delta) or delta.restored_topics or now.image.acls is not delta.before.acls:
             for protocol in self._consumers, self._shares, self._streams:
                 protocol.topics_index = now.image.applied_index
+            for topic in _resized_topics(delta):
+                self._shares.rosters.on_topic_changed(topic)
         out = self.on_topics_deleted(delta.deleted_ids, now) if delta.deleted_topics else Result()
         self._running.resume(delta.restored_topics, now, out)
         return out
@@ -442,6 +457,16 @@ def _changes_partitions(delta: MetadataDelta) -> bool:
     return any(
         len(one.partitions) != len(before[key].partitions) for key, one in delta.changed_topics.items()
     )
+
+
+def _resized_topics(delta: MetadataDelta) -> Iterator[str]:
+    """Yield the names of the topics in which a group may have other partitions to assign than before."""
+    yield from sorted(delta.restored_topics)
+    yield from delta.deleted_ids
+    for topic_id, topic in delta.changed_topics.items():
+        before = delta.before.topics_by_id.get(topic_id)
+        if before is None or len(before.partitions) != len(topic.partitions):
+            yield topic.name
 
 
 def _emptied(groups: GroupTable) -> Steps[None]:

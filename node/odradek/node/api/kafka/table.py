@@ -170,6 +170,7 @@ TABLE: Final = (
     Api(Key.UPDATE_SHARE_STATE, 0, 0, share_fetch.update_state, COORDINATOR, CLUSTER, Op.CLUSTER_ACTION, by.group_id),
     Api(Key.MANAGE_SHARE_PARTITION, 0, 0, share_fetch.manage_partition, LEADER, CLUSTER, Op.CLUSTER_ACTION,
         by.managed_partition, once=True),
+    Api(Key.SHARE_ROSTER, 0, 0, share_groups.roster, COORDINATOR, CLUSTER, Op.CLUSTER_ACTION, by.shard),
     Api(Key.REPORT_OFFSETS, 0, 0, offset_report.report_offsets, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.REPORT_TRAFFIC, 0, 0, cluster.report_traffic, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.EXPORT_SHARD, 0, 0, backup.export_shard, COORDINATOR, CLUSTER, Op.CLUSTER_ACTION, by.shard),

@@ -1,4 +1,4 @@
-"""Answers ShareGroupHeartbeat: the parts of `modern/protocol` that are particular to share groups.
+"""Answers ShareGroupHeartbeat and ShareRoster: the parts of `modern/protocol` that are particular to share groups.
 
 A join also decides between AMQP consumers that exclude each other: the first is admitted, and a refused one changes
 nothing. A member's id says whether it is exclusive, so the members' records are all that must be stored.
@@ -6,6 +6,10 @@ nothing. A member's id says whether it is exclusive, so the members' records are
 
 from __future__ import annotations
 
+from functools import cached_property
+from typing import Final
+
+from odradek.common.slices import finish
 from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.groups.commands import GroupHeartbeat, HeartbeatResult
 from odradek.node.groups.consumer.protocol import SubscribingProtocol
@@ -13,14 +17,22 @@ from odradek.node.groups.group import GroupError
 from odradek.node.groups.history import RebalanceCause
 from odradek.node.groups.modern.group import JOINING, MemberAssignment, ModernMember
 from odradek.node.groups.share.group import ShareGroup
+from odradek.node.groups.share.rosters import KnownRosters
 from odradek.node.metadata.amqp_clients import is_amqp, is_gone, rivals_of
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import ShareRosterRequest, ShareRosterResponse
+
+_NO_EPOCH: Final = -1
 
 
 class ShareProtocol(SubscribingProtocol[ShareGroup]):
     """Serves the share groups of a coordinator shard."""
 
     GROUP = ShareGroup
+
+    @cached_property
+    def rosters(self) -> KnownRosters:
+        return KnownRosters(self._config, self._groups)
 
     def create(self, group_id: str, now: MachineContext, out: Result[object]) -> None:
         """Add a group without members, unless the id is in use."""
@@ -64,3 +76,49 @@ class ShareProtocol(SubscribingProtocol[ShareGroup]):
         if command.epoch != before.epoch:  # it has missed the response with its assignment
             return HeartbeatResult(assigned=member.current.assigned)
         return super()._response(group, member, before, command, now)
+
+    def conclude(self, group: ShareGroup, now: MachineContext, out: Result[object]) -> None:
+        super().conclude(group, now, out)
+        self.rosters.on_group_changed(group.group_id)
+
+    # Rosters
+
+    def roster(
+        self, request: ShareRosterRequest, token: Token, now: MachineContext
+    ) -> Result[ShareRosterResponse]:
+        """Keep a node's members alive, remove those that leave, and report the groups that have changed."""
+        out: Result[ShareRosterResponse] = Result()
+        if not self.rosters.is_next(request):
+            out.reply(token, ShareRosterResponse(error_code=ErrorCode.SHARE_SESSION_NOT_FOUND))
+            return out
+        group_ids = self.rosters.update(request, now)
+        response = ShareRosterResponse(has_more=self.rosters.has_changes(request.roster_id))
+        for leave in request.leaves:
+            # A worker may have opened its next stream at the same node since.
+            if not self.rosters.is_listed(request.roster_id, leave.group_id, leave.member_id):
+                self._remove_leaving(leave, now, out)
+        response.groups = [self._report(request.roster_id, group_id, now) for group_id in group_ids]
+        out.reply(token, response)
+        return out
+
+    def _remove_leaving(
+        self, leave: ShareRosterRequest.Leave, now: MachineContext, out: Result[object]
+    ) -> None:
+        group = self._groups.of_type(ShareGroup, leave.group_id)
+        if group is not None and leave.member_id in group.members:
+            self.remove(group, [group.members[leave.member_id]], RebalanceCause.MEMBER_LEFT, "left", now, out)
+            self.conclude(group, now, out)
+
+    def _report(self, roster_id: str, group_id: str, now: MachineContext) -> ShareRosterResponse.GroupReport:
+        report = ShareRosterResponse.GroupReport(group_id=group_id, epoch=_NO_EPOCH)
+        member_ids = self.rosters.members_of(roster_id, group_id)
+        group = self._groups.of_type(ShareGroup, group_id)
+        if group is None:
+            report.missing_members = list(member_ids)
+            return report
+        report.missing_members = [one for one in member_ids if one not in group.members]
+        if group.resolved_index < self.topics_index:
+            finish(group.resolve(now.image, self._ports))
+        if group.topics_hash == group.metadata_hash:  # else the next heartbeat raises the epoch
+            report.epoch = group.epoch
+        return report

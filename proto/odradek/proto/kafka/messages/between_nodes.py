@@ -588,6 +588,45 @@ class AwaitMetadataResponse(Message, key=10014, versions="0", flexible="0+"):
     error_code: int = int16("0+")
 
 
+class ShareRosterRequest(Message, key=10019, versions="0", flexible="0+"):
+    """Keeps a node's members of the share groups in one shard alive (`queues/members/roster`). Needs format 18."""
+
+    class ListedGroup(Struct):
+        group_id: str = string("0+")
+        member_ids: list[str] = array(string, "0+")
+        """All that the node has in the group now."""
+
+    class Leave(Struct):
+        group_id: str = string("0+")
+        member_id: str = string("0+")
+
+    shard: int = int32("0+")
+    roster_id: str = string("0+")
+    sequence: int = int64("0+")
+    """Grows by one with each request of the roster."""
+    is_first: bool = boolean("0+")
+    """Whether the roster begins anew, with no groups but these."""
+    groups: list[ListedGroup] = array("ListedGroup", "0+")
+    leaves: list[Leave] = array("Leave", "0+")
+
+
+class ShareRosterResponse(Message, key=10019, versions="0", flexible="0+"):
+    class GroupReport(Struct):
+        group_id: str = string("0+")
+        epoch: int = int32("0+")
+        """A member with another epoch must send a heartbeat."""
+        missing_members: list[str] = array(string, "0+")
+        """The node's members that the group does not have."""
+        topic_ids: list[bytes] = array(uuid, "0+")
+        """The topics in which the group has a start offset."""
+
+    error_code: int = int16("0+")
+    """SHARE_SESSION_NOT_FOUND if the roster must begin anew."""
+    groups: list[GroupReport] = array("GroupReport", "0+")
+    """Those that the request names, and those that have changed since their last report."""
+    has_more: bool = boolean("0+")
+
+
 class RevokeTasksRequest(Message, key=10017, versions="0", flexible="0+"):
     """Tells a broker which of Celery's tasks are revoked (`amqp/revocations`). Not for a node before 0.5.0."""
 

@@ -119,6 +119,7 @@ class ApiKey(IntEnum):
     APPEND_RESTORED = 10016
     REVOKE_TASKS = 10017
     WATCH_QUEUES = 10018
+    SHARE_ROSTER = 10019
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -233,4 +234,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10016: ("AppendRestored", "between_nodes", 0, 0, 0, False),
     10017: ("RevokeTasks", "between_nodes", 0, 0, 0, False),
     10018: ("WatchQueues", "between_nodes", 0, 0, 0, False),
+    10019: ("ShareRoster", "between_nodes", 0, 0, 0, False),
 }

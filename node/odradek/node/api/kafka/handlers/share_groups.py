@@ -1,4 +1,4 @@
-"""Handles ShareGroupHeartbeat and ShareGroupDescribe (KIP-932). The state machine is in `groups/share`."""
+"""Handles ShareGroupHeartbeat, ShareGroupDescribe (KIP-932) and ShareRoster. The state machine is in `groups/share`."""
 
 from __future__ import annotations
 
@@ -22,6 +22,9 @@ from odradek.node.groups.share.state import ShareStates
 from odradek.node.metadata import guards
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
+from odradek.node.runtime.deferred import Deferred
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import ShareRosterRequest, ShareRosterResponse
 from odradek.proto.kafka.messages.share import (
     ShareGroupDescribeRequest,
     ShareGroupDescribeResponse,
@@ -69,6 +72,25 @@ def _heartbeat(
         return response
 
     return shard.write(GroupShard, GroupShard.share_heartbeat, command).map(respond)
+
+
+def roster(
+    node: Node, context: RequestContext, request: ShareRosterRequest, version: int
+) -> ShareRosterResponse | Deferred[ShareRosterResponse]:
+    shards = node.coordinators.state_machines()
+    if not 0 <= request.shard < len(shards):
+        return ShareRosterResponse(error_code=ErrorCode.INVALID_REQUEST)
+    shard = shards[request.shard]
+
+    def respond(response: ShareRosterResponse | ErrorCode) -> ShareRosterResponse:
+        if isinstance(response, ErrorCode):
+            return ShareRosterResponse(error_code=response)
+        states = shard.machine(ShareStates).groups
+        for report in response.groups:
+            report.topic_ids = list(states.get(report.group_id, ()))
+        return response
+
+    return shard.write(GroupShard, GroupShard.share_roster, request).map(respond)
 
 
 def describe(
