@@ -35,8 +35,13 @@ def is_served_by(checkout):
     return (checkout / "node/odradek/node/api/amqp").exists()
 
 
+def amqp_ports(stage):
+    addresses = (node.properties.get(_LISTENER, node.bootstrap) for node in stage.cluster.nodes.values())
+    return [int(address.rpartition(":")[2]) for address in addresses]
+
+
 def _address(stage):
-    return stage.server.properties.get(_LISTENER, stage.server.bootstrap)
+    return f"{HOST}:{amqp_ports(stage)[0]}"
 
 
 def _generate(stage, load, **flags):
@@ -90,7 +95,7 @@ def _celery(stage):
 
 
 _beside_rabbitmq = partial(Load, rivals=[RABBITMQ])
-SCENARIO = Scenario(
+_ONE_NODE = Scenario(
     "AMQP on one node",
     [
         *(_consume_load(prefetch, consumers) for prefetch in (1, 100) for consumers in (1, 10, 100)),
@@ -124,3 +129,17 @@ SCENARIO = Scenario(
     ],
     cluster=AmqpCluster,
 )
+_ON_THREE_NODES = ("prefetch1-1", "prefetch100-10", "publish-1", "publish-100", "flow-100", "delivery")
+SCENARIOS = [
+    _ONE_NODE,
+    Scenario(
+        "AMQP on three nodes",
+        [
+            load._replace(name=f"amqp-three-{name}")
+            for load in _ONE_NODE.loads
+            if (name := load.name.removeprefix("amqp-")) in _ON_THREE_NODES
+        ],
+        3,
+        cluster=AmqpCluster,
+    ),
+]

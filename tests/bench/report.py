@@ -7,7 +7,7 @@ import itertools
 import json
 import sys
 
-from tests.bench import amqp, chart, cluster_scenarios, groups, queues, scenarios
+from tests.bench import amqp, chart, cluster_scenarios, groups, many_queues, queues, scenarios
 from tests.bench.definitions import FLUSHING, KAFKA, NATS, ODRADEK, OTHER, RABBITMQ, Runs
 from tests.support.places import CACHE, ROOT
 
@@ -95,6 +95,14 @@ Figures are medians of {rounds} alternating rounds.
 {facts}
 {tables}
 """
+_MANY = """
+`make bench-queues ARGS="--amend --only many"` writes this section. The client is pika, and the CPU time is that of all
+nodes together unless a row says otherwise. Odradek replicates every queue. RabbitMQ's queues are classic ones, which
+have one replica, unless a row says quorum. Figures are medians of {rounds} alternating rounds.
+
+{facts}
+{tables}
+"""
 _CONSOLE = """
 `make bench SUITE=console` writes this section. Each row is an
 action in the browser Chromium, which runs on the node's machine. Meanwhile another process sends trivial requests, and
@@ -114,7 +122,8 @@ Figures are medians of {rounds} alternating rounds. The [method](benchmark-metho
 {tables}
 """
 OWN_SECTIONS = {
-    "amqp": ("\n## AMQP and Celery\n", _AMQP, [amqp.SCENARIO]),
+    "amqp": ("\n## AMQP and Celery\n", _AMQP, amqp.SCENARIOS),
+    "many": ("\n## Many queues\n", _MANY, many_queues.SCENARIOS),
     "pauses": ("\n## Pauses and other faults\n", _PAUSES, cluster_scenarios.PAUSE_SCENARIOS),
     "groups": ("\n## Consumer groups\n", _GROUPS, groups.SCENARIOS),
     "console": ("\n## The console\n", _CONSOLE, ()),
@@ -241,7 +250,7 @@ def _rounds(chosen, results):
             elif load.runs is not Runs.ONCE:
                 counts.append(count)
         if missing:
-            command = f"make bench SUITE={'queues' if suite == 'amqp' else suite}"
+            command = f"make bench SUITE={'queues' if suite in ('amqp', 'many') else suite}"
             sys.exit(f'Figures are missing. Run: {command} ARGS="--amend --only {",".join(missing)}"')
     return _span(counts or [1])
 

@@ -20,6 +20,7 @@ from tests.bench import (
     cluster_scenarios,
     groups,
     machine,
+    many_queues,
     queues,
     quotas,
     real_clients,
@@ -47,7 +48,10 @@ SUITES = {
     "cluster": (cluster_scenarios.SCENARIOS, [transactions.SCENARIO._replace(nodes=3), real_clients.LATENCY]),
     "pauses": (cluster_scenarios.PAUSE_SCENARIOS, []),
     "groups": (groups.SCENARIOS, []),
-    "queues": ([*queues.SCENARIOS, amqp.SCENARIO], [queues.TEN_MILLION, real_clients.SHARE]),
+    "queues": (
+        [*queues.SCENARIOS, *amqp.SCENARIOS, *many_queues.SCENARIOS],
+        [queues.TEN_MILLION, real_clients.SHARE],
+    ),
 }
 """By suite: the scenarios of a whole run, and those that run only when `--only` names them."""
 _SYSTEMS = {"odradek": ODRADEK, "kafka": KAFKA, "flushing": FLUSHING, "nats": NATS, "rabbitmq": RABBITMQ}
@@ -314,7 +318,8 @@ def main(suite, *argv):
     say(f"\n{report.judged_tables(options.scenarios, results['samples'])}")
     say(f"Every round is in {file.relative_to(ROOT)}.\n" + "".join(f"FAILED: {one}\n" for one in failures))
     say(missing)
-    section = "amqp" if any(one.cluster is amqp.AmqpCluster for one in options.scenarios) else suite
-    if section in report.OWN_SECTIONS and options.is_for_page:
-        report.write_section(section, results)
+    titles = {scenario.title for scenario in options.scenarios}
+    for section, (_, _, own) in report.OWN_SECTIONS.items():
+        if options.is_for_page and any(scenario.title in titles for scenario in own):
+            report.write_section(section, results)
     return 1 if failures else 0

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import secrets
 import shutil
 import socket
 import subprocess
@@ -14,6 +15,10 @@ from tests.support.waiting import wait_until
 
 class ToolMissing(Exception):
     """The message says what to install."""
+
+
+def _node_name(node_id):
+    return f"private{node_id}@localhost"
 
 
 class RabbitMq:
@@ -34,15 +39,25 @@ class RabbitMq:
         (plugin,) = self._script.parent.parent.glob("plugins/rabbit_common-*")
         self.version = plugin.name.partition("-")[2].removesuffix(".ez")
         self.epmd_port = free_port()
+        self._cookie = secrets.token_hex()
 
     def prepare(self, folder, port, properties):
-        (folder / "rabbitmq.conf").write_text(f"listeners.tcp.1 = {HOST}:{port}\n")
+        """`properties` are those that `Cluster` makes for Kafka. They say which nodes there are."""
+        lines = [f"listeners.tcp.1 = {HOST}:{port}"]
+        ids = [voter.partition("@")[0] for voter in properties["controller.quorum.voters"].split(",")]
+        if len(ids) > 1:
+            lines.append("cluster_formation.peer_discovery_backend = classic_config")
+            lines += (f"cluster_formation.classic_config.nodes.{one} = {_node_name(one)}" for one in ids)
+        (folder / "rabbitmq.conf").write_text("".join(f"{line}\n" for line in lines))
+        cookie = folder / ".erlang.cookie"
+        cookie.touch(0o600)
+        cookie.write_text(self._cookie)
         (folder / "enabled_plugins").write_text("[].\n")
 
     def command(self, folder, port, properties):
         loopback = "{" + HOST.replace(".", ",") + "}"
         settings = {
-            "NODENAME": "private@localhost",
+            "NODENAME": _node_name(properties["node.id"]),
             "DIST_PORT": free_port(),
             "CONFIG_FILE": folder / "rabbitmq.conf",
             "ADVANCED_CONFIG_FILE": folder / "advanced.config",
@@ -65,7 +80,7 @@ class RabbitMq:
 
 
 class Rival(Cluster):
-    """One node of NATS or RabbitMQ. It serves when its port is open."""
+    """The nodes of NATS or RabbitMQ. They serve when their ports are open."""
 
     _epmd = None
 
@@ -77,7 +92,8 @@ class Rival(Cluster):
         return super().start()
 
     def await_serving(self, timeout_s):
-        self._await_port(self.nodes[1].port, timeout_s)
+        for server in self.nodes.values():
+            self._await_port(server.port, timeout_s)
 
     def _await_port(self, port, timeout_s):
         def is_open():
