@@ -86,7 +86,7 @@ def share_replaced_leader_delivers_on(patch: Patches) -> None:
 
     def for_good(self: SharePartition) -> None:
         original(self)
-        self.owned_until_ms = 1 << 62
+        self.ownership.until_ms = 1 << 62
 
     patch.setattr(SharePartition, "on_stored", for_good)
 

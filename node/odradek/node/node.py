@@ -54,6 +54,7 @@ from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.ports import NodePorts
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.service import ShareService
+from odradek.node.queues.leader.wakeups import Wakeups
 from odradek.node.queues.letters.dead_letter_limits import DeadLetterLimits
 from odradek.node.queues.service import QueueService
 from odradek.node.queues.upkeep.queue_upkeep import QueueUpkeep
@@ -269,7 +270,7 @@ class Node:
         for log_dir in self.log_dirs.dirs:
             log_dir.on_damage = self.replication.on_damage
         self.replicas = self.replication.replicas
-        self.lease.on_renewed = self.replicas.acknowledgements.on_lease_renewed
+        self.lease.on_renewed = self._on_lease_renewed
         self.history = HistoryRecorder(
             self.router, self.controller, self.coordinators, self.replicas.traffic, ports.wall_ms
         )
@@ -316,6 +317,10 @@ class Node:
             ports.wall_ms,
         )
 
+    def _on_lease_renewed(self) -> None:
+        self.replicas.acknowledgements.on_lease_renewed()
+        self.shares.ports.wakeups.on_lease_renewed()
+
     def _make_shares(self, ports: NodePorts, new_timer: NewTimer) -> None:
         self.shares = ShareService(
             SharePorts(
@@ -329,6 +334,7 @@ class Node:
                 ports.wall_ms,
                 ports.random,
                 new_timer,
+                Wakeups(ports.wall_ms, new_timer),
                 lambda *letters: self.amqp.publish_dead(*letters),
             ),
             self.access,

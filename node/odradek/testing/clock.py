@@ -53,9 +53,10 @@ class AdvancedServer(Server):
     node_class = _AdvancedNode
 
     def on_advanced(self) -> None:
-        """Apply the advance to the logs that are open, and to the timers that expire AMQP's messages."""
+        """Apply the advance to the logs that are open, and to the timers that wait for messages or expire them."""
         self._node.replicas.on_topics_changed(
             (), [topic.name for topic in self._node.image.topics_by_id.values()]
         )
+        self._node.shares.ports.wakeups.on_clock_set()
         if self._node.loaded_amqp is not None:
             self._node.loaded_amqp.upkeep.visit_all()

@@ -14,7 +14,8 @@ from odradek.common.slices import Steps, begin
 from odradek.node.metadata import guards
 from odradek.node.partition.replica import LED_ELSEWHERE
 from odradek.node.queues.leader.acquired import AcquiredBatches
-from odradek.node.queues.leader.partition import SLOW_CONFIRMATION_MS, SharePartition
+from odradek.node.queues.leader.ownership import SLOW_CONFIRMATION_MS
+from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.sessions import CLOSING, OPENING, PartitionKey, ShareSession
 from odradek.node.queues.leader.store import LINGER_MS
@@ -201,9 +202,9 @@ class ShareRequest:
                 if partition is None or partition.error:
                     partition = yield from self._join(session, key)
                 else:
-                    if partition.absent:
+                    if partition.streams.absent:
                         partition.on_heard(session.member_id)
-                    if started_ms >= partition.owned_until_ms and started_ms >= partition.empty_until_ms:
+                    if started_ms >= partition.ownership.until_ms and started_ms >= partition.empty_until_ms:
                         self._await_ownership(session, partition)
                 sources.append(partition)
             except ShareError as failure:
@@ -314,7 +315,7 @@ class ShareRequest:
         is_answer, is_first, whole_batches = False, True, self.batch_size is not None
         risk_max = SUSPECT if session.trial_in and session.has_trial() else RISK_MAX[request.caution]
         for partition in sources:
-            if skips_empty and now_ms < partition.empty_until_ms and partition.has_not_grown():
+            if skips_empty and now_ms < partition.empty_until_ms and partition.log.has_not_grown():
                 continue
             try:
                 if request.max_records <= 0:
@@ -328,8 +329,7 @@ class ShareRequest:
                 remark = self._remark(partition.key)
                 remark.failure = failure.with_traceback(None)
                 is_answer = is_answer or self._ends_wait(remark)
-                partition.fetches.pop(self, None)
-                partition.watchers.pop(self, None)
+                partition.leave(self)
                 continue
             if acquired is not None:
                 self.answered[partition.key], is_answer, is_first = acquired, True, False
@@ -352,8 +352,7 @@ class ShareRequest:
             self._is_parked = False
             self._shares.deadlines.discard(self._fetch)
             for partition in self._sources:
-                partition.fetches.pop(self, None)
-                partition.watchers.pop(self, None)
+                partition.leave(self)
         if (group := self._shares.groups.get(self.request.group_id)) is not None:
             self.lock_ms = group.settings.lock_ms
         self.is_over, on_answer, self.on_answer = True, self.on_answer, None

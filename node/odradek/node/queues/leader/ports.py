@@ -14,6 +14,7 @@ from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.partition.replicas import Replicas
+from odradek.node.queues.leader.wakeups import Wakeups
 from odradek.node.requests.router import Router
 from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.proto.kafka.record_batch import Record
@@ -64,4 +65,5 @@ class SharePorts(NamedTuple):
     wall_ms: Callable[[], int]
     random: Random
     new_timer: NewTimer
+    wakeups: Wakeups
     dead_letter_exchange: Callable[[AmqpQueueRecord, list[DeadMessage], LetterRound], Awaitable[None]]

@@ -81,7 +81,7 @@ class PartitionsWatch:
     def cancel(self) -> None:
         self._on_wake = None
         for partition in self._watched:
-            partition.watchers.pop(self, None)
+            partition.leave(self)
         self._watched.clear()
 
 

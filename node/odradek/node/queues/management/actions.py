@@ -80,7 +80,7 @@ async def _carry_out(
 ) -> ManageSharePartitionResponse:
     response, letters = ManageSharePartitionResponse(), share.dead_letters
     if (index := share.partition.log.queue) is not None:
-        share.index_error = await slices.run(index.catch_up())
+        share.log.index_error = await slices.run(index.catch_up())
     if request.action == ShareAction.DESCRIBE:
         if not letters.lock.locked():
             async with letters.lock:
@@ -88,7 +88,7 @@ async def _carry_out(
         response.counts = await _count(share, queue, is_for_amqp=request.is_use)
         response.counts.problem = (letters.problem if queue.open.archiving else "") or _problem(share, queue)
         _add_times(queue, response.counts)
-        if queue.settings.is_queue and (response.counts.lag or response.counts.dead or share.index_error):
+        if queue.settings.is_queue and (response.counts.lag or response.counts.dead or share.log.index_error):
             response.counts.held_bytes = await slices.run(_held_bytes(share, queue, response.counts))
         return response
     if request.action == ShareAction.COUNT_UNBOUND:
@@ -138,7 +138,7 @@ def _held_bytes(share: SharePartition, queue: ShareQueue, counts: ShareCounts) -
     Every dead message stays a little longer, so one counts only if it already held the log when it died."""
     log, now_ms = share.partition.log, share.ports.wall_ms()
     old, retention_ms = (yield from overdue_segments(log, now_ms)), log.config.retention_ms
-    start = counts.start_offset if counts.lag or share.index_error else NEVER
+    start = counts.start_offset if counts.lag or share.log.index_error else NEVER
     for place in queue.progress.letters:
         for offset, died_ms in recent_deaths(place, retention_ms, now_ms):
             its = next((one for one in old if one.end_offset > offset), None)
@@ -149,13 +149,13 @@ def _held_bytes(share: SharePartition, queue: ShareQueue, counts: ShareCounts) -
 
 def _problem(share: SharePartition, queue: ShareQueue) -> str:
     partition, index = share.partition, share.partition.log.queue
-    if index is not None and share.index_error is ErrorCode.CORRUPT_MESSAGE:
+    if index is not None and share.log.index_error is ErrorCode.CORRUPT_MESSAGE:
         return (
             f"{partition} is damaged at offset {index.end_offset}, and later messages are neither delivered nor"
             " counted until another replica leads, or `odradek topic trim-prefix` removes the damage"
         )
-    if share.index_error:
-        return f"the index of {share.partition} ends early: {share.index_error.name}"
+    if share.log.index_error:
+        return f"the index of {share.partition} ends early: {share.log.index_error.name}"
     if share.partition.log.queue is None and queue.topic in queue.settings.bindings:
         return f"bindings have no effect until {queue.topic} has odradek.queue.enable=true"
     return ""
@@ -257,12 +257,12 @@ def _purge(share: SharePartition, queue: ShareQueue, states: list[int]) -> Steps
     try:
         view, count = (yield from _view(share, queue)), 0
         if ShareRecordState.READY in states:
-            if share.index_error not in (ErrorCode.NONE, ErrorCode.CORRUPT_MESSAGE):
-                raise ShareError(share.index_error, _problem(share, queue))
+            if share.log.index_error not in (ErrorCode.NONE, ErrorCode.CORRUPT_MESSAGE):
+                raise ShareError(share.log.index_error, _problem(share, queue))
             taken = max([queue.progress.first_offset, *(one.offset for one in queue.cursors.values())])
             replica = share.partition.replica
             # An index that ends at a damaged batch never gets further.
-            inherited = 0 if share.index_error else replica.epoch_start_offset
+            inherited = 0 if share.log.index_error else replica.epoch_start_offset
             if replica.is_catching_up or view.end_offset < max(taken, inherited):
                 raise ShareError(ErrorCode.LEADER_NOT_AVAILABLE, "The new leader is catching up.")
             decided = share.sweeper.decided_end(queue, view)

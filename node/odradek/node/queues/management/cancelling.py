@@ -32,7 +32,9 @@ def cancel(share: SharePartition, queue: ShareQueue, view: LogMoment, offset: in
     if offset >= share.partition.replica.log_end_offset:
         raise ShareError(ErrorCode.RESOURCE_NOT_FOUND, "the partition has no such offset")
     if offset >= view.end_offset:
-        raise ShareError(share.index_error or ErrorCode.LEADER_NOT_AVAILABLE, "the queue has not got it yet")
+        raise ShareError(
+            share.log.index_error or ErrorCode.LEADER_NOT_AVAILABLE, "the queue has not got it yet"
+        )
     marks = yield from index.marks(offset, offset + 1, 0, queue.settings.reads_committed, Skipped())
     if LIVE not in marks:
         raise ShareError(

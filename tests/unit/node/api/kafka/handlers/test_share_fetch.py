@@ -24,8 +24,7 @@ from tests.unit.node.api.kafka.handlers.responses import error
 from odradek.common.slices import finish
 from odradek.node.cluster.lease import Lease
 from odradek.node.groups.share.state import ShareStates
-from odradek.node.queues.leader import partition as share_partition
-from odradek.node.queues.leader import sessions, store
+from odradek.node.queues.leader import log_view, ownership, sessions, store
 from odradek.node.queues.leader.reader import decode_batches
 from odradek.node.queues.upkeep.expiry_watch import ExpiryWatch
 from odradek.proto.kafka.errors import ErrorCode
@@ -158,7 +157,7 @@ async def test_a_compressed_batch_that_many_polls_share_is_cut_unless_it_is_larg
 
 
 async def test_a_decompressed_batch_that_is_read_again_loses_no_record(indexed, monkeypatch):
-    monkeypatch.setattr(share_partition, "_BUSY_MS", 60_000)  # so that it reads ahead
+    monkeypatch.setattr(log_view, "_BUSY_MS", 60_000)  # so that it reads ahead
     await make_queue(indexed)
     for priority in (6, 5):
         await publish(indexed, {"priority": priority})
@@ -577,7 +576,7 @@ async def test_a_whole_batch_behind_a_marker_is_acquired(any_topic):
 
 async def test_a_backlog_is_read_ahead_but_not_into_an_open_transaction(any_topic, monkeypatch):
     kafka, ids, reads, read = any_topic, {"transactional_id": "x"}, [], PartitionLog.read
-    monkeypatch.setattr(share_partition, "_BUSY_MS", 60_000)
+    monkeypatch.setattr(log_view, "_BUSY_MS", 60_000)
     await make_queue(kafka, {"share.isolation.level": "read_committed"})
     for _ in range(20):
         await publish(kafka, {})
@@ -599,7 +598,7 @@ async def test_a_fetch_behind_a_parked_one_stores_its_acknowledgements_later(
 ):
     kafka = any_topic
     monkeypatch.setattr(store, "LINGER_MS", linger_ms)
-    monkeypatch.setattr(share_partition, "_OWNED_MS", 600_000)
+    monkeypatch.setattr(ownership, "OWNED_MS", 600_000)
     await make_queue(kafka)
     await publish(kafka, {})
     a, b = ShareMember(kafka), ShareMember(kafka, "b")
@@ -622,7 +621,7 @@ async def test_a_fetch_behind_a_parked_one_stores_its_acknowledgements_later(
 
 async def poll_during_a_store(kafka, monkeypatch, patience_ms=600_000):
     """Accept offset 0 in a fetch, and hold the coordinator's response back."""
-    monkeypatch.setattr(share_partition, "_OWNED_MS", 600_000)
+    monkeypatch.setattr(ownership, "OWNED_MS", 600_000)
     monkeypatch.setattr("odradek.node.queues.leader.fetch.SLOW_CONFIRMATION_MS", patience_ms)
     await make_queue(kafka)
     await publish(kafka, {}, {}, {})

@@ -6,7 +6,7 @@ import pytest
 from tests.support.in_process.share_members import ACCEPT, ShareMember, counts, make_queue, publish
 
 from odradek.node.groups.share.state import ShareStates, _part
-from odradek.node.queues.leader import partition, store
+from odradek.node.queues.leader import ownership, store
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.proto.kafka.messages.between_nodes import ShareRange
 
@@ -14,7 +14,7 @@ from odradek.proto.kafka.messages.between_nodes import ShareRange
 @pytest.fixture
 async def member(indexed, monkeypatch):
     """A member that holds offset 0."""
-    monkeypatch.setattr(partition, "_OWNED_MS", 600_000)
+    monkeypatch.setattr(ownership, "OWNED_MS", 600_000)
     await make_queue(indexed)
     await publish(indexed, {})
     holder = ShareMember(indexed)

@@ -1,0 +1,113 @@
+"""Shows a partition's log to one share group: how far it may deliver, the queue index, and the batches."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from odradek.common import slices
+from odradek.common.slices import Steps
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.queues.leader.acquired import AcquiredBatches
+from odradek.node.queues.leader.reader import BatchReader
+from odradek.node.queues.state.open_records import Span
+from odradek.node.queues.state.queue import LogMoment, ShareQueue
+from odradek.proto.kafka.errors import ErrorCode
+
+_BUSY_MS: Final = 20
+"""The reader reads ahead while the fetches are no further apart than this."""
+
+
+class LogView:
+    """The log of one share partition. `lock_ms` is the clock of its locks."""
+
+    __slots__ = (
+        "_is_indexing",
+        "_lock_ms",
+        "_partition",
+        "_wall_ms",
+        "index_error",
+        "last",
+        "looked_ms",
+        "read_ms",
+        "reader",
+    )
+
+    def __init__(
+        self,
+        partition: LocalPartition,
+        reads_committed: bool,
+        wall_ms: Callable[[], int],
+        lock_ms: Callable[[], int],
+    ) -> None:
+        self._partition = partition
+        self._wall_ms = wall_ms
+        self._lock_ms = lock_ms
+        self._is_indexing = False
+        self.read_ms = 0
+        self.reader = BatchReader(partition, reads_committed)
+        self.index_error = ErrorCode.NONE
+        """Why the queue index does not reach the high watermark, such as a damaged batch."""
+        self.last = self.now()
+        """The last result of `look`."""
+        self.looked_ms = 0
+
+    def configure(self, reads_committed: bool) -> None:
+        self.reader = BatchReader(self._partition, reads_committed)
+
+    def now(self) -> LogMoment:
+        """Return the time, for changes that do not look at the log."""
+        return LogMoment(0, 0, None, self._wall_ms(), self._lock_ms())
+
+    def look(self, on_indexed: Callable[[], None], now_ms: int = -1) -> LogMoment:
+        """Return the log's offsets and the time. Call `on_indexed` later if new records take long to index.
+
+        The fetches of one millisecond, which they give as `now_ms`, share the result."""
+        log = self._partition.log
+        offsets = self._partition.replica.offsets
+        index = log.queue
+        if index is None or index.end_offset >= offsets.high_watermark or index.add_recent():
+            self.index_error = ErrorCode.NONE
+        elif not self._is_indexing:
+            self._begin_indexing(index.catch_up(), on_indexed)
+        end = offsets.last_stable if self.reader.reads_committed else offsets.high_watermark
+        if log.config.restore_id:  # the queue's state and the topic's index are yet to come
+            end = offsets.log_start
+        seen = offsets.log_start, end, index, self._wall_ms()
+        if not 0 <= now_ms == self.looked_ms or seen != self.last[:4]:
+            self.last = LogMoment(*seen, self._lock_ms())
+            self.looked_ms = now_ms
+        return self.last
+
+    def _begin_indexing(self, steps: Steps[ErrorCode], on_indexed: Callable[[], None]) -> None:
+        def on_done(indexing: asyncio.Future[ErrorCode]) -> None:
+            self._is_indexing = False
+            self.index_error = indexing.result()
+            on_indexed()
+
+        indexing = slices.run(steps)
+        if indexing.done():
+            self.index_error = indexing.result()
+        else:
+            self._is_indexing = True
+            indexing.add_done_callback(on_done)
+
+    def has_not_grown(self) -> bool:
+        """Whether the last `look` reaches the high watermark. The news of a change may come a turn later."""
+        return self.last.end_offset == self._partition.log.offsets.high_watermark
+
+    def read(
+        self,
+        acquired: AcquiredBatches,
+        queue: ShareQueue,
+        locked: list[Span],
+        on_ready: Callable[[], None],
+        now_ms: int,
+        whole_batches: bool,
+    ) -> None:
+        """Fill `acquired` with the batches of records that were just locked. Raises ShareError and DiskError."""
+        is_busy = now_ms < self.read_ms + _BUSY_MS
+        self.read_ms = now_ms
+        self.reader.ahead_end = self.last.end_offset if is_busy else 0
+        acquired.read(queue, self.reader, locked, on_ready, self.last, whole_batches=whole_batches)
