@@ -19,7 +19,7 @@ from odradek.client.patterns import (
     running,
 )
 from odradek.client.patterns.dead_letters import attempts_of
-from odradek.node.queues.consuming.settler import Settler
+from odradek.node.queues.consuming.outbox import Outbox
 from odradek.testing import Broker
 
 
@@ -44,13 +44,12 @@ async def reasons(broker, count):
 
 
 async def test_a_worker_goes_on_while_accepts_are_pending_and_stops_when_they_are_stored(broker, monkeypatch):
-    may_store, ask = asyncio.Event(), Settler._ask
+    may_store, begin_round = asyncio.get_running_loop().create_future(), Outbox._begin_round
 
-    async def held_up(*arguments):
-        await may_store.wait()
-        return await ask(*arguments)
+    def held_up(*arguments):
+        may_store.add_done_callback(lambda _: begin_round(*arguments))
 
-    monkeypatch.setattr(Settler, "_ask", held_up)
+    monkeypatch.setattr(Outbox, "_begin_round", held_up)
     monkeypatch.setattr("odradek.client.consumer.stream.CLOSE_TIMEOUT_S", 0)
     await publish(broker, *[b"x"] * 5)
     worker = worker_of(broker, lambda _: None, concurrency=1)
@@ -59,7 +58,7 @@ async def test_a_worker_goes_on_while_accepts_are_pending_and_stops_when_they_ar
     worker.stop()
     await asyncio.wait([work], timeout=0.1)
     assert not work.done()
-    may_store.set()
+    may_store.set_result(None)
     await work
     async with broker.admin() as admin:
         counts = (await admin.describe_queue("jobs")).counts

@@ -31,7 +31,7 @@ from odradek.node.api.amqp.topology_methods import REPLY_TO, TopologyMethods
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.consuming.admission import QueueMembership
 from odradek.node.queues.consuming.consumer import AmqpConsumer, Credit, Delivery
-from odradek.node.queues.consuming.settler import Verdict
+from odradek.node.queues.consuming.settlements import Verdict
 from odradek.node.queues.consuming.single_message import get_one
 from odradek.node.queues.consuming.subscription import ACCEPT, REJECT, REQUEUE, RETURN, QueueSubscription
 from odradek.node.queues.errors import QueueError

@@ -1,4 +1,4 @@
-"""Keeps the messages that the worker of a Receive stream holds, as runs of consecutive ids and offsets. Pure."""
+"""Keeps the messages that a member holds, as runs of consecutive ids and offsets. Pure."""
 
 from __future__ import annotations
 
@@ -7,12 +7,16 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from operator import attrgetter
 from struct import Struct
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+from odradek.node.queues.state.acknowledgements import Answer
+from odradek.node.queues.state.queue import LEASE_MS
 
 PartitionId = tuple[bytes, int]
 """A topic id and the index of a partition."""
-_FIRST_ID = attrgetter("first_id")
-_RECEIPT = Struct(">16siihB")
+LEASE_S: Final = LEASE_MS / 1000
+_FIRST_ID: Final = attrgetter("first_id")
+_RECEIPT: Final = Struct(">16siihB")
 
 
 class Receipt(NamedTuple):
@@ -29,8 +33,11 @@ class Receipt(NamedTuple):
 
     @classmethod
     def decode(cls, data: bytes) -> Receipt | None:
-        found = cls(*_RECEIPT.unpack(data)) if len(data) == _RECEIPT.size else None
-        return found if found and min(found.partition, found.epoch, found.delivery_count - 1) >= 0 else None
+        if len(data) != _RECEIPT.size:
+            return None
+        found = cls(*_RECEIPT.unpack(data))
+        is_valid = found.partition >= 0 and found.epoch >= 0 and found.delivery_count > 0
+        return found if is_valid else None
 
 
 @dataclass(slots=True, eq=False)
@@ -51,10 +58,10 @@ class HeldRun:
     """By then the lock has certainly ended, because the leader began it before its response arrived. 0 if lost."""
     renew_until_s: float
     """Until then the node renews the lock unasked."""
-    settlement: int = 0
-    """The worker's answer while it is on its way to the leader, else 0."""
+    settlement: Answer | None = None
+    """The consumer's answer, while it is on its way to the leader."""
     known_epoch: int = -1
-    """The epoch of the last leader that has confirmed the lock to this stream. Any other is sent a claim."""
+    """The epoch of the last leader that has confirmed the lock to this member. Any other is sent a claim."""
     known_s: float = 0.0
     """When it did."""
     delivered_s: float = 0.0
@@ -63,17 +70,29 @@ class HeldRun:
     def ids(self) -> range:
         return range(self.first_id, self.first_id + self.count)
 
+    @property
+    def is_given_up(self) -> bool:
+        """Whether the node is returning the messages, because it has no consumer for them."""
+        return self.settlement in (Answer.ABANDON, Answer.ABANDON_SEVERAL, Answer.PUT_BACK)
+
+    def is_known_to(self, leader_epoch: int, now_s: float) -> bool:
+        """Whether the leader of this epoch surely has the lock, and so needs no claim."""
+        return leader_epoch <= self.known_epoch and now_s < self.known_s + min(self.lock_s, LEASE_S)
+
     def is_over(self, now_s: float) -> bool:
-        """Whether the worker has no right to the lock any more. A renewal that finds no leader does not end that."""
+        """Whether the consumer has no right to the lock any more. A renewal that finds no leader does not end that."""
         return now_s >= self.expires_s and now_s >= self.renew_until_s
 
 
 class HeldMessages:
-    """The runs of one stream, in the order of their ids. `count` and `size` are their sums."""
+    """The runs of one member, in the order of their ids. `count` and `size` are their sums."""
+
+    __slots__ = ("count", "next_id", "runs", "size")
 
     def __init__(self) -> None:
         self.runs: list[HeldRun] = []
-        self.count = self.size = 0
+        self.count = 0
+        self.size = 0
         self.next_id = 1
 
     def add(self, run: HeldRun) -> None:
@@ -91,32 +110,40 @@ class HeldMessages:
     def within(self, ids: range) -> list[HeldRun]:
         """Return the runs with these ids, after splitting those that also have others. Settling runs are left out."""
         first = self._split(ids.start)
-        return [run for run in self.runs[first : self._split(ids.stop)] if not run.settlement]
+        end = self._split(ids.stop)
+        return [run for run in self.runs[first:end] if run.settlement is None]
 
     def parts_of(self, ids: range) -> list[HeldRun]:
         """Return what is left of a run that had these ids."""
-        first, end = (bisect_left(self.runs, one, key=_FIRST_ID) for one in (ids.start, ids.stop))
+        first = bisect_left(self.runs, ids.start, key=_FIRST_ID)
+        end = bisect_left(self.runs, ids.stop, key=_FIRST_ID)
         return self.runs[first:end]
 
     def _split(self, first_id: int) -> int:
         """Let a run begin at this id if it is held. Returns the position of the first run from there on."""
         at = bisect_left(self.runs, first_id, key=_FIRST_ID)
-        if (
-            at
-            and not (head := self.runs[at - 1]).settlement
-            and (count := first_id - head.first_id) < head.count
-        ):
-            size = head.size * count // head.count
-            tail = replace(
-                head,
-                first_id=first_id,
-                count=head.count - count,
-                first_offset=head.first_offset + count,
-                size=head.size - size,
-            )
-            head.count, head.size = count, size
-            self.runs.insert(at, tail)
+        if at == 0:
+            return at
+        head = self.runs[at - 1]
+        count = first_id - head.first_id
+        if head.settlement is None and count < head.count:
+            self.runs.insert(at, _cut_off(head, count))
         return at
+
+
+def _cut_off(run: HeldRun, count: int) -> HeldRun:
+    """Shorten a run to `count` messages, and return the rest."""
+    size = run.size * count // run.count
+    rest = replace(
+        run,
+        first_id=run.first_id + count,
+        count=run.count - count,
+        first_offset=run.first_offset + count,
+        size=run.size - size,
+    )
+    run.count = count
+    run.size = size
+    return rest
 
 
 def id_ranges(ids: list[int]) -> Iterator[range]:

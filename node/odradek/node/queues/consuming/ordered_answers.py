@@ -10,7 +10,8 @@ from __future__ import annotations
 import asyncio
 
 from odradek.common.slices import finish
-from odradek.node.queues.consuming.settler import Settler, Verdict
+from odradek.node.queues.consuming.settlements import Verdict
+from odradek.node.queues.consuming.settler import Settler
 
 
 class OrderedAnswers:

@@ -29,12 +29,14 @@ from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.consuming.consumer import UNLIMITED, AmqpConsumer, Delivery
 from odradek.node.queues.consuming.fetcher import ANY_EPOCH, CLOSE, RECORD_LIMIT, fetch_topics
 from odradek.node.queues.consuming.held import HeldMessages, HeldRun, PartitionId
+from odradek.node.queues.consuming.leaders import Leaders
 from odradek.node.queues.consuming.membership import ShareMember
 from odradek.node.queues.consuming.ordered_answers import OrderedAnswers
-from odradek.node.queues.consuming.settler import Answer, Pipelining, Settler, Verdict
+from odradek.node.queues.consuming.settlements import Verdict
+from odradek.node.queues.consuming.settler import Pipelining, Settler
 from odradek.node.queues.leader.reader import decode_batches
 from odradek.node.queues.options import queue_options
-from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.state.acknowledgements import Answer, ShareError
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
@@ -90,7 +92,7 @@ class QueueSubscription:
         self._has_credit = asyncio.Event()
         self._changed = asyncio.Event()
         self._held = HeldMessages()
-        self._settler = Settler(member, controller, self._held, _ACCEPTS, self._on_results)
+        self._settler = Settler(Leaders(member, controller), self._held, _ACCEPTS, self._on_results)
         self._answers: dict[Verdict, list[int]] = {}
         self._ordered = OrderedAnswers(self._settler)
         self._unsettled: set[int] = set()

@@ -25,17 +25,20 @@ from odradek.node.gateway.consume.delivery import FETCH_BYTES_MAX, MESSAGE_BYTES
 from odradek.node.gateway.consume.subscription import ConsumeError
 from odradek.node.queues.consuming.fetcher import Acquisition, ShareFetcher
 from odradek.node.queues.consuming.held import HeldMessages, HeldRun, PartitionId, Receipt
+from odradek.node.queues.consuming.leaders import Leaders
 from odradek.node.queues.consuming.membership import ShareMember
 from odradek.node.queues.consuming.reading import AcquiredReader
-from odradek.node.queues.consuming.settler import Answer, Pipelining, Settler, SettleResult, Verdict
+from odradek.node.queues.consuming.settlements import Verdict
+from odradek.node.queues.consuming.settler import Pipelining, Results, Settler
 from odradek.node.queues.consuming.trials import PATIENCE_S, Trials, spread
+from odradek.node.queues.leader.service import ShareService
+from odradek.node.queues.state.acknowledgements import Answer
 from odradek.node.queues.state.queue import LEASE_MS
 from odradek.node.queues.state.suspects import RETRIAL
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
-from odradek.node.requests.router import Router, after
+from odradek.node.requests.router import after
 from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryLimit
-from odradek.node.security.authorization.access import Access
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import InvalidBatchError
 from odradek.proto.transcoding import field_head
@@ -92,8 +95,7 @@ class StreamWorker:
 
     def __init__(
         self,
-        router: Router,
-        access: Access,
+        shares: ShareService,
         controller: Controller,
         memory: MemoryLimit,
         context: RequestContext,
@@ -101,7 +103,7 @@ class StreamWorker:
         write: Callable[[pb.ReceiveResponse | bytes], Awaitable[None]],
         error_of: Callable[[int, str | None], Error | None],
     ) -> None:
-        self._refusal = partial(access.refusal, context, "Receive", Operation.READ)
+        self._refusal = partial(shares.access.refusal, context, "Receive", Operation.READ)
         self._controller = controller
         self._memory = memory
         self._settings = settings
@@ -114,7 +116,7 @@ class StreamWorker:
         joined = self._joined = self._told = settings.joined_of(settings.topics)
         self._seen_topics = set(settings.topics)
         self._member = ShareMember(
-            router,
+            shares.ports.router,
             context,
             settings.queue,
             joined.member_id,
@@ -136,7 +138,8 @@ class StreamWorker:
         self.last_seen_id: int | None = None
         """Set by a worker that is closing."""
         self._fetcher = ShareFetcher(self._member, memory, wake)
-        self.settler = Settler(self._member, controller, self._held, settings.pipelining, wake)
+        self._leaders = Leaders(self._member, controller)
+        self.settler = Settler(self._leaders, self._held, settings.pipelining, wake)
         self._heartbeats: asyncio.Task[None] | None = None
         self._followed: list[PartitionId] | None = None
         """The assignment that the fetcher follows. None after a change of the topics."""
@@ -328,7 +331,8 @@ class StreamWorker:
             if self.last_seen_id is not None:
                 self.settler.abandon(self.last_seen_id, is_crash=False)
             elif self._held.count:
-                self.settler.may_be_replaced = self._may_resume
+                if self._may_resume:
+                    self.settler.stop_claiming()
                 until_s = after(self._grace_s if self._may_resume else _DOUBT_S)
                 if self._is_broken and self._may_resume and not self.is_login_over:
                     await self._member.leave()  # a member keeps partitions, and its queue from being deleted
@@ -431,9 +435,7 @@ class StreamWorker:
             self._must_repeat_credit &= not repeats_credit
             await self._write(self._response(results, self._credit if repeats_credit else None))
 
-    def _response(
-        self, results: dict[tuple[Answer, SettleResult], list[int]], credit: int | None = None
-    ) -> pb.ReceiveResponse:
+    def _response(self, results: Results, credit: int | None = None) -> pb.ReceiveResponse:
         response = pb.ReceiveResponse(credit=credit)
         for (answer, result), ids in results.items():
             response.settled.add(ids=ids, outcome=int(answer), error=self._error_of(*result))

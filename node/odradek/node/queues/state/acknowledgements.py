@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from enum import IntEnum
 from itertools import groupby
 from typing import Any, Final
 
@@ -12,12 +13,30 @@ from odradek.proto.kafka.messages.share import ShareAcknowledgeRequest
 from odradek.proto.kafka.request_error import RequestError
 from odradek.storage.log.partition_log import PartitionLog
 
-GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
-HOLD, ABANDON, ABANDON_SEVERAL, ACCEPT_AGAIN, PUT_BACK = range(5, 10)
-"""The types that only Receive streams have. HOLD confirms a lock, and does not extend it. The next two say that
-the worker has ended while it held one message, or several. For ACCEPT_AGAIN, see `accepted`. PUT_BACK returns a
-message that no worker has seen."""
-KAFKA_TYPES: Final = {
+
+class Answer(IntEnum):
+    """What a member says of a record. Up to RENEW these are Kafka's numbers, and those of gRPC's `Outcome`."""
+
+    GAP = 0
+    ACCEPT = 1
+    RELEASE = 2
+    REJECT = 3
+    RENEW = 4
+    HOLD = 5
+    """Confirms a lock, and does not extend it. Only a node's own consumers give this answer and the following."""
+    ABANDON = 6
+    """The worker has ended while it held one message."""
+    ABANDON_SEVERAL = 7
+    ACCEPT_AGAIN = 8
+    """See `accepted`."""
+    PUT_BACK = 9
+    """Returns a message that no worker has seen."""
+
+
+GAP, ACCEPT, RELEASE, REJECT, RENEW, HOLD, ABANDON, ABANDON_SEVERAL, ACCEPT_AGAIN, PUT_BACK = Answer
+KEEPING: Final = (RENEW, HOLD)
+"""The answers after which the member still holds the record."""
+KAFKA_TYPES: Final[dict[int, int]] = {
     HOLD: RENEW,
     ABANDON: RELEASE,
     ABANDON_SEVERAL: RELEASE,

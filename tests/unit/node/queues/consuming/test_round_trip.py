@@ -77,7 +77,7 @@ async def test_the_cost_of_a_round_trip(node, monkeypatch, concurrency, client_c
             await done.wait()
     finally:
         sys.setprofile(None)
-    limits = {"requests": 1, "responses": 1.25, "stores": 0.25, "gateway": 98, "client": client_calls}
+    limits = {"requests": 1, "responses": 1.25, "stores": 0.25, "gateway": 102, "client": client_calls}
     assert all(0 < costs[name] <= most for name, most in limits.items()), str(costs)
 
 

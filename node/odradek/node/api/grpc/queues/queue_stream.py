@@ -19,8 +19,10 @@ from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.queues.catalog import lookup
 from odradek.node.queues.consuming.held import Receipt
-from odradek.node.queues.consuming.settler import Answer, Pipelining, Verdict
+from odradek.node.queues.consuming.settlements import Verdict
+from odradek.node.queues.consuming.settler import Pipelining
 from odradek.node.queues.consuming.worker import CREDIT_MAX, StreamWorker, WorkerSettings
+from odradek.node.queues.state.acknowledgements import Answer
 from odradek.node.requests.api import Operation
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
@@ -51,7 +53,7 @@ async def serve(call: GrpcCall, stream: Stream) -> None:
     node, context = call.node, replace(call.context, client_id=call.context.client_id or "odradek-grpc")
     settings = await _settings_of(call, first.join, _number(first, "credit", CREDIT_MAX))
     worker = StreamWorker(
-        node.router, node.access, node.controller, node.memory, context, settings, stream.write, error_of
+        node.shares, node.controller, node.memory, context, settings, stream.write, error_of
     )
     await run_if_long(_take_over(first.join.resume, worker))
     try:

@@ -1,0 +1,106 @@
+"""Defines what a member asks of the leader of its partitions: acquire messages, and settle them.
+
+`local_leader` calls the share partitions of this process, and `remote_leader` sends requests to another node. Both end
+in the same rules (`queues/leader`). `leaders` picks between them.
+
+Each call returns a Deferred that always resolves, also to an error, and perhaps at once. Its `abandon` gives up the
+answer. The leader may have acted all the same.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple, Protocol
+
+from odradek.node.queues.consuming.held import PartitionId
+from odradek.node.queues.state.acknowledgements import Acknowledgement
+from odradek.node.queues.state.suspects import HARMLESS, TAKES_ALL
+from odradek.node.runtime.deferred import Deferred
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.schema import Buffer
+
+
+class Result(NamedTuple):
+    """How a call has ended."""
+
+    error: ErrorCode
+    message: str | None = None
+
+
+DONE = Result(ErrorCode.NONE)
+
+
+class Demand(NamedTuple):
+    """What an acquisition asks for. With `most` 0 it locks nothing, and only asks whether messages are ready."""
+
+    partitions: Sequence[PartitionId]
+    most: int
+    max_bytes: int
+    waits: bool = False
+    """Whether to wait for messages. Even then the answer may have none, such as after a remote leader's long poll."""
+    caution: int = TAKES_ALL
+
+
+class AcquiredRange(NamedTuple):
+    """Consecutive offsets that are locked for the member. Compaction may have left no record at some."""
+
+    first: int
+    end: int
+    delivery_count: int
+
+
+class AcquiredPart(NamedTuple):
+    """What an acquisition has locked in one partition."""
+
+    partition: PartitionId
+    records: Buffer
+    """Record batches, which may also have records outside of `ranges`."""
+    ranges: list[AcquiredRange]
+    lock_epoch: int = -1
+    """The leader epoch of the locks. A leader of an early release does not name it."""
+    risk: int = HARMLESS
+    unsure_end: int = 0
+    """A consumer may have had the messages below this offset, whatever their delivery count."""
+
+
+@dataclass(slots=True)
+class Acquired:
+    """The answer to an acquisition. It can have messages of some partitions, and the error of another."""
+
+    parts: list[AcquiredPart] = field(default_factory=list)
+    lock_ms: int = 0
+    has_ready: bool = False
+    """The answer to a demand for no messages."""
+    result: Result = DONE
+
+    def fail(self, error: ErrorCode, message: str | None = None) -> None:
+        """Note an error. One that a retry cannot mend takes precedence."""
+        if not self.result.error or (self.result.error.retriable and not error.retriable):
+            self.result = Result(error, message)
+
+
+class Settled(NamedTuple):
+    """The answer to acknowledgements. A leader applies all of a partition's or none."""
+
+    results: dict[PartitionId, Result]
+    lock_ms: int = 0
+    """The duration of renewed locks."""
+
+
+class Leader(Protocol):
+    """One node, as the leader of some partitions of one member."""
+
+    def acquire(self, demand: Demand) -> Deferred[Acquired]:
+        """Lock messages. A member has one acquisition at a leader: the next one ends the wait of the one before."""
+
+    def settle(self, acknowledgements: dict[PartitionId, list[Acknowledgement]]) -> Deferred[Settled]:
+        """Apply acknowledgements, and answer for each partition when they are stored.
+
+        Their offsets ascend. Either all of them keep locks (RENEW and HOLD), or none does."""
+
+    def open(self) -> Deferred[Result]:
+        """Open the member's session, which ends the worker's earlier streams. The other calls do that too."""
+
+    def close(self) -> Deferred[Result]:
+        """End the session and its acquisition. What the member still holds counts as not delivered."""

@@ -1,0 +1,279 @@
+"""Takes a member's settlements to the leaders of their partitions, and repeats them until each has a result.
+
+Each leader has one call in flight, and the next *round* takes all that came meanwhile. A leader applies all of a
+partition's acknowledgements or none, so those that it refuses together are sent again in halves. Accepts may linger
+after a round, so that those of a fast consumer share one entry of the Raft log.
+
+A settlement goes to whoever leads the partition at that time. If that leader has not confirmed the lock to this
+member, it carries a claim (`queues/state/claims`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+from odradek.common.slices import Steps, begin
+from odradek.node.gateway.consume.subscription import RETRY_PAUSE_S
+from odradek.node.queues.consuming.held import HeldMessages, HeldRun, PartitionId
+from odradek.node.queues.consuming.leader import Result, Settled
+from odradek.node.queues.consuming.leaders import Leaders
+from odradek.node.queues.consuming.settlements import Settlement, as_acknowledgements
+from odradek.node.queues.state.acknowledgements import KEEPING, Answer
+from odradek.node.runtime.deferred import Deferred
+from odradek.proto.kafka.errors import ErrorCode
+
+_NO_LEADER: Final = -1
+_RETRY_FOR_S: Final = 60.0
+_UNPAUSED_STEPS: Final = 32
+_EXPIRED: Final = Result(
+    ErrorCode.INVALID_RECORD_STATE,
+    "the lock has expired: settle sooner, or let the lock be renewed for longer",
+)
+_DELETED: Final = Result(ErrorCode.UNKNOWN_TOPIC_ID, "the topic was deleted")
+_LEADERLESS: Final = Result(ErrorCode.LEADER_NOT_AVAILABLE)
+_REFUSALS: Final = (ErrorCode.INVALID_RECORD_STATE, ErrorCode.INVALID_REQUEST)
+_UNCERTAIN: Final = (
+    ErrorCode.REQUEST_TIMED_OUT,
+    ErrorCode.COORDINATOR_NOT_AVAILABLE,
+    ErrorCode.NOT_LEADER_OR_FOLLOWER,
+)
+"""After these errors the leader may have applied an acknowledgement, and may yet store it."""
+
+OnResult = Callable[[Settlement, Result, int], None]
+"""Takes a settlement, its last result, and the duration of a renewed lock in ms."""
+_ByPartition = dict[PartitionId, list[Settlement]]
+
+
+@dataclass(slots=True, eq=False)
+class _Line:
+    """The settlements for one leader."""
+
+    node_id: int
+    waiting: list[Settlement] = field(default_factory=list)
+    """For the next round."""
+    calls: list[list[Settlement]] = field(default_factory=list)
+    """What is left of this round. The last entry is sent first."""
+    failed: list[Settlement] = field(default_factory=list)
+    """Those of this round that the next one repeats."""
+    is_busy: bool = False
+    """Whether a round runs or is scheduled."""
+    start: asyncio.Handle | None = None
+    """Begins the next round."""
+    answer: Deferred[Settled] | None = None
+    is_urgent: bool = False
+    """Whether the next round must not linger."""
+    is_lingering: bool = False
+    linger_until_s: float = 0.0
+
+
+class Outbox:
+    """The settlements of one member that have no result yet. `close` must end it, as it refers to its owner."""
+
+    __slots__ = (
+        "_held",
+        "_leaders",
+        "_lines",
+        "_linger_s",
+        "_loop",
+        "_on_empty",
+        "_on_result",
+        "claims_unasked",
+    )
+
+    def __init__(self, leaders: Leaders, held: HeldMessages, linger_s: float, on_result: OnResult) -> None:
+        self._leaders = leaders
+        self._held = held
+        self._linger_s = linger_s
+        self._on_result: OnResult | None = on_result
+        self._loop = asyncio.get_running_loop()
+        self._lines: dict[int, _Line] = {}
+        self._on_empty: asyncio.Future[None] | None = None
+        self.claims_unasked = True
+        """Whether a lock may be claimed without the consumer's asking."""
+
+    @property
+    def is_closed(self) -> bool:
+        return self._on_result is None
+
+    def add(self, settlement: Settlement) -> None:
+        if self._on_result is None:
+            return
+        partition = self._leaders.partition(settlement.run.partition)
+        node_id = _NO_LEADER if partition is None else partition.leader
+        line = self._lines.get(node_id)
+        if line is None:
+            line = _Line(node_id)
+            self._lines[node_id] = line
+        line.waiting.append(settlement)
+        if not line.is_busy:
+            self._schedule(line)
+        if settlement.verdict.answer is not Answer.ACCEPT:
+            self.hurry()
+
+    def hurry(self) -> None:
+        """Let no accept linger that is here now."""
+        for line in self._lines.values():
+            line.is_urgent = True
+            if line.is_lingering:
+                assert line.start is not None
+                line.start.cancel()
+                self._schedule(line)
+
+    async def emptied(self, timeout_s: float) -> None:
+        """Wait until each settlement has its result, but no longer than that."""
+        if timeout_s > 0 and any(line.is_busy for line in self._lines.values()):
+            if self._on_empty is None:
+                self._on_empty = self._loop.create_future()
+            await asyncio.wait([self._on_empty], timeout=timeout_s)
+
+    def close(self) -> None:
+        """Send and report no more."""
+        self._on_result = None
+        for line in self._lines.values():
+            if line.start is not None:
+                line.start.cancel()
+            if line.answer is not None:
+                line.answer.abandon()
+        self._lines.clear()
+        self._note_if_empty()
+
+    def _note_if_empty(self) -> None:
+        if self._on_empty is not None and not any(line.is_busy for line in self._lines.values()):
+            self._on_empty.set_result(None)
+            self._on_empty = None
+
+    # -- a round
+
+    def _schedule(self, line: _Line) -> None:
+        line.is_busy = True
+        line.is_lingering = not line.is_urgent and self._loop.time() < line.linger_until_s
+        if line.is_lingering:
+            line.start = self._loop.call_at(line.linger_until_s, self._begin_round, line)
+        else:
+            line.start = self._loop.call_soon(self._begin_round, line)
+
+    def _begin_round(self, line: _Line) -> None:
+        line.start = None
+        line.is_lingering = False
+        line.is_urgent = False
+        begin(self._run_round(line), _UNPAUSED_STEPS)
+
+    def _run_round(self, line: _Line) -> Steps[None]:
+        renewals: list[Settlement] = []
+        others: list[Settlement] = []
+        for one in line.waiting:
+            (renewals if one.verdict.answer in KEEPING else others).append(one)
+        line.waiting = []
+        line.calls.append(others)
+        if renewals:  # they go first and apart, because the same message may also be settled
+            line.calls.append((yield from self._current(renewals)))
+        yield from self._make_calls(line)
+
+    def _current(self, renewals: list[Settlement]) -> Steps[list[Settlement]]:
+        """Leave one unasked renewal for each run that is still held. A claim would lock a released message again."""
+        unasked: dict[HeldRun, Settlement] = {}
+        asked: list[Settlement] = []
+        for one in renewals:
+            if one.is_asked:
+                asked.append(one)
+            else:
+                for part in self._held.parts_of(one.ids):
+                    if not part.is_given_up:
+                        unasked[part] = Settlement(part, part.count, one.verdict)
+            yield
+        return [*unasked.values(), *asked]
+
+    def _make_calls(self, line: _Line) -> Steps[None]:
+        """Go on with a round, until it has to wait for the leader or is over."""
+        while line.calls:
+            sent = yield from self._still_locked(line, line.calls.pop())
+            acknowledgements = {}
+            for partition, settlements in sent.items():
+                acknowledgements[partition] = yield from as_acknowledgements(
+                    settlements, self._loop.time(), claims_unasked=self.claims_unasked
+                )
+            if not sent or self._on_result is None:
+                continue
+            if line.node_id == _NO_LEADER:
+                answer = Deferred.resolved(Settled(dict.fromkeys(sent, _LEADERLESS)))
+            else:
+                answer = self._leaders.at(line.node_id).settle(acknowledgements)
+            if not answer.done:
+                line.answer = answer
+                answer.then(partial(self._on_answer, line, sent))
+                return
+            yield from self._take_answer(line, sent, answer.value)
+        self._end_round(line)
+
+    def _still_locked(self, line: _Line, settlements: list[Settlement]) -> Steps[_ByPartition]:
+        """Fail those whose lock has ended. The member may have a new lock on the same records, for another delivery."""
+        by_partition: _ByPartition = defaultdict(list)
+        for one in settlements:
+            partition = self._leaders.partition(one.run.partition)
+            if partition is None:
+                self._finish(one, _DELETED)
+            elif one.run.is_over(self._loop.time()):
+                self._finish(one, _EXPIRED)
+            elif partition.leader != line.node_id:
+                self.add(one)
+            else:
+                one.epoch = partition.leader_epoch
+                by_partition[one.run.partition].append(one)
+            yield
+        return by_partition
+
+    def _on_answer(self, line: _Line, sent: _ByPartition, settled: Settled) -> None:
+        line.answer = None
+        begin(self._resume_round(line, sent, settled), _UNPAUSED_STEPS)
+
+    def _resume_round(self, line: _Line, sent: _ByPartition, settled: Settled) -> Steps[None]:
+        yield from self._take_answer(line, sent, settled)
+        yield from self._make_calls(line)
+
+    def _take_answer(self, line: _Line, sent: _ByPartition, settled: Settled) -> Steps[None]:
+        for partition, settlements in sent.items():
+            result = settled.results[partition]
+            if result.error in _REFUSALS and len(settlements) > 1:
+                half = len(settlements) // 2
+                line.calls += settlements[half:], settlements[:half]
+                continue
+            for one in settlements:
+                if result.error and self._note_failure(one, result.error):
+                    line.failed.append(one)
+                else:
+                    self._finish(one, result, settled.lock_ms)
+                yield
+
+    def _note_failure(self, settlement: Settlement, error: ErrorCode) -> bool:
+        """Return whether to repeat the settlement."""
+        if error in _UNCERTAIN and settlement.verdict.answer not in KEEPING:
+            settlement.may_be_applied = True
+        if not error.retriable:
+            return False
+        now_s = self._loop.time()
+        if not settlement.give_up_s:
+            settlement.give_up_s = now_s + _RETRY_FOR_S
+        return now_s < settlement.give_up_s
+
+    def _finish(self, settlement: Settlement, result: Result, lock_ms: int = 0) -> None:
+        if self._on_result is not None:
+            self._on_result(settlement, result, lock_ms)
+
+    def _end_round(self, line: _Line) -> None:
+        if self._on_result is None:
+            return
+        line.linger_until_s = self._loop.time() + self._linger_s
+        if line.failed:
+            line.waiting += line.failed
+            line.failed = []
+            line.start = self._loop.call_later(RETRY_PAUSE_S, self._begin_round, line)
+        elif line.waiting:
+            self._schedule(line)
+        else:
+            line.is_busy = False
+            self._note_if_empty()

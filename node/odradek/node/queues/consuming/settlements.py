@@ -1,0 +1,74 @@
+"""Defines a verdict on held messages on its way to their leader, and words it as acknowledgements. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+from odradek.common.slices import Steps
+from odradek.node.queues.consuming.held import HeldRun
+from odradek.node.queues.state.acknowledgements import Acknowledgement, Answer
+
+_FIRST_OFFSET: Final = attrgetter("run.first_offset")
+_ALL_BUT_OFFSETS: Final = attrgetter("kind", "delay_ms", "reason", "claimed_count", "claimed_epoch", "rank")
+
+
+class Verdict(NamedTuple):
+    """What to do with messages."""
+
+    answer: Answer
+    delay_ms: int = -1
+    reason: str = ""
+
+
+@dataclass(slots=True)
+class Settlement:
+    """A verdict on the first `count` messages of a run. The run may be split while a renewal waits."""
+
+    run: HeldRun
+    count: int
+    verdict: Verdict
+    is_asked: bool = False
+    """Whether the consumer has asked for it, and so expects a result."""
+    may_be_applied: bool = False
+    """Whether a leader may have applied it without saying so."""
+    epoch: int = -1
+    """The leader epoch for which it was last sent."""
+    give_up_s: float = 0.0
+    """Set at its first failure."""
+    rank: int = 0
+
+    @property
+    def ids(self) -> range:
+        return range(self.run.first_id, self.run.first_id + self.count)
+
+
+def as_acknowledgements(
+    settlements: list[Settlement], now_s: float, *, claims_unasked: bool
+) -> Steps[list[Acknowledgement]]:
+    """Return what to tell the leader of one partition. Neighbours that differ only in their offsets are merged."""
+    merged: list[Acknowledgement] = []
+    for settlement in sorted(settlements, key=_FIRST_OFFSET):
+        one = _acknowledgement(settlement, now_s, may_claim=settlement.is_asked or claims_unasked)
+        if merged and one.first <= merged[-1].end and _ALL_BUT_OFFSETS(one) == _ALL_BUT_OFFSETS(merged[-1]):
+            merged[-1].end = max(merged[-1].end, one.end)
+        else:
+            merged.append(one)
+        yield
+    return merged
+
+
+def _acknowledgement(settlement: Settlement, now_s: float, *, may_claim: bool) -> Acknowledgement:
+    run = settlement.run
+    answer, delay_ms, reason = settlement.verdict
+    if settlement.may_be_applied and answer is Answer.ACCEPT:
+        answer = Answer.ACCEPT_AGAIN
+    one = Acknowledgement(run.first_offset, run.first_offset + settlement.count, answer, delay_ms, reason)
+    one.rank = settlement.rank
+    # A repeated release without a claim could end the lock of the next delivery.
+    is_repeated = settlement.may_be_applied or settlement.give_up_s > 0
+    if may_claim and (is_repeated or not run.is_known_to(settlement.epoch, now_s)):
+        one.claimed_count = run.delivery_count
+        one.claimed_epoch = run.epoch
+    return one
