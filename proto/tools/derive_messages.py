@@ -44,6 +44,7 @@ OWN_APIS = {
     10017: "RevokeTasks",
     10018: "WatchQueues",
     10019: "ShareRoster",
+    10021: "OpenLink",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 

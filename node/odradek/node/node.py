@@ -25,7 +25,7 @@ from odradek.node.cluster.lost_brokers import LostBrokers
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.effective_configs import EffectiveConfigs
-from odradek.node.controller.features import DATA_VERSION, DERIVED_EPOCHS_LEVEL, GROUPS_LEVEL
+from odradek.node.controller.features import DATA_VERSION, DERIVED_EPOCHS_LEVEL, GROUPS_LEVEL, QUEUES_LEVEL
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.runtime import CoordinatorRuntime
@@ -47,6 +47,7 @@ from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.limits import memory_limit
+from odradek.node.net.links import Links
 from odradek.node.net.listener import NodeConnections
 from odradek.node.net.peer import Peers
 from odradek.node.offsets_view.view import OffsetsView
@@ -183,9 +184,10 @@ class Node:
             self.dialer.connect,
             handshake_id=handshake_id_of(self.incarnation_id),
         )
-        to_voters: ControllerRequests | Peers
+        self._links = [Links(self._peers, self._may_link)]
+        to_voters: ControllerRequests | Links
         to_voters = probe = ControllerRequests(
-            self._ask, lambda one: self.quorum.address_of(one), self._peers
+            self._ask, lambda one: self.quorum.address_of(one), self._links[0]
         )
         self.controller = self.controller_class(
             config.node_id, self._effective, ports.random, new_timer, settings, probe
@@ -214,30 +216,37 @@ class Node:
         self.controller.on_leadership_change = self.coordinators.on_leadership_change = self._on_leadership
         self.remote_quorum: RemoteQuorum | None = None
         if not config.is_controller:
-            dialer = Dialer(config, config.controller_listener_names[0], self.certificates)
-            dialer.prepare()
-            voters: dict[int, Address] = {}
-            to_voters = Peers(lambda one: voters.get(one) or self._observer_address(one), dialer.connect)
-            self.remote_quorum = RemoteQuorum(
-                config,
-                voters,
-                to_voters,
-                self.controller,
-                self.coordinators,
-                self.heartbeat_now,
-                lambda: self.lifecycle.broker_epoch if self.lifecycle else -1,
-            )
+            to_voters = self._reach_controllers(config)
         self.router = Router(
             table,
             self,
             self.controller,
             self.coordinators,
-            self._peers,
+            self._links[0],
             to_voters,
             self.current,
             config,
             partial(authorize, self.access),
         )
+
+    def _reach_controllers(self, config: NodeConfig) -> Links:
+        """Construct the connections of a node that is only a broker to the controllers, and its view of the quorum."""
+        dialer = Dialer(config, config.controller_listener_names[0], self.certificates)
+        dialer.prepare()
+        voters: dict[int, Address] = {}
+        controllers = Peers(lambda one: voters.get(one) or self._observer_address(one), dialer.connect)
+        self.remote_quorum = RemoteQuorum(
+            config,
+            voters,
+            controllers,
+            self.controller,
+            self.coordinators,
+            self.heartbeat_now,
+            lambda: self.lifecycle.broker_epoch if self.lifecycle else -1,
+        )
+        links = Links(controllers, self._may_link)
+        self._links.append(links)
+        return links
 
     def _make_data_path(
         self, config: NodeConfig, log_dirs: LogDirs, ports: NodePorts, new_timer: NewTimer
@@ -425,6 +434,8 @@ class Node:
         if self.lifecycle is not None:
             self.lifecycle.stop()
         self._directory_reports.stop()
+        for links in self._links:
+            links.close()
         self._peers.close()
         if self.remote_quorum is not None:
             self.remote_quorum.stop()
@@ -495,6 +506,13 @@ class Node:
         moves = cast(int, node.value("odradek.reassignment.throttled.rate"))
         return node.leader_replication_throttled_rate, node.follower_replication_throttled_rate, moves
 
+    def _may_link(self) -> bool:
+        """Whether other nodes accept a link from this one: all know OpenLink, and this run is a registered broker."""
+        image = self.controller.image
+        broker = image.brokers.get(self.node_id)
+        is_registered = broker is not None and broker.incarnation_id == self.incarnation_id
+        return is_registered and image.features.get(DATA_VERSION, 0) >= QUEUES_LEVEL
+
     def _on_leadership(self) -> None:
         self.feed.wake()
         self.returning_topics.wake()
@@ -516,6 +534,10 @@ class Node:
         if self.controller.is_active:
             self.unclean_elections += delta.unclean_elections
         self.consume.on_acls(image.acls)
+        if delta.changed_brokers:
+            self.connections.on_brokers(
+                {handshake_id_of(one.incarnation_id) for one in image.brokers.values()}
+            )
         if self.config.is_broker:
             self.replication.on_image(delta, image)
         if len(self.consume) and (delta.changed_topics or delta.deleted_topics or delta.restored_topics):

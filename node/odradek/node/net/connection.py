@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import re
 from abc import ABC, abstractmethod
 from collections import deque
@@ -25,7 +26,7 @@ from odradek.node.net.liveness import ClientLiveness, is_sending
 from odradek.node.net.outbox import DIRECT_BYTES_MAX, Outbox, Part, send_file, sendfile_socket
 from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLimit
 from odradek.proto.kafka.codec import DecodeError
-from odradek.proto.kafka.frames import FrameError, FrameReader, HttpOptionsError
+from odradek.proto.kafka.frames import FrameError, FrameReader, HttpOptionsError, keep
 from odradek.storage.log.region import Region, RegionGoneError
 
 _RECEIVE_BUFFER_BYTES = 1024 * 1024
@@ -106,6 +107,10 @@ class ConnectionOwner(ABC):
     def forget(self, connection: KafkaConnection) -> None:
         """Stop counting a connection that has ended."""
 
+    def identify(self, connection: KafkaConnection, frame: memoryview) -> bool:
+        """Look at a request before it is handled, and perhaps mute or close its connection. False to see the next."""
+        return True
+
     def is_crowded(self) -> bool:
         """Whether this event-loop iteration has served so many reads, for so long, that further requests must queue."""
         loop = asyncio.get_running_loop()
@@ -129,6 +134,7 @@ class _ConnectionInput:
 
     reader: FrameReader
     inbox: Inbox | None = None  # from the first large request on
+    held: memoryview | None = None  # the request after which the listener has muted the connection
     has_leftover: bool = False  # part of a request is buffered
     taken: int = 0  # frames passed to the session
     reading: bool = True  # the transport is not paused
@@ -175,9 +181,11 @@ class KafkaConnection(asyncio.BufferedProtocol):
         "descriptor",
         "is_active",
         "is_token_login",
+        "is_unidentified",
         "listener",
         "liveness",
         "local_address",
+        "login_expires_at",
         "memory",
         "peer_host",
         "peer_port",
@@ -208,6 +216,10 @@ class KafkaConnection(asyncio.BufferedProtocol):
         self.principal = "User:ANONYMOUS"
         """The client's principal, which TLS or the SASL login sets."""
         self.is_token_login = False
+        self.login_expires_at = math.inf
+        """The event loop's time at which the SASL session ends."""
+        self.is_unidentified = True
+        """Whether the listener has yet to learn from a request if this is a node or a client."""
 
     # -- asyncio's side
 
@@ -263,7 +275,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         if handler is None:
             return
         frame = None
-        if self._in.reading and nbytes <= SMALL_BYTES and not must_queue:
+        if self._in.reading and nbytes <= SMALL_BYTES and not (must_queue or self.is_unidentified):
             frame = self._in.reader.sole_frame(nbytes)
         if frame is None:
             self._in.reader.buffer_updated(nbytes)
@@ -434,8 +446,11 @@ class KafkaConnection(asyncio.BufferedProtocol):
                 handler = self._handler
                 if handler is None or not self._wants_frames():
                     return False
-                frame = (self._in.inbox and self._in.inbox.frame) or self._in.reader.next_frame()
-                if frame is None:
+                frame = (
+                    self._in.held or (self._in.inbox and self._in.inbox.frame) or self._in.reader.next_frame()
+                )
+                self._in.held = None
+                if frame is None or (self.is_unidentified and not self._identify(frame)):
                     return False
                 if len(frame) > SMALL_BYTES and not self._open_inbox(handler).admit(frame, self._in.taken):
                     return False
@@ -451,6 +466,13 @@ class KafkaConnection(asyncio.BufferedProtocol):
         finally:
             self._uncork()
         return True
+
+    def _identify(self, frame: memoryview) -> bool:
+        """Show a request to the listener, and return whether it may be handled now."""
+        self.is_unidentified = not self.listener.identify(self, frame)
+        if self._pauses.muted:
+            self._in.held = keep(frame)
+        return not (self._pauses.muted or self.transport is None or self.transport.is_closing())
 
     def _uncork(self) -> None:
         corked, self._out.corked = self._out.corked, None

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from odradek.common import slices
+from odradek.node.net.links import Links
 from odradek.node.net.peer import (
     CLIENT_ID,
     PeerNotReachedError,
-    Peers,
     api_key_of,
     decode_response,
     encode_request,
@@ -30,7 +30,7 @@ class ControllerRequests:
         self,
         ask: Callable[[int, bytes, int], Awaitable[bytes]],
         address_of: Callable[[int], Address | None],
-        brokers: Peers,
+        brokers: Links,
     ) -> None:
         self._ask = ask
         self._address_of = address_of

@@ -1,39 +1,56 @@
-"""A listener for Kafka's or AMQP's clients: binds an address, and admits connections within its limits."""
+"""A listener for Kafka's or AMQP's clients: binds an address, and admits connections within its limits.
+
+The limits are for clients. A broker proves with its first request after the login that it is one, by a client id that
+only the nodes know. So the listener that nodes connect to gives a new connection a moment before it applies the limits.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import socket
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Set
+from contextlib import suppress
 from itertools import islice
 from typing import Any, Protocol
 
 from odradek.common.addresses import format_address
 from odradek.node.net.connection import ConnectionOwner, FrameHandler, KafkaConnection
 from odradek.node.net.limits import ConnectionLimits, ConnectionRate
+from odradek.node.net.peer import HANDSHAKE_PREFIX, LOGIN_CLIENT_ID
 from odradek.node.runtime.memory_limit import MemoryLimit
+from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.codec import DecodeError
+from odradek.proto.kafka.headers import decode_request_header
 from odradek.storage.disk.descriptors import refusal
 
 _RATE_WAIT_MS_MAX = 10_000
 """The longest delay of a new connection by the rate limit. Beyond it clients would give up, so it is refused."""
 _CANDIDATES = 100
+_UNIDENTIFIED_MAX = 256
+_UNIDENTIFIED_S = 2.0
+"""How long a new connection may take to prove that it is a broker's. A broker gives up its connect after as long."""
+_LOGIN = (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE)
 
 
-class Admitted(Protocol):
+class Closable(Protocol):
+    """What a listener needs of anything that it has accepted, to shut down."""
+
+    def stop_reading(self) -> None: ...
+    def close(self) -> None: ...
+    def abort(self) -> None: ...
+
+
+class Admitted(Closable, Protocol):
     """What a listener needs of a connection: a Kafka client's, or an AMQP client's."""
 
     peer_host: str
     peer_port: int
     descriptor: int
-    connected_ms: int
     is_active: bool
 
     def mute(self) -> None: ...
     def unmute(self) -> None: ...
-    def stop_reading(self) -> None: ...
-    def close(self) -> None: ...
-    def abort(self) -> None: ...
 
 
 class NodeConnections:
@@ -43,6 +60,16 @@ class NodeConnections:
         self.of_clients: dict[Admitted, None] = {}  # oldest first
         self.protected: dict[Admitted, None] = {}
         self.rate = ConnectionRate()
+        self.broker_ids: Set[str] = frozenset()
+        """The client ids by which the registered brokers identify themselves."""
+        self.claims: dict[Admitted, tuple[SocketListener, str]] = {}
+        """The connections that gave another such id. Their broker's registration may not have arrived here yet."""
+
+    def on_brokers(self, broker_ids: Set[str]) -> None:
+        self.broker_ids = broker_ids
+        for connection, (listener, claimed) in list(self.claims.items()):
+            if claimed in broker_ids:
+                listener.exempt(connection)
 
     @property
     def count(self) -> int:
@@ -76,7 +103,11 @@ class SocketListener(ConnectionOwner):
         # Counters for /metrics, since the start.
         self.accepted = 0
         self.refused = 0
-        self._connections: dict[Admitted, None] = {}  # oldest first
+        self.is_for_nodes = False
+        """Whether this is the inter-broker listener."""
+        self._connections: dict[Closable, None] = {}  # oldest first
+        self._counted: set[Admitted] = set()
+        self._unidentified: dict[Admitted, asyncio.TimerHandle] = {}  # oldest first
         self._per_ip: Counter[str] = Counter()
         self._server: asyncio.Server | None = None
 
@@ -109,7 +140,7 @@ class SocketListener(ConnectionOwner):
         await self._server.start_serving()
 
     @property
-    def connections(self) -> list[Admitted]:
+    def connections(self) -> list[Closable]:
         return list(self._connections)
 
     @property
@@ -138,6 +169,67 @@ class SocketListener(ConnectionOwner):
             connection.abort()
 
     def admit(self, connection: Admitted) -> bool:
+        # Refuse while some file descriptors are left: without any, libuv silently closes what it accepts.
+        if (scarce := refusal(connection.descriptor)) is not None:
+            self._refuse(connection, scarce)
+            connection.abort()
+            return False
+        if self.is_for_nodes and len(self._node.broker_ids) > 1:
+            self._await_identity(connection)
+        elif not self._admit_client(connection):
+            return False
+        self._connections[connection] = None
+        return True
+
+    def identify(self, connection: KafkaConnection, frame: memoryview) -> bool:
+        key = None
+        client_id = ""
+        with suppress(DecodeError):  # the session reports it
+            header = decode_request_header(frame)[0]
+            key = header.api_key
+            client_id = header.client_id or ""
+        if key in _LOGIN and client_id == LOGIN_CLIENT_ID:
+            return False
+        if client_id in self._node.broker_ids:
+            self.exempt(connection)
+            return True
+        if client_id.startswith(HANDSHAKE_PREFIX) and connection in self._connections:
+            self._node.claims[connection] = (self, client_id)
+        if connection in self._unidentified:
+            self._take_for_client(connection)
+        return True
+
+    def exempt(self, connection: Admitted) -> None:
+        """Stop counting a connection against the limits, because it is a broker's."""
+        self.accepted += connection in self._unidentified
+        self._release(connection)
+
+    def add_link(self, link: Closable) -> None:
+        self._connections[link] = None
+
+    def remove_link(self, link: Closable) -> None:
+        del self._connections[link]
+
+    def forget(self, connection: Admitted) -> None:
+        self._connections.pop(connection, None)
+        self._release(connection)
+
+    def _await_identity(self, connection: Admitted) -> None:
+        """Keep a new connection until its requests show whose it is. It takes a client's place if one is free."""
+        if len(self._unidentified) >= _UNIDENTIFIED_MAX:
+            self._take_for_client(next(iter(self._unidentified)))
+        if self._refusal(connection) is None and self._node.count < self.limits.connections_max:
+            self._count(connection)
+        loop = asyncio.get_running_loop()
+        self._unidentified[connection] = loop.call_later(_UNIDENTIFIED_S, self._take_for_client, connection)
+
+    def _take_for_client(self, connection: Admitted) -> None:
+        self._unidentified.pop(connection).cancel()
+        self._uncount(connection)
+        self._admit_client(connection)
+
+    def _admit_client(self, connection: Admitted) -> bool:
+        """Apply the limits and rates to a connection: count it, perhaps with a delay, or else close it."""
         loop = asyncio.get_running_loop()
         limits = self.limits
         if (reason := self._refusal(connection)) is not None:
@@ -151,30 +243,26 @@ class SocketListener(ConnectionOwner):
             return False
         rates = [(self._rate, limits.listener_rate_max)]
         rates += [] if limits.is_protected else [(self._node.rate, limits.rate_max)]
-        wait_ms = max(rate.wait_ms(most, limits.saved_s, connection.connected_ms) for rate, most in rates)
+        now_ms = int(loop.time() * 1000)
+        wait_ms = max(rate.wait_ms(most, limits.saved_s, now_ms) for rate, most in rates)
         if wait_ms > _RATE_WAIT_MS_MAX:
             self._refuse(connection, "max.connection.creation.rate reached")
             connection.abort()
             return False
         for rate, _ in rates:
-            rate.count(connection.connected_ms)
+            rate.count(now_ms)
         if wait_ms:
             connection.mute()
             loop.call_later(wait_ms / 1000, connection.unmute)
         if self._node.count >= limits.connections_max:
             self._make_room()
         self.accepted += 1
-        self._connections[connection] = None
-        self._per_ip[connection.peer_host] += 1
-        (self._node.protected if limits.is_protected else self._node.of_clients)[connection] = None
+        self._count(connection)
         return True
 
     def _refusal(self, connection: Admitted) -> str | None:
-        # Refuse while some file descriptors are left: without any, libuv silently closes what it accepts.
-        if (scarce := refusal(connection.descriptor)) is not None:
-            return scarce
         limits = self.limits
-        if len(self._connections) >= limits.listener_connections_max:
+        if len(self._counted) >= limits.listener_connections_max:
             return (
                 f"listener.name.{self.name.lower()}.max.connections={limits.listener_connections_max} reached"
             )
@@ -190,7 +278,7 @@ class SocketListener(ConnectionOwner):
         self.refusals.warn(reason, "connection from %s rejected: %s", connection.peer_host, reason)
 
     def _make_room(self) -> None:
-        """Make room for an inter-broker connection by closing a client's: an idle one, or else the oldest."""
+        """Make room on a separate inter-broker listener by closing an idle client of another, or else the oldest."""
         oldest = list(islice(self._node.of_clients, _CANDIDATES))
         if oldest:
             closed = min(oldest, key=lambda candidate: candidate.is_active)
@@ -199,11 +287,22 @@ class SocketListener(ConnectionOwner):
             del self._node.of_clients[closed]
             closed.close()
 
-    def forget(self, connection: Admitted) -> None:
-        if connection in self._connections:
-            del self._connections[connection]
+    def _count(self, connection: Admitted) -> None:
+        self._counted.add(connection)
+        self._per_ip[connection.peer_host] += 1
+        (self._node.protected if self.limits.is_protected else self._node.of_clients)[connection] = None
+
+    def _uncount(self, connection: Admitted) -> None:
+        if connection in self._counted:
+            self._counted.remove(connection)
             self._node.of_clients.pop(connection, None)
             self._node.protected.pop(connection, None)
             self._per_ip[connection.peer_host] -= 1
             if not self._per_ip[connection.peer_host]:
                 del self._per_ip[connection.peer_host]
+
+    def _release(self, connection: Admitted) -> None:
+        self._uncount(connection)
+        self._node.claims.pop(connection, None)
+        if (timer := self._unidentified.pop(connection, None)) is not None:
+            timer.cancel()

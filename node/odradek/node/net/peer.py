@@ -1,4 +1,4 @@
-"""Sends Kafka requests from this node to other brokers, over a pool of connections.
+"""Sends Kafka requests from this node to other brokers, over a pool of connections. See also `net/links`.
 
 A broker answers the requests of a connection in order, and some wait long (Fetch, CreateTopics). So each connection has
 one request in flight. A timeout closes the connection, because the late response would be taken for the next one. The
@@ -33,6 +33,10 @@ from odradek.proto.kafka.schema import Buffer, Message
 from odradek.raft.ports import Address
 
 CLIENT_ID = "odradek"
+LOGIN_CLIENT_ID = "odradek-login"
+"""The client id during SASL. The usual one would make the peer check for a node's principal before there is one."""
+HANDSHAKE_PREFIX = CLIENT_ID + " "
+"""Begins the client id of the ApiVersions request with which a broker identifies a new connection."""
 _RECEIVE_BUFFER_BYTES = 256 * 1024
 _FRAME_BYTES_MAX = 1024 * 1024 * 1024
 _TURN_BYTES_MAX = 1024 * 1024
@@ -261,9 +265,9 @@ class Peers:
         """Create the pool. New connections send `handshake_id` as client id, to identify this node as a broker."""
         self._handshake_id = handshake_id
         self._open = connect
-        self._resolve = resolve
-        self._connect_timeout_ms = connect_timeout_ms
-        self._buffer = memoryview(bytearray(_RECEIVE_BUFFER_BYTES))
+        self.resolve = resolve
+        self.connect_timeout_ms = connect_timeout_ms
+        self.buffer = memoryview(bytearray(_RECEIVE_BUFFER_BYTES))
         self._idle: dict[int, list[PeerConnection]] = {}
         self._busy: dict[PeerConnection, None] = {}  # ordered, so that a simulation is repeatable
         self._latest: dict[int, tuple[PeerConnection, float]] = {}
@@ -282,7 +286,7 @@ class Peers:
 
     async def borrow(self, node_id: int) -> PeerConnection:
         """Take a connection out of the pool until `give_back`, or open one. Raises PeerUnavailableError."""
-        address = self._resolve(node_id)
+        address = self.resolve(node_id)
         if address is None:
             raise PeerNotReachedError(f"node {node_id} has not registered an address")
         connection = self._take_idle(node_id, address) or await self._connect(node_id, address)
@@ -290,8 +294,12 @@ class Peers:
             connection.close()
             raise PeerUnavailableError("this node is shutting down")
         self._busy[connection] = None
-        self._latest[node_id] = connection, asyncio.get_running_loop().time()
+        self.note_use(node_id, connection)
         return connection
+
+    def note_use(self, node_id: int, connection: PeerConnection) -> None:
+        """Have `has_just_broken` look at this connection."""
+        self._latest[node_id] = connection, asyncio.get_running_loop().time()
 
     def give_back(self, node_id: int, connection: PeerConnection) -> None:
         """Return a connection to the pool. A request that is still in flight is given up, without a callback."""
@@ -326,16 +334,16 @@ class Peers:
         return None
 
     async def _connect(self, node_id: int, address: Address) -> PeerConnection:
-        connection = PeerConnection(self._buffer)
+        connection = PeerConnection(self.buffer)
         try:
-            async with asyncio.timeout(self._connect_timeout_ms / 1000):
+            async with asyncio.timeout(self.connect_timeout_ms / 1000):
                 await self._open(connection, address)
                 if self._handshake_id:
                     await connection.request(
-                        ApiVersionsRequest(), 0, self._connect_timeout_ms, self._handshake_id
+                        ApiVersionsRequest(), 0, self.connect_timeout_ms, self._handshake_id
                     )
         except OSError as error:  # includes TimeoutError
-            reason = str(error) or f"no answer in {self._connect_timeout_ms} ms"
+            reason = str(error) or f"no answer in {self.connect_timeout_ms} ms"
             raise PeerNotReachedError(
                 f"this node cannot reach node {node_id} at {format_address(*address)} (advertised.listeners and"
                 f" inter.broker.listener.name; for a controller, controller.quorum.voters): {reason}"

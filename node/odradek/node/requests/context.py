@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.net.liveness import ClientLiveness
-from odradek.node.net.peer import CLIENT_ID
+from odradek.node.net.peer import HANDSHAKE_PREFIX
 
 REGISTRY_CLIENT_ID: Final = "odradek-schema-registry"
 
@@ -67,4 +67,4 @@ class RequestContext:
 
 def handshake_id_of(incarnation_id: bytes) -> str:
     """Return the client id by which a broker proves its identity to others. Clients cannot learn an incarnation id."""
-    return f"{CLIENT_ID} {incarnation_id.hex()}"
+    return HANDSHAKE_PREFIX + incarnation_id.hex()

@@ -21,12 +21,13 @@ from odradek.common.durations import Durations, new_durations
 from odradek.common.slices import Limiter, Steps, run
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
-from odradek.node.controller.features import DATA_VERSION
+from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.controller.operations import ControllerError, not_controller
 from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.net.controller_requests import ControllerRequests
-from odradek.node.net.peer import CLIENT_ID, PeerNotReachedError, Peers, decode_response
+from odradek.node.net.links import Links
+from odradek.node.net.peer import CLIENT_ID, PeerNotReachedError, decode_response
 from odradek.node.requests.api import (
     Api,
     CloseConnection,
@@ -56,7 +57,7 @@ PAUSE_MS_MAX: Final = 200
 CATCH_UP_S: Final = 1.0
 """How long a node holds back the controller's response, at most, until its own metadata shows the change."""
 WATCH_S: Final = 0.2
-"""How often a node that awaits a response checks whether the target is still the leader, coordinator or controller."""
+"""How often a node checks, for all responses that it awaits, whether their targets are still the owners."""
 _ALL_TAKE_ENVELOPES_LEVEL: Final = 4
 """Below this level of `odradek.data.version`, some nodes may accept an Envelope only as the active controller."""
 
@@ -112,8 +113,8 @@ class Router:
         node: object,
         controller: Controller,
         coordinators: CoordinatorRuntime,
-        brokers: Peers,
-        controllers: ControllerRequests | Peers,
+        brokers: Links,
+        controllers: ControllerRequests | Links,
         catch_up: Callable[[], Awaitable[None]],
         config: NodeConfig,
         authorize: Authorize,
@@ -129,6 +130,9 @@ class Router:
         self._is_broker = config.is_broker
         self._has_authorizer = bool(config.value("authorizer.class.name"))
         self.order = RequestOrder(self._node_id)
+        self._awaited: dict[asyncio.Timeout, tuple[int, Message]] = {}
+        """The requests that await a response from their owner, each with the node that it was sent to."""
+        self._watch: asyncio.TimerHandle | None = None
         self._proxy = CoordinatorProxy(controller, coordinators, self.send)
         self.apis: dict[int | None, Api] = {int(api.key): api for api in table}
         self.durations: dict[int, Durations] = {int(api.key): new_durations() for api in self.apis.values()}
@@ -335,8 +339,12 @@ class Router:
         """Whether a request to another broker needs an Envelope, so that the broker sees the original client's
         identity. ACLs need that, and so do the audit log, a group member's client host, and the detection of late
         requests."""
-        if context is self.own:  # a broker may have no permission but ClusterAction
-            return self._has_authorizer and api.resource in (Resource.TOPIC, Resource.GROUP)
+        level = self._controller.image.features.get(DATA_VERSION, 0)
+        if context is self.own:
+            if self._has_authorizer and api.resource in (Resource.TOPIC, Resource.GROUP):
+                return True  # a broker may have no permission but ClusterAction
+            # On a link, the kernel cannot tell the other node that a request was given up. So it needs a stamp.
+            return level >= QUEUES_LEVEL and bool(subjects_of(api, context, request, version))
         return self._has_authorizer or (
             (
                 api.is_change
@@ -344,7 +352,7 @@ class Router:
                 or api.key == ApiKey.JOIN_GROUP
                 or bool(subjects_of(api, context, request, version))
             )
-            and self._controller.image.features.get(DATA_VERSION, 0) >= _ALL_TAKE_ENVELOPES_LEVEL
+            and level >= _ALL_TAKE_ENVELOPES_LEVEL
         )
 
     def owner(self, request: Message) -> int | None:
@@ -401,22 +409,22 @@ class Router:
 
     async def _unless_replaced(self, sending: Awaitable[Any], target: int, request: Message) -> Any:
         """Await a response, but time out once `target` is replaced as leader: a frozen node's connection stays open."""
-        loop = asyncio.get_running_loop()
-        timer: asyncio.TimerHandle
-
-        def watch(again: Callable[..., None]) -> None:  # a closure that names itself is a reference cycle
-            nonlocal timer
-            if self.owner(request) in (target, None):
-                timer = loop.call_later(WATCH_S, again, again)
-            else:
-                limit.reschedule(loop.time())
-
         async with asyncio.timeout(None) as limit:
-            timer = loop.call_later(WATCH_S, watch, watch)
+            self._awaited[limit] = (target, request)
+            if self._watch is None:
+                self._watch = asyncio.get_running_loop().call_later(WATCH_S, self._time_out_replaced)
             try:
                 return await sending
             finally:
-                timer.cancel()
+                self._awaited.pop(limit, None)
+
+    def _time_out_replaced(self) -> None:
+        loop = asyncio.get_running_loop()
+        self._watch = loop.call_later(WATCH_S, self._time_out_replaced) if self._awaited else None
+        for limit, (target, request) in list(self._awaited.items()):
+            if self.owner(request) not in (target, None):
+                del self._awaited[limit]
+                limit.reschedule(loop.time())
 
 
 def _is_forwarded(api: Api) -> bool:

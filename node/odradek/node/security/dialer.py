@@ -9,7 +9,7 @@ from typing import Any
 from odradek.common.addresses import format_address
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.net.peer import PeerConnection
+from odradek.node.net.peer import LOGIN_CLIENT_ID, PeerConnection
 from odradek.node.security.authentication.sasl import LoginError
 from odradek.node.security.authentication.sasl_client import SaslClient
 from odradek.node.security.tls import transport as tls
@@ -17,8 +17,6 @@ from odradek.node.security.tls.certificates import Certificates
 from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from odradek.raft.ports import Address
 
-LOGIN_CLIENT_ID = "odradek-login"
-"""The client id during SASL. The usual one would make the peer check for a node's principal before there is one."""
 _LOGIN_MS_MAX = 10_000
 _SESSION_SHARE = 0.5
 

@@ -16,11 +16,13 @@ from odradek.node.node import Node
 from odradek.node.requests.api import Route
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.tls import transport as tls
+from odradek.node.server.accepted_links import with_open_link
 
 
 def kafka_listener(node: Node, name: str, routes: Mapping[int, Route]) -> SocketListener:
     """Return the listener of this name, not bound yet. Raises ConfigError."""
     security = node.config.security_of(name)
+    routes = with_open_link(node, routes)
 
     def open_session(connection: KafkaConnection) -> FrameHandler:
         session = partial(
@@ -35,6 +37,7 @@ def kafka_listener(node: Node, name: str, routes: Mapping[int, Route]) -> Socket
         listener = SocketListener(
             name, limits, open_session, node.memory, node.quotas.admit, node.connections
         )
+        listener.is_for_nodes = name == node.config.inter_broker_listener_name
     node.authenticator.open_logins.add(partial(_close_logins, listener))
     listener.signpost = partial(_signpost, node, name)
     if node.config.process is not None:

@@ -75,3 +75,64 @@ async def test_a_connection_above_the_rate_of_its_address_is_closed_after_the_th
     assert [len(client.responses) for client in clients] == [1, 1, 0, 1] and not clients[2].is_closed
     await node.pass_time(2)
     assert clients[2].is_closed and "connection_creation_rate" in caplog.text
+
+
+# -- a listener that nodes and clients share
+
+BROKER = "odradek 01"
+
+
+def shared_listener(node, **settings):
+    config = NodeConfig({"quota.window.num": "1"} | {k.replace("_", "."): v for k, v in settings.items()})
+    connections = NodeConnections()
+    connections.on_brokers({BROKER, "odradek 02"})
+    node.listener = node.listen(connection_limits(config, "PLAINTEXT"), connections)
+    node.listener.is_for_nodes = True
+    return connections
+
+
+def asking(node, client_id):
+    client = node.connect(client_id)
+    client.send(FETCH)
+    return client
+
+
+@pytest.mark.parametrize(
+    "setting",
+    ["max_connections", "max_connections_per_ip", "listener_name_plaintext_max_connections"],
+)
+async def test_only_a_proven_broker_is_outside_the_limits(setting):
+    node = Node()
+    shared_listener(node, **{setting: "2"})
+    names = [BROKER, BROKER, "c", "c", BROKER, "c", "odradek", "odradek 03", "odradek-login"]
+    clients = [asking(node, name) for name in names]
+    assert [bool(one.responses) for one in clients] == [True] * 5 + [False] * 4
+    assert [one.is_closed for one in clients] == [False] * 5 + [True] * 4
+
+
+async def test_brokers_neither_wait_for_a_rate_nor_use_it_up():
+    node = Node(row({"ip": "10.0.0.1"}, connection_creation_rate=3), quota_window_num="1")
+    shared_listener(node, max_connection_creation_rate="2")
+    clients = [asking(node, name) for name in [BROKER] * 5 + ["c"] * 3 + [BROKER]]
+    assert [bool(one.responses) for one in clients] == [True] * 7 + [False, True]
+    await node.pass_time(500)
+    assert len(clients[7].responses) == 1
+
+
+async def test_silent_connections_above_the_limit_are_few_and_short_lived():
+    node = Node()
+    shared_listener(node, max_connections="2")
+    silent = [node.connect() for _ in range(1000)]
+    assert sum(not one.is_closed for one in silent) == 2 + 256
+    assert asking(node, BROKER).responses
+    await node.pass_time(2001)
+    assert [at for at, one in enumerate(silent) if not one.is_closed] == [0, 1]
+
+
+async def test_a_broker_frees_its_place_when_its_registration_arrives():
+    node = Node()
+    connections = shared_listener(node, max_connections="1")
+    assert asking(node, "odradek 03").responses
+    assert asking(node, "c").is_closed
+    connections.on_brokers({BROKER, "odradek 03"})
+    assert asking(node, "c").responses

@@ -17,13 +17,13 @@ from enum import Enum, auto
 from typing import Any, Final
 
 from odradek.node.net.connection import FrameHandler, KafkaConnection, PeerError, Shortcut
+from odradek.node.net.peer import LOGIN_CLIENT_ID
 from odradek.node.node import Node
 from odradek.node.requests.api import Route
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.authentication import scram
 from odradek.node.security.authentication.sasl import Login, LoginError, SaslStep, TryLaterError
 from odradek.node.security.authentication.scram_users import STARTING
-from odradek.node.security.dialer import LOGIN_CLIENT_ID
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode
@@ -43,6 +43,7 @@ _SASL: Final = frozenset((ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE))
 _ABOUT_THE_QUORUM: Final = frozenset(
     (ApiKey.API_VERSIONS, ApiKey.DESCRIBE_CLUSTER, ApiKey.DESCRIBE_QUORUM, ApiKey.FIND_QUORUM)
 )
+_NOT_FOR_PROVISIONAL: Final = frozenset((ApiKey.ENVELOPE, ApiKey.OPEN_LINK, ApiKey.DESCRIBE_DELEGATION_TOKEN))
 
 log = logging.getLogger(__name__)
 
@@ -81,7 +82,6 @@ class SaslGate:
         self._is_provisional = False
         self._last_key = -1  # the API of the latest request
         self._lifetime_ms = 0
-        self._expires_at = math.inf
         self._is_deciding = False
         self._held: memoryview | None = None
         self._raw_step: asyncio.Task[None] | None = None
@@ -109,7 +109,7 @@ class SaslGate:
         if key in _SASL:
             self._is_deciding = True
         elif self._state is _State.LOGGED_IN:
-            if self._lifetime_ms and self._loop.time() > self._expires_at:
+            if self._lifetime_ms and self._loop.time() > self._connection.login_expires_at:
                 raise PeerError("its SASL session has expired, and the client has not logged in again")
             if self._is_provisional:
                 self._check_provisional(key)
@@ -225,7 +225,8 @@ class SaslGate:
         if login.expires_ms is not None:
             limits_ms.append(max(login.expires_ms - self._node.wall_ms(), 1))
         self._lifetime_ms = min((limit for limit in limits_ms if limit > 0), default=0)
-        self._expires_at = self._loop.time() + self._lifetime_ms / 1000
+        lifetime_s = self._lifetime_ms / 1000 or math.inf
+        self._connection.login_expires_at = self._loop.time() + lifetime_s
         self._state, self._login, self._next = _State.LOGGED_IN, login, None
         self._timer.cancel()
         self._connection.principal, self._connection.is_token_login = login.principal, login.is_token
@@ -276,7 +277,7 @@ class SaslGate:
                 raise PeerError(
                     f"no controller has named {self._login.principal!r} as its user, and {STARTING}"
                 )
-            if route and (route.api.is_change or key in (ApiKey.ENVELOPE, ApiKey.DESCRIBE_DELEGATION_TOKEN)):
+            if route and (route.api.is_change or key in _NOT_FOR_PROVISIONAL):
                 raise PeerError(f"it asks for a change or a secret, but {STARTING}")
         self._is_provisional = not users.are_known
 

@@ -26,7 +26,7 @@ from odradek.common.work_time import accounted
 from odradek.node.api.kafka.replies import LONG_RESPONSE_BYTES, Reply, SessionRoute
 from odradek.node.api.kafka.throttle import Throttle
 from odradek.node.net.connection import KafkaConnection, PeerError, Shortcut
-from odradek.node.net.peer import CLIENT_ID
+from odradek.node.net.peer import CLIENT_ID, HANDSHAKE_PREFIX
 from odradek.node.quotas.buckets import Quotas, QuotaType
 from odradek.node.requests.api import CloseConnection, Outcome, Route, answer_of, settled
 from odradek.node.requests.context import RequestContext
@@ -46,7 +46,6 @@ _API_VERSIONS_REFUSAL = Struct(">iihihhh")
 _PRODUCE = int(ApiKey.PRODUCE)
 _PRODUCE_IN_FLIGHT_MAX = 128
 _FROM_A_NODE = len(CLIENT_ID).to_bytes(2) + CLIENT_ID.encode()
-_HANDSHAKE_PREFIX = CLIENT_ID + " "
 _MOSTLY_BYTES = frozenset((ApiKey.PRODUCE, ApiKey.JOIN_GROUP, ApiKey.SYNC_GROUP, ApiKey.ENVELOPE))
 _FREQUENT = frozenset((ApiKey.OFFSET_COMMIT, ApiKey.UPDATE_SHARE_STATE))
 """Besides the APIs that have a fast path."""
@@ -210,7 +209,7 @@ class KafkaSession:
             return None
         header, body_at = decode_request_header(frame)
         context = self._make_context(self._connection, header.client_id)
-        if key == ApiKey.API_VERSIONS and (header.client_id or "").startswith(_HANDSHAKE_PREFIX):
+        if key == ApiKey.API_VERSIONS and (header.client_id or "").startswith(HANDSHAKE_PREFIX):
             self._handshake_id = header.client_id
         if self._handshake_id is not None:
             context = replace(context, handshake_id=self._handshake_id)

@@ -34,6 +34,15 @@ class OpenRaftStreamResponse(Message, key=10000, versions="0", flexible="0+"):
     uses_frames: bool = boolean("0+", tag=0)
 
 
+class OpenLinkRequest(Message, key=10021, versions="0", flexible="0+"):
+    """After a response without an error, the connection carries streams (`net/link`). From data version 18 on."""
+
+
+class OpenLinkResponse(Message, key=10021, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+    error_message: str | None = string("0+", nullable="0+", default=None)
+
+
 class PollControllerRequest(Message, key=10001, versions="0", flexible="0+"):
     """Waits until the controller has news for a broker.
 

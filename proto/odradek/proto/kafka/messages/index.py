@@ -120,6 +120,7 @@ class ApiKey(IntEnum):
     REVOKE_TASKS = 10017
     WATCH_QUEUES = 10018
     SHARE_ROSTER = 10019
+    OPEN_LINK = 10021
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -235,4 +236,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10017: ("RevokeTasks", "between_nodes", 0, 0, 0, False),
     10018: ("WatchQueues", "between_nodes", 0, 0, 0, False),
     10019: ("ShareRoster", "between_nodes", 0, 0, 0, False),
+    10021: ("OpenLink", "between_nodes", 0, 0, 0, False),
 }

@@ -26,7 +26,10 @@ from odradek.common.slices import finish
 from odradek.node.api.kafka import login
 from odradek.node.config import NodeConfig
 from odradek.node.controller.state import MetadataState
-from odradek.node.net.peer import PeerNotReachedError, Peers
+from odradek.node.net.link import Link
+from odradek.node.net.links import Links
+from odradek.node.net.peer import PeerNotReachedError, Peers, PeerUnavailableError
+from odradek.node.requests.context import handshake_id_of
 from odradek.node.security.authentication import authenticator as logins
 from odradek.node.security.authentication import oauth, scram
 from odradek.node.security.authentication.sasl import LoginError
@@ -490,6 +493,29 @@ async def test_a_pooled_connection_is_replaced_before_its_session_expires(start)
         await peers.request(1, METADATA, 1, 9000)
         await asyncio.sleep(1.01)
         assert (await peers.request(1, METADATA, 1, 9000)).brokers
+
+
+async def test_a_link_is_only_for_a_broker_and_ends_with_its_session(start):
+    unsecured = {"sasl.oauthbearer.jwks.endpoint.url": "", "sasl.jaas.config": f"{OAUTH};"}
+    node = await start(unsecured | {"connections.max.reauth.ms": 60_000})
+    peers = peers_of(node, "OAUTHBEARER", f"{OAUTH} unsecuredLoginStringClaim_sub=node")
+    with (
+        contextlib.closing(peers),
+        pytest.raises(PeerNotReachedError, match="not that of a registered broker"),
+    ):
+        await Links(peers, lambda: True).request(1, METADATA, 1, 9000)
+    peers = peers_of(node, "OAUTHBEARER", f"{OAUTH} unsecuredLoginStringClaim_sub=node")
+    peers._handshake_id = handshake_id_of(node.incarnation_id)
+    with contextlib.closing(peers), contextlib.closing(Links(peers, lambda: True)) as links:
+        assert (await links.request(1, METADATA, 1, 9000)).brokers
+        connections = node.test_broker._server._listeners[0].connections
+        (accepted,) = (one for one in connections if isinstance(one, Link))
+        assert accepted.principal == "User:node"
+        accepted.expires_at -= 60
+        with pytest.raises(PeerUnavailableError):
+            await links.request(1, METADATA, 1, 9000)
+        links._current[1].usable_until -= 30
+        assert (await links.request(1, METADATA, 1, 9000)).brokers
 
 
 async def test_a_node_that_lags_does_not_call_a_new_password_or_token_wrong(node):
