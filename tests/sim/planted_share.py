@@ -8,7 +8,7 @@ from typing import Any
 
 from tests.sim.cluster import Patches, everywhere
 
-from odradek.node.queues.catalog import queue_start
+from odradek.node.queues.catalog import start as queue_start
 from odradek.node.queues.consuming.settler import Settler
 from odradek.node.queues.leader import reader
 from odradek.node.queues.leader.fetch import ShareRequest
@@ -22,7 +22,7 @@ from odradek.node.queues.state import claims
 from odradek.node.queues.state.acknowledgements import RENEW, ShareError
 from odradek.node.queues.state.open_records import OpenRecords
 from odradek.node.queues.state.queue import ShareQueue
-from odradek.node.queues.upkeep.queue_upkeep import QueueUpkeep
+from odradek.node.queues.upkeep.retention import RetentionUpkeep
 from odradek.proto.routes import Bindings
 from odradek.storage.log.recent_writes import RecentWrites
 from odradek.storage.log_config import LogConfig
@@ -235,18 +235,18 @@ def share_retention_does_not_wait_for_queues(patch: Patches) -> None:
 
 
 def share_retention_waits_only_for_the_fastest_queue(patch: Patches) -> None:
-    original = QueueUpkeep._delete_finished
+    original = RetentionUpkeep._delete_finished
 
-    def hasty(self: QueueUpkeep, visit: Any, readers: Any) -> None:
+    def hasty(self: RetentionUpkeep, visit: Any, readers: Any) -> None:
         topic_id, starts = visit.led.partition.topic_id, visit.led.start_offsets
         queues = sorted(readers[topic_id].items(), key=lambda item: starts.get(item[0], 0))
         original(self, visit, {topic_id: dict(queues[-1:])})
 
-    patch.setattr(QueueUpkeep, "_delete_finished", hasty)
+    patch.setattr(RetentionUpkeep, "_delete_finished", hasty)
 
 
 def share_finished_records_stay_in_the_log(patch: Patches) -> None:
-    patch.setattr(QueueUpkeep, "_delete_finished", lambda *_: None)
+    patch.setattr(RetentionUpkeep, "_delete_finished", lambda *_: None)
 
 
 def share_delay_and_ttl_count_from_the_timestamp(patch: Patches) -> None:

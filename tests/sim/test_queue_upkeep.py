@@ -9,8 +9,8 @@ from tests.support.clients.kafka_messages import build
 
 from odradek.node.api.kafka.handlers import backup
 from odradek.node.queues.management.actions import manage
-from odradek.node.queues.upkeep import queue_upkeep
-from odradek.node.queues.upkeep.queue_upkeep import QueueUpkeep
+from odradek.node.queues.upkeep import finished
+from odradek.node.queues.upkeep.retention import RetentionUpkeep
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -206,14 +206,14 @@ def test_nothing_is_deleted_during_a_restore(stage, monkeypatch):
 
 def after_the_first_count(monkeypatch, change):
     """Run `change(shares)` between the counts of a visit and its deletion."""
-    count = QueueUpkeep._count_queues
+    count = RetentionUpkeep._count_queues
 
     async def count_and_change(self, *arguments):
         await count(self, *arguments)
         monkeypatch.undo()
         await change(self._shares)
 
-    monkeypatch.setattr(QueueUpkeep, "_count_queues", count_and_change)
+    monkeypatch.setattr(RetentionUpkeep, "_count_queues", count_and_change)
 
 
 @pytest.mark.parametrize("group", ["t", "new"])
@@ -246,7 +246,7 @@ def test_queues_without_work_are_not_counted(stage, monkeypatch):
     start_at(stage, 1)
     stage.wait(4)
     counted = []
-    monkeypatch.setattr(queue_upkeep, "manage", lambda *asked: counted.append(asked) or manage(*asked))
+    monkeypatch.setattr(finished, "manage", lambda *asked: counted.append(asked) or manage(*asked))
     stage.wait(4)
     assert not counted
 

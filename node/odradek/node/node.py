@@ -54,11 +54,9 @@ from odradek.node.offsets_view.view import OffsetsView
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.ports import NodePorts
 from odradek.node.queues.leader.ports import SharePorts
-from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.wakeups import Wakeups
 from odradek.node.queues.letters.dead_letter_limits import DeadLetterLimits
 from odradek.node.queues.service import QueueService
-from odradek.node.queues.upkeep.queue_upkeep import QueueUpkeep
 from odradek.node.queues.upkeep.returning_topics import ReturningTopics
 from odradek.node.quorum.feed import MetadataFeed
 from odradek.node.quorum.quorum import LocalQuorum
@@ -164,7 +162,7 @@ class Node:
             config.node_id, config.listeners, config.advertised_listeners, lambda: self.image
         )
         self._make_gateway(ports)
-        self._make_shares(ports, new_timer)
+        self._make_queues(ports, new_timer)
         self.controller.subscribe(self._on_image)
         self.controller.subscribe(self.quotas.on_image)
         self._letter_limits = DeadLetterLimits(self.controller, self.coordinators, self._effective, new_timer)
@@ -330,32 +328,32 @@ class Node:
         self.replicas.acknowledgements.on_lease_renewed()
         self.shares.ports.wakeups.on_lease_renewed()
 
-    def _make_shares(self, ports: NodePorts, new_timer: NewTimer) -> None:
-        self.shares = ShareService(
-            SharePorts(
-                self.router,
-                self.coordinators,
-                self.replicas,
-                self.lease,
-                lambda: self.image,
-                lambda: self.node_config,
-                self.log_config,
-                ports.wall_ms,
-                ports.random,
-                new_timer,
-                Wakeups(ports.wall_ms, new_timer),
-                lambda *letters: self.amqp.publish_dead(*letters),
-            ),
-            self.access,
+    def _make_queues(self, ports: NodePorts, new_timer: NewTimer) -> None:
+        share_ports = SharePorts(
+            self.router,
+            self.coordinators,
+            self.replicas,
+            self.lease,
+            lambda: self.image,
+            lambda: self.node_config,
+            self.log_config,
+            ports.wall_ms,
+            ports.random,
+            new_timer,
+            Wakeups(ports.wall_ms, new_timer),
+            lambda *letters: self.amqp.publish_dead(*letters),
+            lambda group_id: self.queues.upkeep.declared.on_state_written(group_id),
+        )
+        self.queues: QueueService = QueueService(
+            self.call_ports,
+            share_ports,
+            self.controller,
             self.memory,
-            self.fetch.bytes_max,
+            self.log_dirs.schedule,
+            self.broker_epoch,
+            self.data_format,
         )
-        self.queues = QueueService(
-            self.call_ports, self.controller, self.shares, self.broker_epoch, self.data_format
-        )
-        self.queue_upkeep = QueueUpkeep(
-            self.shares, self.log_dirs.schedule, lambda: self.coordinators.shard_count
-        )
+        self.shares = self.queues.shares
         self.returning_topics = ReturningTopics(self.shares.ports, self.controller, self.coordinators)
         self.controller.queues = self.returning_topics
 
@@ -418,13 +416,11 @@ class Node:
     def stop(self) -> None:
         """Answer the parked requests, and stop sending requests to other nodes."""
         self.replication.stop()
-        self.queue_upkeep.stop()
         self.queues.stop()
         if self.loaded_amqp is not None:
             self.loaded_amqp.stop()
         if self._schemas is not None:
             self._schemas.worker.close()
-        self.shares.stop()
         self._letter_limits.stop()
         self.history.stop()
         self.returning_topics.stop()
@@ -518,8 +514,7 @@ class Node:
         self.returning_topics.wake()
         self._letter_limits.wake(self.image)
         self.router.order.on_leadership_change()
-        if self.loaded_amqp is not None:
-            self.loaded_amqp.orphans.wake()
+        self.queues.upkeep.orphans.search()
 
     def _send_markers(self, transactional_id: str, transaction: TxnMetadata) -> None:
         self.markers.send(transactional_id, transaction)
@@ -547,8 +542,6 @@ class Node:
             self._apply_settings(self._effective.node(image), image)
             self.returning_topics.wake()
         self.coordinators.on_image(delta, image)
-        self.shares.on_image(delta)
-        self.queue_upkeep.on_image(delta)
         self.queues.on_image(delta, image)
         if image.amqp_queues or self.loaded_amqp is not None:
             self.amqp.on_image(delta, image)

@@ -32,7 +32,7 @@ from tests.sim.disk import DiskHealth
 from tests.sim.sharing import align_clocks
 
 from odradek.node.queues.publishing import writer
-from odradek.node.queues.upkeep import amqp_upkeep as upkeep
+from odradek.node.queues.upkeep import unused
 
 if TYPE_CHECKING:
     from tests.sim.world import World
@@ -64,7 +64,7 @@ class AmqpLoad:
         world.cluster._settings |= _SHORT_SESSIONS
         # In production these two are 30 s, which no fault of a run would outlast.
         world.patches.setattr(writer, "WRITE_TIMEOUT_S", _WRITE_TIMEOUT_S)
-        world.patches.setattr(upkeep, "_AUTO_DELETE_MS", _AUTO_DELETE_MS)
+        world.patches.setattr(unused, "CONSUMERS_WAIT_MS", _AUTO_DELETE_MS)
         if not world.nemesis.is_calm:
             world.nemesis.kinds.append(self.strike_amqp_leader)
 

@@ -14,7 +14,8 @@ from odradek.node.controller import amqp_topology
 from odradek.node.groups.cleanup import OffsetCleanup
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord
 from odradek.node.partition.replicas import Replicas
-from odradek.node.queues.upkeep import amqp_upkeep
+from odradek.node.queues.upkeep import unused
+from odradek.node.queues.upkeep.declared import DeclaredUpkeep
 from odradek.node.queues.upkeep.orphans import OrphanedGroups
 from odradek.storage.log import upkeep
 from odradek.storage.log.partition_log import PartitionLog
@@ -153,8 +154,8 @@ def month_amqp_silent_clients_stay_connected(patch):
 
 
 def month_amqp_unused_queues_do_not_expire(patch):
-    options = amqp_upkeep.queue_options
-    patch.setattr(amqp_upkeep, "queue_options", lambda encoded: options(encoded)._replace(expires_ms=None))
+    options = unused.queue_options
+    patch.setattr(unused, "queue_options", lambda encoded: options(encoded)._replace(expires_ms=None))
 
 
 def month_amqp_groups_outlive_their_queues(patch):
@@ -178,4 +179,4 @@ def month_amqp_router_keeps_deleted_exchanges(patch):
 
 
 def month_amqp_timers_of_deleted_queues_go_on(patch):
-    patch.setattr(amqp_upkeep._LedQueue, "end", lambda self: None)
+    patch.setattr(DeclaredUpkeep, "_end", lambda self, name: None)

@@ -12,6 +12,7 @@ from odradek.common.slices import Steps
 from odradek.node.amqp.dead_lettering import publish_dead
 from odradek.node.amqp.earlier_rule import keep_earlier_rule, note_declarers
 from odradek.node.amqp.revocations.held_tasks import HeldTaskPorts
+from odradek.node.amqp.revocations.led_queues import LedHeldTasks
 from odradek.node.amqp.revocations.memory import RevocationMemory
 from odradek.node.amqp.revocations.spreading import Revocations, may_write
 from odradek.node.amqp.routing import ExchangeRouter
@@ -21,8 +22,6 @@ from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage, ResourceType
 from odradek.node.queues.leader.ports import DeadMessage, LetterRound
 from odradek.node.queues.service import QueueService
-from odradek.node.queues.upkeep.amqp_upkeep import AmqpUpkeep
-from odradek.node.queues.upkeep.orphans import OrphanedGroups
 from odradek.node.quotas.buckets import Quotas
 
 
@@ -47,10 +46,12 @@ class AmqpService:
         self.quotas = quotas
         self.router = ExchangeRouter()
         revoked = RevocationMemory()
-        task_ports = HeldTaskPorts(shares, revoked, partial(may_write, ports), asyncio.Lock())
-        self.upkeep = AmqpUpkeep(shares, queues.catalog, task_ports)
-        self.revocations = Revocations(ports, node_id, revoked, self.upkeep.held_tasks)
-        self.orphans = OrphanedGroups(ports, shares.ports.new_timer)
+        upkeep = queues.upkeep.declared
+        self.upkeep = upkeep
+        task_ports = HeldTaskPorts(
+            shares, revoked, partial(may_write, ports), asyncio.Lock(), upkeep.visit_in
+        )
+        self.revocations = Revocations(ports, node_id, revoked, LedHeldTasks(task_ports, upkeep).all)
         self.clients: dict[ServedClient, None] = {}
         self.closing: set[asyncio.Task[None]] = set()
         """The ends of the connections that are no longer in `clients`."""
@@ -81,9 +82,6 @@ class AmqpService:
             self.router.forget_unbound(image)
         if image.acls is not before.acls:
             slices.spawn(self._check_acls())
-        if delta.deleted_topics:
-            self.orphans.wake()
-        self.upkeep.on_image(delta)
         if delta.changed_brokers:
             self.revocations.follow_brokers()
 
@@ -100,6 +98,4 @@ class AmqpService:
 
     def stop(self) -> None:
         self._is_stopped = True
-        self.upkeep.stop()
         self.revocations.stop()
-        self.orphans.stop()

@@ -19,11 +19,15 @@ from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.consuming.membership import ShareMember
 from odradek.node.queues.consuming.subscription import QueueSubscription
 from odradek.node.queues.consuming.watches import Watches
+from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.watch import WatchSessions
 from odradek.node.queues.publishing.writer import MessageWriter
+from odradek.node.queues.upkeep.service import Upkeep
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
+from odradek.node.runtime.memory_limit import MemoryLimit
+from odradek.storage.manager.log_schedule import LogSchedule
 
 _STOP_S: Final = 3.0
 
@@ -36,14 +40,18 @@ class QueueService:
     def __init__(
         self,
         ports: CallPorts,
+        share_ports: SharePorts,
         controller: Controller,
-        shares: ShareService,
+        memory: MemoryLimit,
+        log_schedule: LogSchedule,
         broker_epoch: Callable[[], int],
         data_format: DataFormatUpgrade,
     ) -> None:
         self.ports = ports
+        shares = ShareService(share_ports, ports.access, memory, ports.config().fetch_max_bytes)
         self.shares = shares
         self.catalog = QueueCatalog(ports, controller.node_id, data_format)
+        self.upkeep = Upkeep(ports, shares, self.catalog, log_schedule)
         producer_name = f"amqp-{controller.node_id}-{shares.ports.random.getrandbits(64):x}"
         self.writer = MessageWriter(ports, producer_name)
         self.subscriptions: dict[tuple[str, ...], QueueSubscription] = {}
@@ -101,6 +109,8 @@ class QueueService:
             log.error("bug: work for a queue's client has failed", exc_info=bug)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        self.shares.on_image(delta)
+        self.upkeep.on_image(delta)
         self.watches.on_image(delta)
         self.watch_sessions.on_image(delta)
         if delta.changed_brokers or delta.changed_topics or image.amqp_queues is not delta.before.amqp_queues:
@@ -128,6 +138,7 @@ class QueueService:
 
     def stop(self) -> None:
         self._is_stopped = True
+        self.upkeep.stop()
         for one in list(self.subscriptions.values()):
             self._end(one)
         for task in self._tasks:
@@ -135,3 +146,4 @@ class QueueService:
         self.writer.stop()
         self.watches.stop()
         self.watch_sessions.stop()
+        self.shares.stop()

@@ -33,6 +33,14 @@ class Deadlines(dict[K, int]):
         bucket[item] = None
         self[item] = number
 
+    def advance(self, item: K, deadline_ms: int) -> bool:
+        """Give an item this deadline, unless it has an earlier one. Returns whether it has got it."""
+        if item in self and self[item] * GRANULARITY_MS < deadline_ms + GRANULARITY_MS:
+            return False
+        self.discard(item)
+        self.add(item, deadline_ms)
+        return True
+
     def discard(self, item: K) -> None:
         number = self.pop(item, None)
         if number is not None:

@@ -313,7 +313,7 @@ class Server:
             await lifecycle.serving()
         self._maintenance.start()
         self._new_timer(self._check_disks).schedule(0)
-        self._node.queue_upkeep.start()
+        self._node.queues.upkeep.retention.start()
         self._cleaner.start()
         if self._amqp is not None:
             self._amqp.is_serving = True

@@ -7,7 +7,7 @@ may be deleted too (by age or start offset): the log then rolls first. With `cle
 the log start offset applies.
 
 A log that waits for its queues loses nothing by age here. Only its leader can know what they have finished, so that
-raises the log start offset (`node/queues/upkeep/queue_upkeep`), and the followers take it over.
+raises the log start offset (`node/queues/upkeep/retention`), and the followers take it over.
 """
 
 from __future__ import annotations

@@ -29,6 +29,7 @@ from odradek.storage.queue.index import QueueIndex
 
 _OFFSETS_AT_ONCE: Final = 1024
 _READS_PER_TURN: Final = 16
+_RETRY_MS: Final = 5_000
 
 log = logging.getLogger(__name__)
 _warnings = RateLimitedLog(log)
@@ -43,10 +44,12 @@ class HeldTaskPorts(NamedTuple):
     """Whether a client may write to a topic."""
     reading: asyncio.Lock
     """One queue reads at a time, so that many together do not hold up the event loop."""
+    look_in: Callable[[str, int], None]
+    """Asks for a `look` at the queue of this topic, after so many ms."""
 
 
 class HeldTasks:
-    """One queue during one leader epoch. Work that fails, or finds no room in the queue, waits for the next `look`."""
+    """One queue during one leader epoch. Work that fails, or finds no room in the queue, asks for another `look`."""
 
     def __init__(self, ports: HeldTaskPorts, topic: str, vhost: str) -> None:
         self._ports = ports
@@ -107,8 +110,11 @@ class HeldTasks:
             while self._has_news(partition):
                 await asyncio.sleep(0)
                 await self._catch_up(partition)
+            if self._revoked:
+                self._ports.look_in(self._topic, _RETRY_MS)
         except (ShareError, DiskError) as failure:
             _warnings.warn("revoked", "the revoked tasks of %r stay held for now: %r", self._topic, failure)
+            self._ports.look_in(self._topic, _RETRY_MS)
         finally:
             self._work = None
             self._progress.set()

@@ -117,3 +117,8 @@ def put_transaction(message: record_pb2.Transaction, transaction: ProducerTransa
     for (topic, index), sequence in transaction.sequences.items():
         message.sequences.add(topic=topic, partition=index, offset=sequence)
         yield
+
+
+def optional(request: Any, field: str) -> Any:
+    """Return an optional field of a message, or None if it is unset."""
+    return getattr(request, field) if request.HasField(field) else None

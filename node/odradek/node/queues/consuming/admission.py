@@ -141,9 +141,14 @@ class QueueMembership:
             if queue_options(queue.arguments).expires_ms and queues.exists(queue, self._topic_id):
                 await queues.count(queue, is_use=True)
         await self._leave_group()
-        with suppress(QueueError):
-            if queue.is_auto_delete and not is_sent_away and queues.exists(queue, self._topic_id):
-                await queues.count(queue, is_use=True, has_left=True)
+        if queue.is_auto_delete and not await queues.report_leave(queue, self._topic_id, is_sent_away):
+            self._service.spawn(self._repeat_report(is_sent_away))
+
+    async def _repeat_report(self, is_sent_away: bool) -> None:
+        is_reported = False
+        while not is_reported:
+            await asyncio.sleep(RETRY_PAUSE_S)
+            is_reported = await self._service.catalog.report_leave(self.queue, self._topic_id, is_sent_away)
 
     async def _leave_group(self) -> None:
         if not await self._member.leave():

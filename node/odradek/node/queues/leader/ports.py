@@ -67,3 +67,5 @@ class SharePorts(NamedTuple):
     new_timer: NewTimer
     wakeups: Wakeups
     dead_letter_exchange: Callable[[AmqpQueueRecord, list[DeadMessage], LetterRound], Awaitable[None]]
+    on_state_written: Callable[[str], None]
+    """Takes the id of a group when a change of its state is on its way to the coordinator."""

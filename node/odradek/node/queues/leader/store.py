@@ -26,6 +26,7 @@ from odradek.node.queues.state.settings import share_settings
 from odradek.node.requests.router import PAUSE_MS_MAX, PAUSE_MS_MIN, NoAnswerError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
+    ShareUpdateKind,
     UpdateShareStateRequest,
     UpdateShareStateResponse,
 )
@@ -156,6 +157,8 @@ class GroupStore:
             del self._pending[partition := next(iter(self._pending))]
             self._sent.append(partition)
             request.updates.append(update := partition.next_update())
+            if update.kind == ShareUpdateKind.WRITE:
+                self._ports.on_state_written(self._group_id)
             size += len(update.cleared) + (_SIZE_OF_LOAD if partition.queue is None else _SIZE_OF_PARTITION)
             for one in update.ranges:
                 size += 1 + len(one.reason) // 8

@@ -1,7 +1,7 @@
-"""Wakes the share partitions that wait for something of the whole node: a time of the wall clock, or the lease.
+"""Wakes the queues that wait for something of the whole node: a time of the wall clock, or the lease.
 
 Timers run on the monotonic clock, and no system tells a process portably that the wall clock was set. So one timer
-reads the wall clock once a second, and only while a consumer waits for a delayed message.
+reads the wall clock once a second, and only while a delay or an expiry is awaited.
 """
 
 from __future__ import annotations

@@ -1,1 +1,10 @@
-"""Does what queues need while no client asks: expiry, the deletion of finished messages, and of unused queues."""
+"""Does what queues need while no client asks: expiry, the deletion of finished messages, and of unused queues.
+
+Start at `service`. `finished` has the one rule for deleting messages, and two schedules apply it:
+
+* A *declared* queue, which AMQP makes, has its log to itself. `declared` visits it after a change, when `visits` says
+  so. A visit expires messages (`expiry`), deletes finished ones (`trimming`), and may delete the queue (`unused`).
+* A queue topic may have many queues. `retention` visits its partitions when their logs have something overdue.
+
+`orphans` runs on the coordinators, and `returning_topics` on the controller.
+"""

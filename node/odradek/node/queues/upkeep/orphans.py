@@ -1,4 +1,4 @@
-"""Deletes the share groups of deleted AMQP queues, on their coordinator.
+"""Deletes the share groups of deleted declared queues, on their coordinator.
 
 A group cannot go with its queue: it is in another Raft log, and its members have yet to leave. DeleteGroups could hit
 the group of the next queue of that name, so the coordinator decides by its own metadata. It deletes only a group that
@@ -16,6 +16,7 @@ from odradek.node.groups.commands import DeleteGroup
 from odradek.node.groups.group import SHARE
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.share.state import ShareStates
+from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import ResourceType
 from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.proto.amqp.names import PREFIXES
@@ -26,41 +27,75 @@ _LOOKS: Final = 5
 
 
 class OrphanedGroups:
-    """Looks for such groups after a deletion of topics and a change of coordinators."""
+    """Looks at the group of each deleted queue, and at all groups when it may have missed a deletion."""
 
     def __init__(self, ports: CallPorts, new_timer: NewTimer) -> None:
         self._ports = ports
         self._timer = new_timer(self._on_due)
-        self._looks_left = 0
+        self._suspects: dict[str, int] = {}
+        """The groups to look at, each with the number of looks that are left."""
+        self._searches_left = 0
         self._is_stopped = False
-        self.wake()
 
-    def wake(self) -> None:
-        if not self._is_stopped:
-            self._looks_left = _LOOKS
-            self._timer.schedule(self._timer.monotonic_ms() + _PAUSE_MS)
+    def on_image(self, delta: MetadataDelta) -> None:
+        for topic in delta.deleted_topics.values():
+            if topic.name.startswith(PREFIXES):
+                self._suspect(topic.name)
+        # Only a node that was away can find a queue both created and deleted in one delta.
+        if delta.changed_brokers or not delta.is_replayed:
+            self.search()
+
+    def search(self) -> None:
+        """Look at all groups of the shards that this node leads."""
+        self._searches_left = _LOOKS
+        self.wake()
 
     def stop(self) -> None:
         self._is_stopped = True
         self._timer.cancel()
 
-    def _on_due(self, now_ms: int) -> int | None:
-        self._looks_left -= 1
-        if self._ports.access.authorizer.is_current:  # the metadata of a starting node lacks queues
-            slices.spawn(self._look())
-        return now_ms + _PAUSE_MS if self._looks_left else None
+    def _suspect(self, name: str) -> None:
+        self._suspects[name] = _LOOKS
+        self.wake()
 
-    def _look(self) -> Steps[None]:
+    def wake(self) -> None:
+        if not self._is_stopped:
+            self._timer.schedule(self._timer.monotonic_ms() + _PAUSE_MS)
+
+    def _on_due(self, now_ms: int) -> int | None:
+        names = list(self._suspects)
+        self._suspects = {name: left - 1 for name, left in self._suspects.items() if left > 1}
+        if self._searches_left:
+            self._searches_left -= 1
+            names = self._led_groups()
+        if self._ports.access.authorizer.is_current:  # the metadata of a starting node lacks queues
+            slices.spawn(self._look_at(names))
+        return now_ms + _PAUSE_MS if self._suspects or self._searches_left else None
+
+    def _led_groups(self) -> list[str]:
+        names: list[str] = []
         for shard in self._ports.coordinators.state_machines():
-            for name in list(shard.machine(GroupShard).groups) if shard.is_leading else ():
-                yield
-                image, group = self._ports.image(), shard.machine(GroupShard).groups.get(name)
-                if group is None or group.TYPE != SHARE or not name.startswith(PREFIXES):
-                    continue
-                topic_ids = shard.machine(ShareStates).groups.get(name, ())
-                if not image.config(ResourceType.GROUP, name) and image.topics_by_id.keys().isdisjoint(
-                    topic_ids
-                ):
-                    # The shard refuses that while the group has members.
-                    shard.write(GroupShard, GroupShard.delete_group, DeleteGroup(name))
-                    self.wake()
+            if shard.is_leading:
+                names += shard.machine(GroupShard).groups
+        return names
+
+    def _look_at(self, names: list[str]) -> Steps[None]:
+        for name in names:
+            if name.startswith(PREFIXES) and self._is_orphan(name):
+                # The shard refuses that while the group has members.
+                self._ports.coordinators.shard(name).write(
+                    GroupShard, GroupShard.delete_group, DeleteGroup(name)
+                )
+                self._suspect(name)
+            yield
+
+    def _is_orphan(self, name: str) -> bool:
+        image = self._ports.image()
+        shard = self._ports.coordinators.shard(name)
+        if image.config(ResourceType.GROUP, name) or not shard.is_leading:
+            return False
+        group = shard.machine(GroupShard).groups.get(name)
+        if group is None or group.TYPE != SHARE:
+            return False
+        topic_ids = shard.machine(ShareStates).groups.get(name, ())
+        return not any(one in image.topics_by_id for one in topic_ids)

@@ -11,7 +11,7 @@ from odradek.node.api.grpc.admin import topic_service
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.coordinator.records import encode_entry, record_types, replay_entry
 from odradek.node.groups.share.state import ShareStates
-from odradek.node.queues.catalog.queue_deletion import delete_queue
+from odradek.node.queues.catalog.deletion import delete_queue
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.proto.kafka.messages.classic_group import DeleteGroupsRequest
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest

@@ -10,7 +10,7 @@ from odradek.node.api.grpc.admin import topic_service
 from odradek.node.controller.configs import AlterConfigOp, ConfigAlteration
 from odradek.node.metadata.awaited_topics import has_awaited_topics
 from odradek.node.metadata.image import ResourceType
-from odradek.node.queues.catalog.queue_deletion import delete_queue
+from odradek.node.queues.catalog.deletion import delete_queue
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import DeleteGroupsRequest
 from odradek.testing import Broker

@@ -20,7 +20,6 @@ from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
 from odradek.node.gateway.partition_requests import PARTITIONS_MAX, ListedOffset, drained
 from odradek.node.history.lag import unread_offsets
 from odradek.node.metadata import guards
-from odradek.node.queues.catalog.queue_deletion import delete_queue
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.coordinator_proxy import proxy_of
 from odradek.proto.kafka.errors import ErrorCode
@@ -143,7 +142,7 @@ async def delete_group(call: GrpcCall, request: pb.DeleteGroupRequest) -> pb.Del
         await call.node.router.catch_up()
         if refusal := guards.share_group_deletion(call.node.image, name):
             raise invalid(refusal.message)
-        await delete_queue(call, name)
+        await call.node.queues.catalog.native(call).delete(name)
     else:
         response = await call.send(DeleteGroupsRequest(groups_names=[name]))
         check(response.results[0].error_code, group_id=name)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from odradek.common.slices import Steps, collect, in_order, release, run
-from odradek.node.api.grpc.arguments import distinct_partitions, non_empty, pattern_of, required
+from odradek.node.api.grpc.arguments import distinct_partitions, non_empty, optional, pattern_of, required
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, invalid, refused
@@ -122,7 +122,14 @@ def _page_of_partitions(
 
 
 async def create_topic(call: GrpcCall, request: pb.CreateTopicRequest) -> pb.CreateTopicResponse:
-    created = await topic_creation.create_topic(call, request)
+    spec = topic_creation.TopicSpec(
+        name=request.name,
+        partition_count=optional(request, "partition_count"),
+        replication_factor=optional(request, "replication_factor"),
+        configs=request.configs,
+        assignments=(one.node_ids for one in request.assignments),
+    )
+    created = await topic_creation.create_topic(call, spec, validate_only=request.validate_only)
     topic = pb.Topic(
         name=request.name,
         topic_id=created.topic_id,

@@ -12,14 +12,16 @@ from typing import Any, Final
 
 from odradek.common.slices import Steps, run
 from odradek.node.api.grpc.admin.group_service import list_groups
-from odradek.node.api.grpc.arguments import one_of
+from odradek.node.api.grpc.arguments import one_of, optional
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.queues import amqp_descriptions, queue_stream
 from odradek.node.api.grpc.queues.queue_descriptions import authorized_queue, describe, no_queue
 from odradek.node.api.grpc.refusal import StatusError, check, invalid, refused
 from odradek.node.controller.features import ARRIVAL_LEVEL
 from odradek.node.controller.operations import ControllerError
-from odradek.node.queues.catalog import lookup, queue_bindings, queue_creation
+from odradek.node.queues.catalog import lookup
+from odradek.node.queues.catalog.native import NativeCatalog
+from odradek.node.queues.catalog.spec import BindingChange, QueueSpec, StartEdge
 from odradek.node.queues.letters.dead_letters import PREFIX
 from odradek.node.requests.api import Operation
 from odradek.proto.kafka.errors import ErrorCode
@@ -30,6 +32,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     ShareRecordState,
 )
 from odradek.proto.kafka.record_batch import iter_records
+from odradek.proto.kafka.request_error import RequestError
 from odradek.proto.kafka.schema import ZERO_UUID
 from odradek.proto.message_ids import parse_message_id
 from odradek.v1 import group_service_pb2 as group_pb
@@ -41,6 +44,7 @@ PEEK_LIMIT: Final = 10
 PEEK_LIMIT_MAX: Final = 1_000
 PEEK_BYTES_MAX: Final = 3 * 1024 * 1024
 _INT32_MAX: Final = (1 << 31) - 1
+_EDGES: Final = {record_pb2.EDGE_EARLIEST: StartEdge.EARLIEST, record_pb2.EDGE_LATEST: StartEdge.LATEST}
 _STATES: Final = {
     pb.MESSAGE_STATE_UNSPECIFIED: ShareRecordState.READY,
     pb.MESSAGE_STATE_READY: ShareRecordState.READY,
@@ -58,16 +62,54 @@ list_exchanges = amqp_descriptions.list_exchanges
 async def create_queue(call: GrpcCall, request: pb.CreateQueueRequest) -> pb.CreateQueueResponse:
     authorized_queue(call, "CreateQueue", Operation.READ, request.queue)
     one_of(request.start, dict(record_pb2.Edge.items()), "start")
-    return await queue_creation.create_queue(call, request)
+    spec = QueueSpec(
+        name=request.queue,
+        topic=request.topic,
+        partition_count=optional(request, "partition_count"),
+        replication_factor=optional(request, "replication_factor"),
+        bindings=request.bindings,
+        max_deliveries=optional(request, "max_deliveries"),
+        backoff_ms=optional(request, "backoff_ms"),
+        backoff_max_ms=optional(request, "backoff_max_ms"),
+        lock_duration_ms=optional(request, "lock_duration_ms"),
+        dead_letter_topic=optional(request, "dead_letter_topic"),
+        start=_EDGES.get(request.start),
+        start_offsets=request.start_offsets,
+        configs=request.configs,
+        topic_configs=request.topic_configs,
+    )
+    created = await _catalog(call).create(spec)
+    return pb.CreateQueueResponse(
+        topic=created.topic,
+        dead_letter_topic=created.dead_letter_topic,
+        dropped=created.effect.dropped,
+        added=created.effect.added,
+        created=created.is_created,
+        skipped=created.skipped,
+        included=created.included,
+    )
 
 
 async def bind_queue(call: GrpcCall, request: pb.BindQueueRequest) -> pb.BindQueueResponse:
-    if not await lookup.queue_exists(
-        call, authorized_queue(call, "BindQueue", Operation.READ, request.queue)
-    ):
+    if not await _catalog(call).exists(authorized_queue(call, "BindQueue", Operation.READ, request.queue)):
         raise no_queue(request.queue)
     authorized_queue(call, "BindQueue", Operation.ALTER_CONFIGS, request.queue)
-    return await queue_bindings.bind_queue(call, request)
+    change = BindingChange(
+        queue=request.queue,
+        topic=request.topic,
+        add=request.add,
+        remove=request.remove,
+        replace=request.replace,
+        validate_only=request.validate_only,
+    )
+    changed = await _catalog(call).bind(change)
+    return pb.BindQueueResponse(
+        topic=changed.topic,
+        bindings=changed.patterns,
+        dropped=changed.effect.dropped,
+        added=changed.effect.added,
+        missing=changed.missing,
+    )
 
 
 async def describe_queue(call: GrpcCall, request: pb.DescribeQueueRequest) -> pb.DescribeQueueResponse:
@@ -115,7 +157,7 @@ async def peek_queue(call: GrpcCall, request: pb.PeekQueueRequest) -> pb.PeekQue
             break
         asked.action, asked.states = ShareAction.PEEK, [_STATES[request.state]]
         asked.limit = limit - len(answer.messages)
-        entries = (await _manage(call, asked)).entries
+        entries = (await _catalog(call).manage(asked)).entries
         for topic_id in {one.letter_topic_id for one in entries} - {ZERO_UUID}:
             if refusal := call.node.access.topic_refusal(
                 call.context, "PeekQueue", Operation.READ, None, topic_id
@@ -169,9 +211,7 @@ async def purge_queue(call: GrpcCall, request: pb.PurgeQueueRequest) -> pb.Purge
     partitions = await _partitions(call, "PurgeQueue", request.queue, Operation.READ)
     answer = pb.PurgeQueueResponse()
     with _audited(call, "PurgeQueue", {"queue": request.queue, "states": sorted(one.name for one in states)}):
-        for asked in partitions:
-            asked.action, asked.states = ShareAction.PURGE, sorted(states)
-            answer.purged += (await _manage(call, asked)).changed
+        answer.purged = await _catalog(call).purge(partitions, sorted(states))
     return answer
 
 
@@ -188,12 +228,12 @@ async def redrive_queue(call: GrpcCall, request: pb.RedriveQueueRequest) -> pb.R
         for asked in partitions:
             if answer.redriven and (answer.redriven == request.limit or call.now_s() > late_s):
                 asked.action = ShareAction.DESCRIBE
-                answer.remaining += (await _manage(call, asked)).counts.dead
+                answer.remaining += (await _catalog(call).manage(asked)).counts.dead
                 continue
             asked.action, asked.copies = ShareAction.REDRIVE, request.copy
             asked.limit = min(max(request.limit - answer.redriven, 0), _INT32_MAX)
             asked.time_ms = max(int((call.give_up_s - call.now_s()) * 1000) // 2, 1)
-            done = await _manage(call, asked)
+            done = await _catalog(call).manage(asked)
             answer.redriven += done.changed
             answer.missing += done.gone
             answer.remaining += done.remaining
@@ -246,36 +286,13 @@ async def _partitions(
 ) -> list[ManageSharePartitionRequest]:
     """Begin a request for each partition of a queue, if the client may read the group and do this to its topics."""
     name = authorized_queue(call, method, Operation.READ, queue)
-    if not await lookup.queue_exists(call, name):
+    if not await _catalog(call).exists(name):
         raise no_queue(name)
-    topics = await lookup.offsets_by_topic(
-        call, name, as_node=True, include_counts=True, only_stored=only_stored
-    )
-
-    def requests() -> Steps[list[ManageSharePartitionRequest]]:
-        found = []
-        for topic in topics:
-            for operation in operations:
-                call.require(method, operation, topic.topic_name)
-            for one in sorted(topic.partitions, key=lambda one: one.partition_index):
-                if one.start_offset >= 0 or one.error_code:  # a request for another would make its state
-                    where = {
-                        "topic": topic.topic_name,
-                        "topic_id": topic.topic_id,
-                        "partition": one.partition_index,
-                    }
-                    found.append(ManageSharePartitionRequest(group_id=name, **where))
-                yield
-        return found
-
-    return await run(requests())
+    return await _catalog(call).partitions(name, method, operations, only_stored=only_stored)
 
 
-async def _manage(call: GrpcCall, asked: ManageSharePartitionRequest) -> ManageSharePartitionResponse:
-    response: ManageSharePartitionResponse = await call.send_as_node(asked)
-    details = {"queue": asked.group_id, "topic": asked.topic, "partition": str(asked.partition)}
-    check(response.error_code, response.error_message, **details)
-    return response
+def _catalog(call: GrpcCall) -> NativeCatalog:
+    return call.node.queues.catalog.native(call)
 
 
 @contextmanager
@@ -287,6 +304,9 @@ def _audited(call: GrpcCall, method: str, asked: dict[str, Any]) -> Iterator[Non
         errors = []
     except StatusError as refusal:
         errors = [refusal.reason]
+        raise
+    except RequestError as refusal:
+        errors = [refusal.error.name]
         raise
     finally:
         call.node.access.audit.change(call.context, method, asked, errors)

@@ -26,7 +26,7 @@ from odradek.node.metadata.awaited_topics import awaited_configs
 from odradek.node.metadata.image import TopicImage
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.partition.replica import LED_ELSEWHERE
-from odradek.node.queues.catalog.queue_names import may_be_mistaken, warning_for_publisher
+from odradek.node.queues.catalog.mistaken_names import may_be_mistaken, warning_for_publisher
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.proto.kafka.errors import ErrorCode

@@ -14,7 +14,7 @@ from odradek.node.api.grpc.refusal import StatusError, invalid, refused
 from odradek.node.gateway.named_producers import NUMBER_MAX
 from odradek.node.gateway.publish import PublishCommand, PublishError
 from odradek.node.partition.replicas import ACKS_ALL
-from odradek.node.queues.catalog.queue_names import warning_for_publisher
+from odradek.node.queues.catalog.mistaken_names import warning_for_publisher
 from odradek.node.requests.router import after
 from odradek.v1 import record_service_pb2 as pb
 

@@ -25,7 +25,7 @@ from odradek.node.metadata import guards
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, TRANSACTION_STATE
 from odradek.node.node import Node
-from odradek.node.queues.catalog.queue_deletion import mark_queues
+from odradek.node.queues.catalog.deletion import mark_queues
 from odradek.node.requests.api import Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.coordinator_proxy import proxy_of
@@ -432,7 +432,7 @@ def _deletion_refusal(node: Node, context: RequestContext, name: str) -> guards.
 
 
 async def _mark_queues(node: Node, names: Iterable[str]) -> set[str]:
-    """Mark the configs of the queues that are about to go (`queue_deletion`). Returns those that must be retried."""
+    """Mark the configs of queues that are about to go (`queues/catalog/deletion`). Returns those to retry."""
 
     def needs_mark(name: str) -> bool:
         own = node.image.config(ResourceType.GROUP, name)

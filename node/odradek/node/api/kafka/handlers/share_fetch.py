@@ -216,7 +216,7 @@ async def manage_partition(
         await node.shares.hand_over(request.group_id, (request.topic_id, request.partition))
         return ManageSharePartitionResponse()
     if request.is_use:
-        await node.amqp.upkeep.on_use(request.group_id, has_left=request.has_left)
+        await node.queues.upkeep.declared.on_use(request.group_id, has_left=request.has_left)
     try:
         return await manage(node.shares, request)
     except ShareError as failure:

@@ -22,7 +22,7 @@ from odradek.node.controller.topics import NewPartitions, NewTopic, TopicOutcome
 from odradek.node.metadata.image import RESTORE_ID
 from odradek.node.metadata.topic_names import SCHEMAS_CONFIGS
 from odradek.node.node import Node
-from odradek.node.queues.catalog.queue_names import log_if_mistaken
+from odradek.node.queues.catalog.mistaken_names import log_if_mistaken
 from odradek.node.quotas.buckets import QuotaType
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext

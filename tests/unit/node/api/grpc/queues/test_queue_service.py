@@ -11,7 +11,7 @@ from odradek.node.api.grpc.queues import queue_service
 from odradek.node.api.grpc.refusal import StatusError, with_statuses
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord
-from odradek.node.queues.catalog.queue_deletion import delete_queue
+from odradek.node.queues.catalog.deletion import delete_queue
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.proto.kafka.messages.share import DeleteShareGroupOffsetsRequest
 from odradek.v1 import queue_service_pb2 as pb

@@ -26,7 +26,7 @@ from odradek.node.cluster.lease import Lease
 from odradek.node.groups.share.state import ShareStates
 from odradek.node.queues.leader import log_view, ownership, sessions, store
 from odradek.node.queues.leader.reader import decode_batches
-from odradek.node.queues.upkeep.expiry_watch import ExpiryWatch
+from odradek.node.queues.upkeep.expiry import ExpiryWatch
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, compute_crc, iter_records, parse_header
 from odradek.storage.log.local_log import LocalLog

@@ -14,6 +14,7 @@ from odradek.node.gateway.call import CallError, ClientCall, check
 from odradek.node.metadata import guards
 from odradek.node.metadata.image import ResourceType
 from odradek.node.queues.catalog import lookup
+from odradek.node.queues.catalog.spec import BindingChange, BindingEffect, ChangedBindings
 from odradek.node.requests.api import Operation
 from odradek.proto.kafka.config_types import split_list
 from odradek.proto.kafka.errors import ErrorCode
@@ -24,17 +25,38 @@ from odradek.proto.kafka.messages.between_nodes import (
 )
 from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
 from odradek.proto.queue_configs import BINDINGS
-from odradek.v1 import queue_service_pb2 as pb
 
 _REQUESTS_AT_ONCE: Final = 16
 _LEADERS_S: Final = 5.0
 
 
-async def bind_queue(call: ClientCall, request: pb.BindQueueRequest) -> pb.BindQueueResponse:
-    """Serve BindQueue for a queue that exists. Raises CallError."""
-    name = request.queue
+async def bind_queue(call: ClientCall, change: BindingChange) -> ChangedBindings:
+    """Change the bindings of a queue that exists. Raises CallError."""
+    name = change.queue
+    topic = await _bound_topic(call, change)
+    added = set(patterns_in(change.add))
+    removed = set(patterns_in(change.remove))
+    old = set(lookup.patterns_of(lookup.settings_of(call, name)).get(topic, []))
+    patterns = sorted((added if change.replace else old | added) - removed)
+    if not patterns:
+        state = "would have no binding, and so get" if old else "has no binding, and so gets"
+        message = f"queue '{name}' {state} every message: bind another pattern first, or '#'"
+        raise CallError(ErrorCode.INVALID_REQUEST, message)
+    await _alter(call, name, topic, ConfigOperation.SET, entries_of(topic, patterns), validate_only=True)
+    effect = await count_changes(call, name, topic, patterns)
+    if not change.validate_only:
+        operation = ConfigOperation.SET if change.replace else ConfigOperation.APPEND
+        await _alter(call, name, topic, operation, entries_of(topic, sorted(added - removed)))
+        await _alter(call, name, topic, ConfigOperation.SUBTRACT, _stored_entries(call, name, topic, removed))
+        await drop_taken(call, name, topic)
+    return ChangedBindings(topic, patterns, effect, missing=sorted(removed - old))
+
+
+async def _bound_topic(call: ClientCall, change: BindingChange) -> str:
+    """Return the topic that a change is about, if its bindings may be changed."""
+    name = change.queue
     had = [one.topic_name for one in await lookup.offsets_by_topic(call, name, as_node=True)]
-    topic = request.topic or (had[0] if len(had) == 1 else name)
+    topic = change.topic or (had[0] if len(had) == 1 else name)
     call.require("BindQueue", Operation.READ, topic)
     if topic not in had:
         message = f"queue '{name}' does not read topic '{topic}': name one of its topics"
@@ -42,27 +64,14 @@ async def bind_queue(call: ClientCall, request: pb.BindQueueRequest) -> pb.BindQ
     await call.ports.router.catch_up()
     if refusal := guards.config_change(call.ports.image(), (ResourceType.GROUP, name), {BINDINGS: topic}):
         raise CallError(ErrorCode.INVALID_REQUEST, refusal.message)
-    added, removed = patterns_in(request.add), patterns_in(request.remove)
-    old = lookup.patterns_of(lookup.settings_of(call, name)).get(topic, [])
-    missing = sorted({*removed}.difference(old))
-    if not (patterns := sorted({*(() if request.replace else old), *added}.difference(removed))):
-        state = "would have no binding, and so get" if old else "has no binding, and so gets"
-        message = f"queue '{name}' {state} every message: bind another pattern first, or '#'"
-        raise CallError(ErrorCode.INVALID_REQUEST, message)
-    await _alter(call, name, topic, ConfigOperation.SET, entries_of(topic, patterns), validate_only=True)
-    dropped, gained = await count_changes(call, name, topic, patterns)
-    if not request.validate_only:
-        operation = ConfigOperation.SET if request.replace else ConfigOperation.APPEND
-        await _alter(call, name, topic, operation, entries_of(topic, sorted({*added}.difference(removed))))
-        # As they are stored, because `config set` allows spaces around the colon.
-        stored = split_list(call.ports.image().config(ResourceType.GROUP, name).get(BINDINGS, ""))
-        unwanted = {(topic, ":", pattern) for pattern in removed}
-        gone = [one for one in stored if tuple(map(str.strip, one.partition(":"))) in unwanted]
-        await _alter(call, name, topic, ConfigOperation.SUBTRACT, ",".join(gone))
-        await drop_taken(call, name, topic)
-    return pb.BindQueueResponse(
-        topic=topic, bindings=patterns, dropped=dropped, added=gained, missing=missing
-    )
+    return topic
+
+
+def _stored_entries(call: ClientCall, name: str, topic: str, patterns: Collection[str]) -> str:
+    """Return the entries of these patterns as they are stored, because `config set` allows spaces around the colon."""
+    stored = split_list(call.ports.image().config(ResourceType.GROUP, name).get(BINDINGS, ""))
+    wanted = {(topic, ":", pattern) for pattern in patterns}
+    return ",".join(one for one in stored if tuple(map(str.strip, one.partition(":"))) in wanted)
 
 
 def patterns_in(given: Collection[str]) -> list[str]:
@@ -77,14 +86,12 @@ def entries_of(topic: str, patterns: Iterable[str]) -> str:
     return ",".join(f"{topic}:{pattern}" for pattern in patterns)
 
 
-async def count_changes(
-    call: ClientCall, name: str, topic: str, patterns: list[str]
-) -> tuple[int | None, int | None]:
-    """Return how many waiting messages these bindings would drop and add. Both are None if a leader does not tell."""
+async def count_changes(call: ClientCall, name: str, topic: str, patterns: list[str]) -> BindingEffect:
+    """Return how many waiting messages these bindings would drop and add, if all leaders tell."""
     answers = await _ask_leaders(call, name, topic, ShareAction.COUNT_UNBOUND, patterns)
     if any(one.unbound < 0 for one in answers):
-        return None, None
-    return sum(one.unbound for one in answers), sum(one.added for one in answers)
+        return BindingEffect(None, None)
+    return BindingEffect(sum(one.unbound for one in answers), sum(one.added for one in answers))
 
 
 async def drop_taken(call: ClientCall, name: str, topic: str) -> None:
@@ -97,8 +104,10 @@ async def _ask_leaders(
 ) -> list[ManageSharePartitionResponse]:
     if (found := call.ports.image().topic(topic)) is None:
         return []
-    answers, router = [ManageSharePartitionResponse()] * len(found.partitions), call.ports.router
-    indexes, deadline_s = iter(range(len(answers))), call.now_s() + min(_LEADERS_S, call.timeout_ms() / 4000)
+    router = call.ports.router
+    answers = [ManageSharePartitionResponse()] * len(found.partitions)
+    indexes = iter(range(len(answers)))
+    deadline_s = call.now_s() + min(_LEADERS_S, call.timeout_ms() / 4000)
 
     async def ask() -> None:
         while call.now_s() < deadline_s and (index := next(indexes, None)) is not None:

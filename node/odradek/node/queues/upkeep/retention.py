@@ -1,18 +1,17 @@
-"""Does on a partition's leader what its queues need while no worker asks: expiry, and retention by time.
+"""Expires the messages of queue topics, and applies their retention by time, on each partition's leader.
 
 Only the coordinators know which queues read a topic, and only their loaded states what is unfinished. So the leader
 first asks its own log whether a record has expired, or a segment is older than `retention.ms`. If so, it *visits* the
 partition: it counts each of its queues, which expires what is due, and raises the log start offset as far as both
-retention and the queues allow. No permission to delete is stored or reused, so whatever fails, the records stay.
+retention and the queues allow.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
-from itertools import repeat
 from typing import Final
 
 from odradek.common import slices
@@ -22,19 +21,15 @@ from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import ResourceType, TopicImage
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.service import ShareService
-from odradek.node.queues.management.actions import manage
 from odradek.node.queues.state.acknowledgements import ShareError
-from odradek.node.queues.state.progress import recent_deaths
-from odradek.node.queues.state.queue import ShareQueue
-from odradek.node.queues.upkeep.expiry_watch import ExpiryWatch
+from odradek.node.queues.upkeep.expiry import ExpiryWatch, may_have_expired
+from odradek.node.queues.upkeep.finished import StoredCount, count_stored, delete_finished
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     ExportShardRequest,
     ExportShardResponse,
-    ManageSharePartitionRequest,
     ShardExport,
-    ShareAction,
 )
 from odradek.proto.queue_configs import is_queue
 from odradek.storage.disk.port import DiskError
@@ -65,10 +60,8 @@ class _LedPartition:
     start_offsets: dict[str, int] = field(default_factory=dict)
     """Those of its queues at their last count. They save visits for expiries, and never allow a deletion."""
 
-    def has_expired(self, first_offset: int, now_ms: int) -> bool:
-        """Whether a record from this offset on may have expired."""
-        runs = () if self.partition.log.queue is None else self.partition.log.queue.runs
-        return any(run.end > first_offset and run.first_expiry_ms <= now_ms for run in runs)
+    def is_of(self, partition: LocalPartition) -> bool:
+        return partition is self.partition and partition.replica.leader_epoch == self.leader_epoch
 
 
 class _Visit:
@@ -78,17 +71,16 @@ class _Visit:
         self.led = led
         self.config = led.partition.log.config
         self.overdue_end = 0
-        self.counted: dict[str, ShareQueue] = {}
+        self.counted: dict[str, StoredCount] = {}
 
 
-class QueueUpkeep:
+class RetentionUpkeep:
     """Visits the partitions of queue topics that this broker leads, when the maintenance of their logs finds work."""
 
-    def __init__(self, shares: ShareService, schedule: LogSchedule, shard_count: Callable[[], int]) -> None:
+    def __init__(self, shares: ShareService, schedule: LogSchedule) -> None:
         self._shares = shares
         self._ports = shares.ports
         self._schedule = schedule
-        self._shard_count = shard_count
         self._led: dict[tuple[str, int], _LedPartition] = {}
         self._pending: dict[tuple[str, int], bool] = {}
         """The partitions for the next round, each with whether its retention is to be checked."""
@@ -97,11 +89,13 @@ class QueueUpkeep:
         self._warnings = RateLimitedLog(log)
 
     def start(self) -> None:
-        self._is_running, self._schedule.on_queue_log = True, self._on_maintained
+        self._is_running = True
+        self._schedule.on_queue_log = self._on_maintained
         slices.spawn(self._add_topics(self._ports.image().topics_by_id.values()))
 
     def stop(self) -> None:
-        self._is_running, self._schedule.on_queue_log = False, None
+        self._is_running = False
+        self._schedule.on_queue_log = None
         if self._task is not None:
             self._task.cancel()
 
@@ -111,21 +105,24 @@ class QueueUpkeep:
 
     def _add_topics(self, topics: Iterable[TopicImage]) -> Steps[None]:
         for topic in topics:
-            is_deleted = topic.topic_id not in self._ports.image().topics_by_id
-            if self._led if is_deleted else self._ports.log_config(topic.name).queue_enable:
+            if self._is_concerned(topic):
                 for index in range(len(topic.partitions)):
                     self._add(topic.name, index, False)
                     yield
             yield
 
+    def _is_concerned(self, topic: TopicImage) -> bool:
+        image = self._ports.image()
+        if topic.topic_id not in image.topics_by_id:
+            return bool(self._led)  # the next round forgets its partitions
+        return not image.amqp_queue_of(topic.name) and self._ports.log_config(topic.name).queue_enable
+
     def _on_maintained(self, maintained: PartitionLog, is_check: bool) -> None:
         self._add(maintained.topic, maintained.partition, is_check)
 
     def _add(self, topic: str, index: int, is_check: bool) -> None:
-        if self._ports.image().amqp_queue_of(
-            topic
-        ):  # `queues/upkeep/amqp_upkeep` needs no round of the coordinators
-            return
+        if self._ports.image().amqp_queue_of(topic):
+            return  # `declared` keeps it, and needs no round of the coordinators
         self._pending[topic, index] = is_check or self._pending.get((topic, index), False)
         if self._task is None and self._is_running:
             self._task = asyncio.create_task(self._run())
@@ -154,11 +151,14 @@ class QueueUpkeep:
     # -- what the log knows
 
     def _plan_round(self) -> Steps[list[_Visit]]:
-        pending, self._pending, visits = self._pending, {}, []
+        pending = self._pending
+        self._pending = {}
+        visits = []
         for (topic, index), is_check in pending.items():
             if (led := (yield from self._find(topic, index))) is not None:
+                visit = _Visit(led)
                 try:
-                    if (yield from self._has_work(visit := _Visit(led), is_check)):
+                    if (yield from self._has_work(visit, is_check)):
                         visits.append(visit)
                 except DiskError as error:
                     led.partition.log.log_dir.on_error(error)
@@ -168,7 +168,8 @@ class QueueUpkeep:
 
     def _find(self, topic: str, index: int) -> Steps[_LedPartition | None]:
         """Return a partition if it is led here and has records. That loads its log, for the expiries in it."""
-        replicas, known = self._ports.replicas, self._led.pop((topic, index), None)
+        replicas = self._ports.replicas
+        known = self._led.pop((topic, index), None)
         image = self._ports.image().partition(topic, index)
         found = replicas.find_log(topic, index) if image and image.leader == replicas.node_id else None
         # A restore brings the queues after the records.
@@ -177,17 +178,16 @@ class QueueUpkeep:
         yield from replicas.prepare(topic, index)
         if not isinstance(partition := replicas.find(topic, index), LocalPartition):
             return None
-        if known is None or (known.partition, known.leader_epoch) != (
-            partition,
-            partition.replica.leader_epoch,
-        ):
+        if known is None or not known.is_of(partition):
             known = _LedPartition(partition, partition.replica.leader_epoch)
             partition.log.request_maintenance()  # which builds the index
         self._led[topic, index] = known
         return known
 
     def _has_work(self, visit: _Visit, is_check: bool) -> Steps[bool]:
-        led, records, now_ms = visit.led, visit.led.partition.log, self._ports.wall_ms()
+        led = visit.led
+        records = led.partition.log
+        now_ms = self._ports.wall_ms()
         overdue = (yield from overdue_segments(records, now_ms)) if is_check else []
         if overdue and overdue[-1].end_offset > records.offsets.log_start:
             visit.overdue_end = overdue[-1].end_offset
@@ -198,7 +198,7 @@ class QueueUpkeep:
         return (
             has_expired
             or visit.overdue_end > 0
-            or (is_check and led.has_expired(records.offsets.log_start, now_ms))
+            or (is_check and may_have_expired(records, records.offsets.log_start, now_ms))
         )
 
     # -- what the queues know
@@ -209,17 +209,15 @@ class QueueUpkeep:
         await asyncio.gather(*(self._count_queues(one, readers) for one in visits))
         if overdue := [one for one in visits if one.overdue_end]:
             readers = await self._readers(overdue)  # a queue may have been created or reset meanwhile
-            await slices.run(slices.collect(map(self._delete_finished, overdue, repeat(readers))))
+            await slices.run(slices.collect(self._delete_finished(one, readers) for one in overdue))
 
     async def _readers(self, visits: Sequence[_Visit]) -> _Readers:
         """Ask all coordinators for the queues of these partitions' topics. Raises ShareError."""
-        router, topic_ids = (
-            self._ports.router,
-            list(dict.fromkeys(one.led.partition.topic_id for one in visits)),
-        )
+        router = self._ports.router
+        topic_ids = list(dict.fromkeys(one.led.partition.topic_id for one in visits))
         requests = [
             ExportShardRequest(shard=shard, part=ShardExport.GROUPS, topic_ids=topic_ids)
-            for shard in range(self._shard_count())
+            for shard in range(self._ports.coordinators.shard_count)
         ]
         responses = await asyncio.gather(
             *(router.send(router.own, one, after(_TIMEOUT_S)) for one in requests)
@@ -236,23 +234,26 @@ class QueueUpkeep:
             if response.error_code:
                 raise ShareError(ErrorCode(response.error_code))
             for group in response.groups:
-                own = self._ports.image().config(ResourceType.GROUP, group.group_id)
-                for state in group.states if is_queue(own) else ():
+                yield
+                if not is_queue(self._ports.image().config(ResourceType.GROUP, group.group_id)):
+                    continue
+                for state in group.states:
                     loaded = readers.get(state.topic_id, {}).setdefault(group.group_id, set())
                     if state.owner:
                         loaded.add(state.partition)
-                yield
         return readers
 
     async def _count_queues(self, visit: _Visit, readers: _Readers) -> None:
-        led, partition = visit.led, visit.led.partition
+        led = visit.led
+        partition = led.partition
         queues = readers[partition.topic_id]
         led.start_offsets = {
             name: led.start_offsets.get(name, 0) if partition.index in loaded else 0
             for name, loaded in queues.items()
         }
         for name in queues:
-            if visit.overdue_end or led.has_expired(led.start_offsets[name], self._ports.wall_ms()):
+            start_offset = led.start_offsets[name]
+            if visit.overdue_end or may_have_expired(partition.log, start_offset, self._ports.wall_ms()):
                 try:
                     await self._count(visit, name)
                 except ShareError as failure:
@@ -260,46 +261,26 @@ class QueueUpkeep:
 
     async def _count(self, visit: _Visit, name: str) -> None:
         """Expire what is due in one queue, and note its oldest unfinished offset. Raises ShareError."""
-        led, partition = visit.led, visit.led.partition
-        request = ManageSharePartitionRequest(
-            group_id=name, topic_id=partition.topic_id, partition=partition.index, action=ShareAction.DESCRIBE
-        )
-        counts = (await manage(self._shares, request)).counts
-        share = self._shares.loaded(name, (partition.topic_id, partition.index))
-        if share is None or (queue := share.queue) is None:
-            raise ShareError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-        # The count may include an accept that is still being written.
-        if error := await share.stored().wait():
-            raise ShareError(error)
-        visit.counted[name], led.start_offsets[name] = queue, counts.start_offset
+        partition = visit.led.partition
+        visit.counted[name] = await count_stored(self._shares, name, partition)
+        counts = visit.counted[name].counts
+        visit.led.start_offsets[name] = counts.start_offset
         # A message cannot expire while a worker has it, or while dead letters fill the queue's room.
         is_moving = counts.acquired or (counts.archiving and not counts.problem)
-        if is_moving and led.has_expired(counts.start_offset, self._ports.wall_ms()):
+        if is_moving and may_have_expired(partition.log, counts.start_offset, self._ports.wall_ms()):
             self._add(partition.topic, partition.index, True)
 
     def _delete_finished(self, visit: _Visit, readers: _Readers) -> None:
         """Raise the log start offset, unless something has changed that the counts relied on."""
-        partition, end = visit.led.partition, visit.overdue_end
-        is_led = (
-            self._ports.replicas.find(partition.topic, partition.index) is partition
-            and self._ports.lease.is_held()
-        )
-        if not is_led or (partition.replica.leader_epoch, partition.log.config) != (
-            visit.led.leader_epoch,
-            visit.config,
-        ):
+        partition = visit.led.partition
+        if not visit.led.is_of(partition) or partition.log.config != visit.config:
             return
+        counts = []
         for name, loaded in readers[partition.topic_id].items():
-            share, queue = (
-                self._shares.loaded(name, (partition.topic_id, partition.index)),
-                visit.counted.get(name),
+            if name not in visit.counted or partition.index not in loaded:
+                return  # the queue is new, or was reset
+            counts.append(visit.counted[name])
+        if delete_finished(self._shares, partition, counts, visit.overdue_end):
+            log.info(
+                "%s: records below offset %d are deleted", partition.log.path, partition.log.offsets.log_start
             )
-            if share is None or queue is None or share.queue is not queue or partition.index not in loaded:
-                return
-            redriven = [span.first for span in queue.open.spans[:1]]
-            end = min(end, visit.led.start_offsets[name], *redriven)
-            for place in queue.progress.letters:
-                for offset, _ in recent_deaths(place, visit.config.retention_ms, self._ports.wall_ms()):
-                    end = min(end, offset)
-        if end > partition.log.offsets.log_start and not self._ports.replicas.delete_before(partition, end):
-            log.info("%s: records below offset %d are deleted", partition.log.path, end)

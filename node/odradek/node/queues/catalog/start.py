@@ -1,6 +1,6 @@
 """Decides where a queue begins in a topic. The first of these applies:
 
-1. Where the request says.
+1. Where the client says.
 2. Where the deleted queue of that name ended, or at the start of a topic of the queue that has come back.
 3. By the group's own `share.auto.offset.reset`, if this is the queue's first topic.
 4. In a topic that has the queue's name, after what other groups have read. At the end of any other.
@@ -19,6 +19,7 @@ from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
 from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.metadata.image import ResourceType, TopicImage
 from odradek.node.queues.catalog import lookup
+from odradek.node.queues.catalog.spec import QueueSpec, StartEdge
 from odradek.node.queues.management.restoring import taken_end
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -29,8 +30,6 @@ from odradek.proto.kafka.messages.between_nodes import (
 )
 from odradek.proto.kafka.messages.share import DescribeShareGroupOffsetsRequest
 from odradek.proto.queue_configs import is_queue
-from odradek.v1 import queue_service_pb2 as pb
-from odradek.v1.record_pb2 import EDGE_EARLIEST
 
 _RESET: Final = "share.auto.offset.reset"
 
@@ -47,37 +46,62 @@ class QueueStart(NamedTuple):
     """Defaults for the group, by which a repeated or concurrent call decides the same although it finds the topics."""
 
 
-async def find_start(
-    call: ClientCall, request: pb.CreateQueueRequest, topic: str, *, is_first: bool
-) -> QueueStart:
+class _Choice(NamedTuple):
+    """The rule by which a queue begins."""
+
+    edge: StartEdge
+    offsets: Mapping[int, int] = {}
+    """By partition, where it begins instead of at the edge."""
+    is_stored: bool = False
+    """Whether the edge becomes the group's default."""
+
+
+async def find_start(call: ClientCall, spec: QueueSpec, topic: str, *, is_first: bool) -> QueueStart:
     """Return the start in a topic that the queue does not have yet. Raises CallError."""
-    found, ended = call.ports.image().topic(topic), []
-    if found is not None and not (request.start or request.start_offsets):
-        ended = await _ends_at_deletion(call, request.queue, found)
-    own = call.ports.image().config(ResourceType.GROUP, request.queue)
-    reset = request.configs.get(_RESET, own.get(_RESET)) if is_first else None
-    count = 0 if found is None else len(found.partitions)
-    earliest, latest = [await _edges(call, topic, count, edge) for edge in (EARLIEST, LATEST)]
-    configs = {}
-    if found is None or request.start == EDGE_EARLIEST:
-        reset = configs[_RESET] = "earliest"
-    elif request.start:
-        reset = "latest"
-    elif topic in awaited_by(call.ports.image(), request.queue):
-        reset = "earliest"
-    elif topic == request.queue and not (reset or ended or request.start_offsets):
-        reset = "earliest"
-        if not is_queue(own) and _had_queue(call, topic):
-            reset = configs[_RESET] = "latest"
-        elif latest != earliest:
-            ended = await _read_by_others(call, found)
-    _check_offsets(request.start_offsets, topic, latest)
-    offsets = list(earliest if ended or reset == "earliest" else latest)
-    for index, offset in request.start_offsets.items() or enumerate(ended[:count]):
+    found = call.ports.image().topic(topic)
+    if found is None:
+        _check_offsets(spec.start_offsets, topic, [])
+        return QueueStart([], 0, 0, {_RESET: "earliest"} if is_first else {})
+    ended = [] if spec.start or spec.start_offsets else await _ends_at_deletion(call, spec.name, found)
+    earliest = await _edges(call, found, EARLIEST)
+    latest = await _edges(call, found, LATEST)
+    _check_offsets(spec.start_offsets, topic, latest)
+    choice: _Choice | None
+    if ended:
+        choice = _Choice(StartEdge.EARLIEST, dict(enumerate(ended[: len(latest)])))
+    elif (choice := _asked_choice(call, spec, topic, is_first=is_first)) is None:
+        choice = await _choice_in_own_topic(call, found, is_empty=earliest == latest)
+    offsets = list(earliest if choice.edge is StartEdge.EARLIEST else latest)
+    for index, offset in choice.offsets.items():
         offsets[index] = max(min(offset, latest[index]), earliest[index])
     return QueueStart(
-        offsets, sum(offsets) - sum(earliest), sum(latest) - sum(offsets), configs if is_first else {}
+        offsets,
+        skipped=sum(offsets) - sum(earliest),
+        included=sum(latest) - sum(offsets),
+        configs={_RESET: choice.edge.value} if choice.is_stored and is_first else {},
     )
+
+
+def _asked_choice(call: ClientCall, spec: QueueSpec, topic: str, *, is_first: bool) -> _Choice | None:
+    """Return what the client or the group's config asks for. None if neither does, in the queue's own topic."""
+    if spec.start is not None:
+        return _Choice(spec.start, spec.start_offsets, is_stored=spec.start is StartEdge.EARLIEST)
+    if topic in awaited_by(call.ports.image(), spec.name):
+        return _Choice(StartEdge.EARLIEST, spec.start_offsets)
+    own = call.ports.image().config(ResourceType.GROUP, spec.name)
+    reset = spec.configs.get(_RESET, own.get(_RESET)) if is_first else None
+    if topic == spec.name and not (reset or spec.start_offsets):
+        return None
+    return _Choice(StartEdge.EARLIEST if reset == "earliest" else StartEdge.LATEST, spec.start_offsets)
+
+
+async def _choice_in_own_topic(call: ClientCall, topic: TopicImage, *, is_empty: bool) -> _Choice:
+    own = call.ports.image().config(ResourceType.GROUP, topic.name)
+    if not is_queue(own) and _had_queue(call, topic.name):
+        return _Choice(StartEdge.LATEST, is_stored=True)
+    if is_empty:
+        return _Choice(StartEdge.EARLIEST)
+    return _Choice(StartEdge.EARLIEST, dict(enumerate(await _read_by_others(call, topic))))
 
 
 def _had_queue(call: ClientCall, name: str) -> bool:
@@ -114,11 +138,12 @@ async def _ends_at_deletion(call: ClientCall, name: str, topic: TopicImage) -> l
     return next((one.ends_at_deletion for one in group.topics if one.topic_id == topic.topic_id), [])
 
 
-async def _edges(call: ClientCall, topic: str, count: int, edge: int) -> list[int]:
-    listed = await list_offsets(call, [(topic, index) for index in range(count)], edge, timeout_s=inf)
+async def _edges(call: ClientCall, topic: TopicImage, edge: int) -> list[int]:
+    partitions = [(topic.name, index) for index in range(len(topic.partitions))]
+    listed = await list_offsets(call, partitions, edge, timeout_s=inf)
     if any(one.error_code for one in listed.values()):
-        raise CallError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, topic=topic)
-    return [listed[topic, index].offset for index in range(count)]
+        raise CallError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, topic=topic.name)
+    return [listed[one].offset for one in partitions]
 
 
 def _check_offsets(offsets: Mapping[int, int], topic: str, latest: list[int]) -> None:

@@ -1,0 +1,39 @@
+"""Sends the requests of declared queues in the node's name, and repeats them while the cluster elects a leader."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, Final
+
+from odradek.node.queues.errors import QueueError, refused, unavailable
+from odradek.node.requests.router import Router, after
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.schema import Message
+
+TIMEOUT_S: Final = 30.0
+PAUSE_S: Final = 0.05
+
+
+async def ask(
+    router: Router, request: Message, part: Callable[[Any], Any] = lambda response: response
+) -> Any:
+    """Return the first response without a passing error. `part` finds the error in it. Raises QueueError."""
+    deadline = after(TIMEOUT_S)
+    while True:
+        response = await router.send(router.own, request, deadline)
+        error = ErrorCode(part(response).error_code)
+        if not error or not error.retriable:
+            return response
+        if after(PAUSE_S) >= deadline:
+            raise unavailable(f"the cluster answers {error.name}: {part(response).error_message or ''}")
+        await asyncio.sleep(PAUSE_S)
+
+
+def check_answer(response: Any, what: str) -> None:
+    if error := ErrorCode(response.error_code):
+        raise queue_error(error, f"{what} answers {error.name}: {response.error_message or ''}".rstrip(": "))
+
+
+def queue_error(error: ErrorCode, text: str) -> QueueError:
+    return unavailable(text) if error.retriable else refused(text)

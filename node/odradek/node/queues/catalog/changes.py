@@ -1,0 +1,83 @@
+"""Has the controller change declared queues, exchanges and bindings, and waits until all nodes know of that.
+
+A client may declare a queue at one node, and have the reply to its next request published at any other.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import weakref
+from typing import Any, Final
+
+from odradek.node.cluster.data_format import DataFormatUpgrade
+from odradek.node.controller.features import AMQP_LEVEL
+from odradek.node.controller.operations import ControllerError
+from odradek.node.gateway.call import CallPorts
+from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage
+from odradek.node.metadata.tables import AmqpRow
+from odradek.node.queues.catalog.asking import PAUSE_S, TIMEOUT_S, ask
+from odradek.node.queues.errors import ErrorKind, QueueError, refused, unavailable
+from odradek.node.requests.router import after
+from odradek.proto.kafka.codec import encode
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import AmqpChange, AwaitMetadataRequest, ChangeAmqpRequest
+
+_ATTEMPT_S: Final = 1.0
+
+
+class MetadataChanges:
+    """One for each node. Its methods raise QueueError."""
+
+    def __init__(self, ports: CallPorts, node_id: int, data_format: DataFormatUpgrade) -> None:
+        self._ports = ports
+        self._node_id = node_id
+        self._data_format = data_format
+        self._spread = _weak_tables(EMPTY_IMAGE)
+        """The tables that all brokers are known to have."""
+
+    async def change(self, kind: AmqpChange, row: AmqpRow, **fields: Any) -> None:
+        """Make a change, and wait until each node that serves clients knows it."""
+        await self.change_here(kind, row, **fields)
+        await self.spread()
+
+    async def change_here(self, kind: AmqpChange, row: AmqpRow, **fields: Any) -> None:
+        """Make a change, and wait until this node knows it."""
+        try:  # a controller of an earlier release would not answer
+            await self._data_format.require_level(AMQP_LEVEL)
+        except ControllerError as refusal:
+            raise refused(str(refusal)) from None
+        request = ChangeAmqpRequest(change=kind, row=b"".join(encode(row, 0)), **fields)
+        response = await ask(self._ports.router, request)
+        if response.error_code:
+            is_missing = response.error_code == ErrorCode.RESOURCE_NOT_FOUND
+            error_kind = ErrorKind.NOT_FOUND if is_missing else ErrorKind.REFUSED
+            raise QueueError(error_kind, response.error_message or ErrorCode(response.error_code).name)
+        if self._ports.image().applied_index < response.index:
+            await self._await_index(self._node_id, response.index)
+
+    async def spread(self) -> None:
+        """Wait until all live brokers know the queues, exchanges and bindings that this node knows."""
+        image = self._ports.image()
+        tables = _weak_tables(image)
+        if any(table() is not known() for table, known in zip(tables, self._spread, strict=True)):
+            others = (one.broker_id for one in image.live_brokers if one.broker_id != self._node_id)
+            await asyncio.gather(*(self._await_index(one, image.applied_index) for one in others))
+            self._spread = tables
+
+    async def _await_index(self, node_id: int, index: int) -> None:
+        router = self._ports.router
+        deadline = after(TIMEOUT_S)
+        while (broker := self._ports.image().brokers.get(node_id)) is not None and not broker.fenced:
+            response = await router.send(
+                router.own, AwaitMetadataRequest(index=index), after(_ATTEMPT_S), to=node_id
+            )
+            if not response.error_code:
+                return
+            if after(0) >= deadline:
+                raise unavailable(f"node {node_id} does not confirm the declaration")
+            await asyncio.sleep(PAUSE_S)
+
+
+def _weak_tables(image: MetadataImage) -> list[weakref.ref[object]]:
+    """Return references to the tables that do not keep an outdated table in memory."""
+    return [weakref.ref(table) for table in (image.amqp_queues, image.amqp_exchanges, image.amqp_bindings)]

@@ -1,0 +1,220 @@
+"""Creates a native queue: makes what is missing of a queue's configs, topics and start offsets.
+
+The controller validates all changes before the first is made. Each step is safe to repeat, also concurrently, and is
+left out if it would change nothing, so a client that may only read can call it for a queue that exists. The share group
+comes last, in one entry with its offsets: a worker that finds the queue finds all of it.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from itertools import zip_longest
+from typing import Final, NamedTuple
+
+from odradek.common.slices import collect, run
+from odradek.node.gateway.admin.topic_creation import TopicSpec
+from odradek.node.gateway.call import CallError, ClientCall, check
+from odradek.node.metadata import guards
+from odradek.node.metadata.awaited_topics import awaited_by
+from odradek.node.metadata.image import ResourceType
+from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
+from odradek.node.queues.catalog import bindings, lookup, topics
+from odradek.node.queues.catalog.configs import change_configs
+from odradek.node.queues.catalog.deletion import finish_deletion
+from odradek.node.queues.catalog.spec import BindingEffect, CreatedQueue, QueueSpec
+from odradek.node.queues.catalog.start import find_start
+from odradek.node.requests.api import Operation, Resource
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.share import AlterShareGroupOffsetsRequest
+from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, QUEUE_MARK
+
+_BACKOFF_MAX: Final = "odradek.share.backoff.max.ms"
+_COPIES_RECORDS: Final = "errors.deadletterqueue.copy.record.enable"
+_ISOLATION_LEVEL: Final = "share.isolation.level"
+_invalid = partial(CallError, ErrorCode.INVALID_REQUEST)
+
+
+class _GroupConfigs(NamedTuple):
+    """What a creation sets in the queue's group."""
+
+    named: dict[str, str]
+    """Those that the client has asked for."""
+    defaults: dict[str, str]
+    """Those that are set only if the group lacks them."""
+    dead_letter_topic: str
+
+
+async def create_queue(call: ClientCall, spec: QueueSpec) -> CreatedQueue:
+    """Create the queue for a client that may read its group. Raises CallError."""
+    had = await _topics_so_far(call, spec.name)
+    is_new = had is None
+    had = had or []
+    await call.ports.router.catch_up()
+    topic = _choose_topic(call, spec, had, is_new=is_new)
+    if is_new:
+        await _free_name(call, spec.name)
+    configs = _plan_configs(call, spec, topic, is_new=is_new)
+    start = None
+    if topic not in had:
+        start = await find_start(call, spec, topic, is_first=not had)
+        configs.defaults.update(start.configs)
+    source = await _topic_spec(call, spec, topic)
+    await _apply(call, spec, configs, source, validate_only=True)
+    effect = await _apply_and_count(call, spec, configs, source, has_topic=topic in had)
+    created = CreatedQueue(topic, configs.dead_letter_topic, effect)
+    if start is None:
+        return created
+    await _set_offsets(call, spec.name, topic, start.offsets, is_new=is_new)
+    return created._replace(is_created=True, skipped=start.skipped, included=start.included)
+
+
+# -- the plan
+
+
+async def _topics_so_far(call: ClientCall, name: str) -> list[str] | None:
+    """Return the topics that the queue reads, or None if there is no such queue."""
+    if not await lookup.queue_exists(call, name):
+        return None
+    had = [one.topic_name for one in await lookup.offsets_by_topic(call, name, as_node=True)]
+    if not had and not await lookup.queue_exists(call, name):  # it was deleted meanwhile
+        return None
+    return had
+
+
+def _choose_topic(call: ClientCall, spec: QueueSpec, had: list[str], *, is_new: bool) -> str:
+    """Return the topic that the call is about, if the queue and the client may read it."""
+    known = had if had or is_new else awaited_by(call.ports.image(), spec.name)
+    if spec.topic or not known or spec.name in known:
+        topic = spec.topic or spec.name
+    elif len(known) > 1 and spec.bindings:
+        raise _invalid(f"topic is empty, and queue '{spec.name}' has several: name that of the bindings")
+    else:
+        topic = known[0]
+    if topic in INTERNAL_TOPIC_IDS:
+        raise _invalid(f"topic '{topic}' is internal, and cannot have a queue", field="topic")
+    call.require("CreateQueue", Operation.READ, topic)
+    if refusal := guards.share_subscription(call.ports.image(), spec.name, topic):
+        raise CallError(*refusal, field="topic")
+    return topic
+
+
+async def _free_name(call: ClientCall, name: str) -> None:
+    if guards.is_reserved_for_share_group(call.ports.image(), name):
+        raise _invalid(f"'{name}' is an AMQP queue whose declaration has not ended: declare it again")
+    await finish_deletion(call, name)
+
+
+def _plan_configs(call: ClientCall, spec: QueueSpec, topic: str, *, is_new: bool) -> _GroupConfigs:
+    named = _named_configs(call, spec, topic)
+    own = call.ports.image().config(ResourceType.GROUP, spec.name)
+    defaults = {}
+    if is_new:
+        defaults[DEAD_LETTER_TOPIC] = lookup.default_dead_letter_topic(call, spec.name)
+        defaults[_ISOLATION_LEVEL] = "read_committed"
+    if call.ports.access.allows(call.context, Operation.ALTER_CONFIGS, Resource.GROUP, spec.name):
+        defaults.update(QUEUE_MARK)
+    configs = {**defaults, **own, **named}
+    changes = {config: value for config, value in configs.items() if own.get(config) != value}
+    if refusal := guards.config_change(call.ports.image(), (ResourceType.GROUP, spec.name), changes):
+        raise _invalid(refusal.message)
+    if dead_letter_topic := configs.get(DEAD_LETTER_TOPIC, ""):
+        topics.check_dead_letter_topic(call, dead_letter_topic, topic)
+        if is_new or DEAD_LETTER_TOPIC in named:
+            defaults[_COPIES_RECORDS] = "true"
+    return _GroupConfigs(named, defaults, dead_letter_topic)
+
+
+def _named_configs(call: ClientCall, spec: QueueSpec, topic: str) -> dict[str, str]:
+    """Return the group configs that the client sets. Its `bindings` are only those of `topic`."""
+    if spec.max_deliveries is not None and spec.max_deliveries < 1:
+        raise _invalid(f"max_deliveries {spec.max_deliveries}: must be at least 1", field="max_deliveries")
+    fields = {
+        "odradek.share.max.deliveries": spec.max_deliveries,
+        "odradek.share.backoff.ms": spec.backoff_ms,
+        _BACKOFF_MAX: spec.backoff_max_ms,
+        "share.record.lock.duration.ms": spec.lock_duration_ms,
+        DEAD_LETTER_TOPIC: spec.dead_letter_topic,
+    }
+    named = {config: str(value) for config, value in fields.items() if value is not None}
+    if patterns := bindings.patterns_in(spec.bindings):
+        named[BINDINGS] = bindings.entries_of(topic, patterns)
+    if twice := sorted(named.keys() & spec.configs.keys()):
+        raise _invalid(
+            f"configs has {twice[0]}, which another field of the request sets too", field="configs"
+        )
+    settings = lookup.settings_of(call, spec.name)
+    if patterns == lookup.patterns_of(settings).get(topic):
+        del named[BINDINGS]
+    named.update(spec.configs)
+    if spec.backoff_ms is not None and spec.backoff_ms > settings.backoff_max_ms:
+        named.setdefault(_BACKOFF_MAX, str(spec.backoff_ms))
+    return named
+
+
+async def _topic_spec(call: ClientCall, spec: QueueSpec, topic: str) -> TopicSpec:
+    configs = spec.topic_configs
+    if call.ports.image().topic(topic) is None:
+        configs = {**await topics.timestamp_configs(call), **configs}
+    return TopicSpec(topic, spec.partition_count, spec.replication_factor, configs)
+
+
+# -- the changes
+
+
+async def _apply_and_count(
+    call: ClientCall, spec: QueueSpec, configs: _GroupConfigs, source: TopicSpec, *, has_topic: bool
+) -> BindingEffect:
+    """Make the changes, and return what their bindings do to the messages that wait."""
+    if not (has_topic and spec.bindings):
+        effect = BindingEffect(None, None)
+    elif BINDINGS not in configs.named:
+        effect = BindingEffect(0, 0)
+    else:
+        effect = await bindings.count_changes(
+            call, spec.name, source.name, bindings.patterns_in(spec.bindings)
+        )
+    await _apply(call, spec, configs, source, validate_only=False)
+    if has_topic and spec.bindings and BINDINGS in configs.named:
+        await bindings.drop_taken(call, spec.name, source.name)
+    return effect
+
+
+async def _apply(
+    call: ClientCall, spec: QueueSpec, configs: _GroupConfigs, source: TopicSpec, *, validate_only: bool
+) -> None:
+    # The configs come first, so that a leader that knows a new topic also knows the queue's bindings.
+    await change_configs(
+        call,
+        ResourceType.GROUP,
+        spec.name,
+        configs.named,
+        configs.defaults,
+        bound_topic=source.name if spec.bindings else "",
+        validate_only=validate_only,
+    )
+    await topics.provide_topics(
+        call, spec.name, source, configs.dead_letter_topic, validate_only=validate_only
+    )
+
+
+async def _set_offsets(call: ClientCall, name: str, topic: str, offsets: list[int], *, is_new: bool) -> None:
+    """Create the group with its offsets. A concurrent call that came first keeps its own."""
+    if call.ports.image().topic(topic) is None:
+        await call.ports.router.catch_up()
+    if (found := call.ports.image().topic(topic)) is None:
+        message = f"this node has not heard of topic '{topic}' yet: repeat the call"
+        raise CallError(ErrorCode.LEADER_NOT_AVAILABLE, message, topic=topic)
+    asked = AlterShareGroupOffsetsRequest(group_id=name, only_missing=True, only_existing=not is_new)
+    partitions = (
+        asked.AlterShareGroupOffsetsRequestPartition(partition_index=index, start_offset=offset)
+        for index, offset in zip_longest(
+            range(len(found.partitions)), offsets[: len(found.partitions)], fillvalue=0
+        )
+    )
+    asked.topics = [
+        asked.AlterShareGroupOffsetsRequestTopic(topic_name=topic, partitions=await run(collect(partitions)))
+    ]
+    response = await call.send(asked)
+    check(response.error_code, response.error_message, queue=name)
+    for one in response.responses[0].partitions:
+        check(one.error_code, one.error_message, queue=name, topic=topic)

@@ -1,0 +1,40 @@
+"""Chooses the configs of a declared queue's topic and group. Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+from odradek.node.metadata.topic_names import AMQP_SEGMENT_BYTES
+from odradek.node.queues.options import queue_options
+from odradek.node.queues.state.settings import COUNTED_DELIVERIES_MAX
+from odradek.proto.queue_configs import QUEUE_MARK
+
+BODY_BYTES_MAX: Final = 16 * 1024 * 1024
+_QUORUM_DELIVERY_LIMIT: Final = 20
+"""RabbitMQ's default. Without a dead-letter exchange it would drop messages that nobody has acknowledged."""
+TOPIC_CONFIGS: Final = {
+    "cleanup.policy": "delete",
+    "file.delete.delay.ms": 1000,
+    "max.message.bytes": BODY_BYTES_MAX + 1024 * 1024,
+    "odradek.queue.enable": "true",
+    "odradek.queue.max.delay.ms": 366 * 86_400_000,
+    "retention.bytes": -1,
+    "retention.ms": -1,  # `upkeep` deletes what is finished
+    "segment.bytes": AMQP_SEGMENT_BYTES,
+}
+_GROUP_CONFIGS: Final = QUEUE_MARK | {
+    "odradek.share.max.open.records": "100000",
+    "share.auto.offset.reset": "earliest",
+    "share.isolation.level": "read_committed",
+}
+
+
+def group_configs(queue: AmqpQueueRecord) -> dict[str, str]:
+    options = queue_options(queue.arguments)
+    limit = options.delivery_limit
+    if limit is None and options.is_quorum and queue.has_dead_letters:
+        limit = _QUORUM_DELIVERY_LIMIT
+    if limit is None or limit < 0:
+        return _GROUP_CONFIGS
+    return _GROUP_CONFIGS | {"odradek.share.max.deliveries": str(min(limit + 1, COUNTED_DELIVERIES_MAX))}

@@ -1,0 +1,80 @@
+"""Serves one client's calls on native queues. Its requests go with the client's permissions, and raise CallError."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from odradek.common.slices import Steps, run
+from odradek.node.gateway.call import ClientCall, check
+from odradek.node.queues.catalog import bindings, creation, deletion, lookup
+from odradek.node.queues.catalog.spec import BindingChange, ChangedBindings, CreatedQueue, QueueSpec
+from odradek.node.requests.api import Operation
+from odradek.proto.kafka.messages.between_nodes import (
+    ManageSharePartitionRequest,
+    ManageSharePartitionResponse,
+    ShareAction,
+)
+
+
+class NativeCatalog:
+    """Protocols get it from `node.queues.catalog.native`, after they have checked the ACLs of the queue's group."""
+
+    def __init__(self, call: ClientCall) -> None:
+        self._call = call
+
+    async def exists(self, name: str) -> bool:
+        return await lookup.queue_exists(self._call, name)
+
+    async def create(self, spec: QueueSpec) -> CreatedQueue:
+        return await creation.create_queue(self._call, spec)
+
+    async def bind(self, change: BindingChange) -> ChangedBindings:
+        return await bindings.bind_queue(self._call, change)
+
+    async def delete(self, name: str) -> None:
+        await deletion.delete_queue(self._call, name)
+
+    async def partitions(
+        self, name: str, method: str, operations: Sequence[Operation], *, only_stored: bool = False
+    ) -> list[ManageSharePartitionRequest]:
+        """Begin a request for each partition of a queue, if the client may do these operations to its topics."""
+        topics = await lookup.offsets_by_topic(
+            self._call, name, as_node=True, include_counts=True, only_stored=only_stored
+        )
+        for topic in topics:
+            for operation in operations:
+                self._call.require(method, operation, topic.topic_name)
+        return await run(_requests(name, topics))
+
+    async def manage(self, asked: ManageSharePartitionRequest) -> ManageSharePartitionResponse:
+        """Send one of the requests of `partitions` to its leader."""
+        response: ManageSharePartitionResponse = await self._call.send_as_node(asked)
+        details = {"queue": asked.group_id, "topic": asked.topic, "partition": str(asked.partition)}
+        check(response.error_code, response.error_message, **details)
+        return response
+
+    async def purge(self, partitions: Sequence[ManageSharePartitionRequest], states: list[int]) -> int:
+        """Remove the messages that are in these states, and return their number."""
+        purged = 0
+        for asked in partitions:
+            asked.action = ShareAction.PURGE
+            asked.states = states
+            purged += (await self.manage(asked)).changed
+        return purged
+
+
+def _requests(name: str, topics: Sequence[Any]) -> Steps[list[ManageSharePartitionRequest]]:
+    found = []
+    for topic in topics:
+        for one in sorted(topic.partitions, key=lambda one: one.partition_index):
+            if one.start_offset >= 0 or one.error_code:  # a request for another would make its state
+                request = ManageSharePartitionRequest(
+                    group_id=name,
+                    topic=topic.topic_name,
+                    topic_id=topic.topic_id,
+                    partition=one.partition_index,
+                )
+                found.append(request)
+            yield
+    return found

@@ -1,0 +1,73 @@
+"""Defines what a client may ask of a native queue, and the answers."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from enum import Enum
+from typing import NamedTuple
+
+
+class StartEdge(Enum):
+    """The end of a topic at which a queue begins."""
+
+    EARLIEST = "earliest"
+    LATEST = "latest"
+
+
+class QueueSpec(NamedTuple):
+    """A queue to create or complete. None and empty fields leave what exists, or else take the default."""
+
+    name: str
+    topic: str
+    partition_count: int | None
+    replication_factor: int | None
+    bindings: Sequence[str]
+    max_deliveries: int | None
+    backoff_ms: int | None
+    backoff_max_ms: int | None
+    lock_duration_ms: int | None
+    dead_letter_topic: str | None
+    start: StartEdge | None
+    start_offsets: Mapping[int, int]
+    configs: Mapping[str, str]
+    topic_configs: Mapping[str, str]
+
+
+class BindingEffect(NamedTuple):
+    """How many waiting messages a change of bindings drops and adds. Both are None if that is not known."""
+
+    dropped: int | None
+    added: int | None
+
+
+class CreatedQueue(NamedTuple):
+    """What `creation` has done."""
+
+    topic: str
+    dead_letter_topic: str
+    effect: BindingEffect
+    is_created: bool = False
+    """Whether the queue has begun to read the topic."""
+    skipped: int = 0
+    included: int = 0
+
+
+class BindingChange(NamedTuple):
+    """The patterns to add to a queue's bindings in one topic, and to remove from them."""
+
+    queue: str
+    topic: str
+    add: Sequence[str]
+    remove: Sequence[str]
+    replace: bool
+    validate_only: bool
+
+
+class ChangedBindings(NamedTuple):
+    """The bindings of a queue in one topic after a change."""
+
+    topic: str
+    patterns: list[str]
+    effect: BindingEffect
+    missing: list[str]
+    """The patterns to remove that the queue did not have."""

@@ -1,0 +1,111 @@
+"""Provides the topics of a native queue: the one that it reads, and the one for its dead letters."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import NamedTuple
+
+from odradek.node.config import ConfigError
+from odradek.node.controller.features import ARRIVAL_LEVEL, DATA_VERSION, SHARE_VERSION, UpgradeType
+from odradek.node.gateway.admin.topic_creation import TopicSpec, create_topic
+from odradek.node.gateway.call import CallError, ClientCall
+from odradek.node.metadata.image import MetadataImage, ResourceType, TopicImage
+from odradek.node.queues.catalog import lookup
+from odradek.node.queues.catalog.configs import change_configs
+from odradek.node.queues.letters.dead_letter_limits import follows, higher_limits
+from odradek.proto.kafka.config_types import INT64_MAX
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest
+
+
+class _NeededTopic(NamedTuple):
+    """A topic of a queue: how to create it, and the config that must be true if it exists."""
+
+    spec: TopicSpec
+    switch: str
+    is_on: bool
+
+
+async def provide_topics(
+    call: ClientCall, queue: str, source: TopicSpec, dead_letter_topic: str, *, validate_only: bool
+) -> None:
+    """Create each topic, or else make it fit for the queue. Raises CallError."""
+    needed = [_NeededTopic(source, "odradek.queue.enable", call.ports.log_config(source.name).queue_enable)]
+    if dead_letter_topic:
+        letters = _dead_letter_spec(call, queue, dead_letter_topic, source)
+        is_on = call.ports.log_config(dead_letter_topic).dead_letter_group_enable
+        needed.append(_NeededTopic(letters, "errors.deadletterqueue.group.enable", is_on))
+    for one in needed:
+        await _provide(call, one, validate_only=validate_only)
+
+
+async def _provide(call: ClientCall, needed: _NeededTopic, *, validate_only: bool) -> None:
+    name = needed.spec.name
+    switch = {needed.switch: "true"}
+    if call.ports.image().topic(name) is None:
+        spec = needed.spec._replace(configs={**needed.spec.configs, **switch})
+        try:
+            await create_topic(call, spec, validate_only=validate_only)
+        except CallError as refusal:
+            if refusal.error is not ErrorCode.TOPIC_ALREADY_EXISTS:
+                raise
+        else:
+            return
+    if not needed.is_on:
+        await change_configs(call, ResourceType.TOPIC, name, switch, {}, validate_only=validate_only)
+
+
+def check_dead_letter_topic(call: ClientCall, name: str, topic: str) -> None:
+    """Refuse what the group's config accepts, but what would keep all dead letters from being written."""
+    if call.ports.image().features.get(SHARE_VERSION, 0) < 2:
+        message = f"dead letters need {SHARE_VERSION} 2: run `odradek cluster features upgrade`"
+        raise CallError(ErrorCode.UNSUPPORTED_VERSION, message)
+    if name == topic:
+        message = f"dead_letter_topic '{name}' is the queue's own topic"
+        raise CallError(ErrorCode.INVALID_REQUEST, message, field="dead_letter_topic")
+    if not name.startswith(prefix := lookup.dead_letter_prefix(call)):
+        message = (
+            f"dead_letter_topic '{name}' must begin with '{prefix}', the cluster's {lookup.PREFIX_SETTING}"
+        )
+        raise CallError(ErrorCode.INVALID_REQUEST, message, field="dead_letter_topic")
+
+
+def _dead_letter_spec(call: ClientCall, queue: str, name: str, source: TopicSpec) -> TopicSpec:
+    """Return how to create a dead-letter topic that is as safe as the queue's topic, which may exist already."""
+    defaults = call.ports.config().topic_defaults
+    config = call.ports.log_config(source.name)
+    replicas = source.replication_factor
+    if (found := call.ports.image().topic(source.name)) is None:
+        with suppress(ConfigError):  # the controller refuses the topic
+            config = call.ports.config().topic_log_config(dict(source.configs))
+    elif replicas is None:
+        replicas = _replicas_like(call.ports.image(), found)
+    configs = dict(higher_limits(defaults, config))
+    # Only one that follows may begin below the default, because a later queue may need more.
+    if config.retention_ms != defaults.retention_ms and follows(call.ports.config(), name, queue):
+        configs["retention.ms"] = str(config.retention_ms)
+    if config.min_insync_replicas != defaults.min_insync_replicas:
+        configs["min.insync.replicas"] = str(config.min_insync_replicas)
+    return TopicSpec(name, partition_count=1, replication_factor=replicas, configs=configs)
+
+
+def _replicas_like(image: MetadataImage, topic: TopicImage) -> int:
+    """Return a topic's replication factor, as far as the cluster can place so many replicas."""
+    first = topic.partitions[0]
+    hosts = [one.host_id for one in image.brokers.values() if not image.is_cordoned(one.broker_id)]
+    most = len(set(hosts)) if len(set(hosts)) > 1 else max(len(hosts), 1)
+    return min(len(first.replicas) - len(first.removing_replicas), most)
+
+
+async def timestamp_configs(call: ClientCall) -> dict[str, str]:
+    """Return topic configs with which delays count from the arrival, and no timestamp is refused."""
+    if call.ports.image().features.get(DATA_VERSION, 0) < ARRIVAL_LEVEL:
+        asked = UpdateFeaturesRequest(validate_only=True)  # a delay that needs the level raises it
+        asked.feature_updates = [
+            asked.FeatureUpdateKey(
+                feature=DATA_VERSION, max_version_level=ARRIVAL_LEVEL, upgrade_type=UpgradeType.UPGRADE
+            )
+        ]
+        if (await call.send_as_node(asked)).error_code:
+            return {"message.timestamp.type": "LogAppendTime"}
+    return {f"message.timestamp.{side}.max.ms": str(INT64_MAX) for side in ("before", "after")}

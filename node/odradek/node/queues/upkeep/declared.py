@@ -1,0 +1,201 @@
+"""Visits the declared queues that this node leads. A *visit* does what is due, and says when the next is needed.
+
+A queue is visited when this node becomes its leader, after an append or a write of its state, and at the deadline of
+a message or of the queue itself. An idle queue has no deadline.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection
+from functools import partial
+from typing import Final
+
+from odradek.common import slices
+from odradek.common.rate_limited_log import RateLimitedLog
+from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+from odradek.node.metadata.delta import MetadataDelta
+from odradek.node.metadata.image import TopicImage
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.partition.waiters import APPENDED, START_MOVED
+from odradek.node.queues.catalog.catalog import QueueCatalog
+from odradek.node.queues.errors import QueueError
+from odradek.node.queues.leader.service import ShareService
+from odradek.node.queues.leader.wakeups import Wake
+from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.upkeep.declared_log import ROUND_MS, DeclaredLog, LogPorts
+from odradek.node.queues.upkeep.trimming import SmallLogs
+from odradek.node.queues.upkeep.unused import UseWatch, may_become_unused
+from odradek.node.queues.upkeep.visits import SOON_MS, VisitSchedule
+from odradek.storage.disk.port import DiskError
+from odradek.storage.log.retention import NEVER
+
+_RETRY_MS: Final = 1_000
+
+log = logging.getLogger(__name__)
+_warnings = RateLimitedLog(log)
+
+
+class _LedQueue:
+    """One queue during one leader epoch."""
+
+    __slots__ = ("leader_epoch", "log", "on_expiry", "partition", "use")
+
+    def __init__(self, leader_epoch: int, kept_log: DeclaredLog, use: UseWatch | None) -> None:
+        self.leader_epoch = leader_epoch
+        self.log = kept_log
+        self.use = use
+        """None for a queue that only a client can delete."""
+        self.partition: LocalPartition | None = None
+        """Watched for appends from the first visit on."""
+        self.on_expiry: Wake | None = None
+        """Leads to a visit. Messages expire by the wall clock, which the schedule of visits does not follow."""
+
+
+class DeclaredUpkeep:
+    """One for each node."""
+
+    def __init__(self, shares: ShareService, catalog: QueueCatalog) -> None:
+        self.on_visit: Callable[[AmqpQueueRecord], None] = lambda queue: None
+        """Lets a protocol add its own work to each visit."""
+        self.on_end: Callable[[str], None] = lambda name: None
+        """Called when a queue is deleted, or its leader epoch ends."""
+        self._ports = shares.ports
+        self._catalog = catalog
+        self._led: dict[str, _LedQueue] = {}
+        self._visits = VisitSchedule(self._ports.new_timer, self._visit)
+        self._small_logs = SmallLogs(self._ports.new_timer, self._on_turn)
+        self._log_ports = LogPorts(shares, catalog, self._small_logs)
+
+    def names(self) -> Collection[str]:
+        return self._led.keys()
+
+    def stop(self) -> None:
+        for name in list(self._led):
+            self._end(name)
+        self._visits.stop()
+        self._small_logs.stop()
+
+    # -- which queues this node leads
+
+    def on_image(self, delta: MetadataDelta) -> None:
+        for topic in delta.deleted_topics.values():
+            self._end(topic.name)
+        for topic in delta.changed_topics.values():
+            self._follow(topic)
+        for name in delta.restored_topics:  # a restore adds queues for topics that exist
+            if (restored := self._ports.image().topic(name)) is not None:
+                self._follow(restored)
+        if delta.changed_brokers:
+            self._wait_for_consumers()
+
+    def _follow(self, topic: TopicImage) -> None:
+        queue = self._ports.image().amqp_queue_of(topic.name)
+        partition = topic.partitions[0]
+        if queue is None or partition.leader != self._ports.replicas.node_id:
+            self._end(topic.name)
+            return
+        known = self._led.get(topic.name)
+        if known is not None and known.leader_epoch == partition.leader_epoch:
+            return
+        self._end(topic.name)
+        use = UseWatch(self._ports, self._catalog, topic.topic_id) if may_become_unused(queue) else None
+        self._led[topic.name] = _LedQueue(partition.leader_epoch, DeclaredLog(self._log_ports), use)
+        self._visits.add(topic.name, SOON_MS)
+
+    def _end(self, name: str) -> None:
+        if (led := self._led.pop(name, None)) is None:
+            return
+        self._visits.remove(name)
+        self._small_logs.remove(name)
+        if led.partition is not None:
+            self._ports.replicas.watchers.remove(self, led.partition)
+        if led.on_expiry is not None:
+            self._ports.wakeups.discard(led.on_expiry)
+        self.on_end(name)
+
+    # -- what leads to a visit
+
+    def on_change(self, partition: LocalPartition, change: int) -> bool:
+        if change & ~(APPENDED | START_MOVED) and partition.topic in self._led:
+            self._visits.add(partition.topic, SOON_MS)
+        return False
+
+    def wake(self) -> None:
+        """`on_change` never asks for it."""
+
+    def on_state_written(self, group_id: str) -> None:
+        if (led := self._led.get(group_id)) is not None and led.log.on_state_written():
+            self._visits.add(group_id, ROUND_MS)
+
+    async def on_use(self, name: str, *, has_left: bool) -> None:
+        """Note that a client has used a queue. An auto-delete queue goes at once if its last consumer `has_left`."""
+        led = self._led.get(name)
+        if led is None or led.use is None or (queue := self._ports.image().amqp_queue_of(name)) is None:
+            return
+        self.visit_in(name, await led.use.on_use(queue))
+        if has_left and self._led.get(name) is led:
+            try:
+                self.visit_in(name, await led.use.delete_if_unused(queue, has_left=True))
+            except QueueError as failure:  # the visit that the use has asked for repeats it
+                _put_off(name, failure)
+
+    def visit_in(self, name: str, wait_ms: int) -> None:
+        if name in self._led:
+            self._visits.add(name, wait_ms)
+
+    def visit_all(self) -> None:
+        for name in self._led:
+            self._visits.add(name, 0)
+
+    def _wait_for_consumers(self) -> None:
+        for name, led in self._led.items():
+            if led.use is not None:
+                led.use.wait_for_consumers()
+                self._visits.add(name, 0)
+
+    def _on_turn(self, name: str) -> None:
+        self._led[name].log.on_turn()
+        self._visits.add(name, 0)
+
+    # -- a visit
+
+    async def _visit(self, name: str) -> int:
+        led = self._led.get(name)
+        image = self._ports.image()
+        if led is None or (queue := image.amqp_queue_of(name)) is None:
+            return NEVER
+        if image.is_being_restored(name) or not self._ports.lease.is_held():
+            return _RETRY_MS
+        try:
+            wait_ms = await self._keep_log(led, queue)
+            if led.use is not None:
+                wait_ms = min(wait_ms, await led.use.delete_if_unused(queue))
+        except (ShareError, QueueError, DiskError) as failure:
+            _put_off(name, failure)
+            return _RETRY_MS
+        return wait_ms
+
+    async def _keep_log(self, led: _LedQueue, queue: AmqpQueueRecord) -> int:
+        replicas = self._ports.replicas
+        if led.partition is None or led.partition.is_closed:
+            await slices.run(replicas.prepare(queue.key, 0))
+        partition = replicas.find(queue.key, 0)
+        if not isinstance(partition, LocalPartition):
+            return _RETRY_MS
+        if partition is not led.partition:
+            if led.partition is not None:
+                replicas.watchers.remove(self, led.partition)
+            replicas.watchers.add(self, partition)
+            led.partition = partition
+        self.on_visit(queue)
+        wait_ms = await led.log.keep(queue, partition, self._visits.now_ms())
+        if led.log.next_expiry_ms < NEVER:
+            led.on_expiry = led.on_expiry or partial(self.visit_in, queue.key, 0)
+            due_ms = max(led.log.next_expiry_ms, self._ports.wall_ms() + SOON_MS)
+            self._ports.wakeups.at_wall_time(led.on_expiry, due_ms)
+        return wait_ms
+
+
+def _put_off(name: str, failure: Exception) -> None:
+    _warnings.warn("upkeep", "the upkeep of the queue %r is put off: %r", name, failure)

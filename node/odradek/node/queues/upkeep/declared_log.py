@@ -1,0 +1,139 @@
+"""Keeps the log of one declared queue on its leader: expires messages when they are due, and deletes finished ones."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from odradek.common import slices
+from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.queues.catalog.catalog import QueueCatalog
+from odradek.node.queues.leader.service import ShareService
+from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.upkeep.expiry import ExpiryWatch, may_have_expired
+from odradek.node.queues.upkeep.finished import StoredCount, count_stored
+from odradek.node.queues.upkeep.trimming import SmallLogs, Trimmer, is_large
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.log.retention import NEVER
+from odradek.storage.queue.index import QueueIndex
+
+ROUND_MS: Final = 5_000
+"""A queue whose state keeps changing is counted and trimmed at this interval."""
+_LETTERS_MS: Final = 250
+_STUCK_LETTERS_MS: Final = 1_000
+
+
+class LogPorts(NamedTuple):
+    """What the `DeclaredLog`s of one node share."""
+
+    shares: ShareService
+    catalog: QueueCatalog
+    small_logs: SmallLogs
+
+
+class DeclaredLog:
+    """One queue's log during one leader epoch.
+
+    Each change of the queue's state leads to one *round*, which counts the queue only if that may find work."""
+
+    __slots__ = (
+        "_expiries",
+        "_has_turn",
+        "_must_count",
+        "_needs_round",
+        "_ports",
+        "_round_ms",
+        "_start_offset",
+        "_trimmer",
+    )
+
+    def __init__(self, ports: LogPorts) -> None:
+        self._ports = ports
+        self._expiries = ExpiryWatch()
+        self._trimmer = Trimmer()
+        self._needs_round = True  # the last leader may have left work
+        self._round_ms = 0
+        """No round begins before this time."""
+        self._has_turn = False
+        """Whether the log is trimmed even though it is small."""
+        self._must_count = False
+        """Whether messages have expired or died, and no count has seen the last of them go."""
+        self._start_offset = 0
+        """The oldest unfinished offset at the last count. It saves work, and never allows a deletion."""
+
+    @property
+    def next_expiry_ms(self) -> int:
+        """When `keep` must run for the next message that expires, by the wall clock."""
+        return self._expiries.next_ms
+
+    def on_state_written(self) -> bool:
+        """Return whether the queue must ask for a visit, because it has not yet."""
+        had_need = self._needs_round
+        self._needs_round = True
+        return not had_need
+
+    def on_turn(self) -> None:
+        self._has_turn = True
+        self._needs_round = True
+
+    async def keep(self, queue: AmqpQueueRecord, partition: LocalPartition, now_ms: int) -> int:
+        """Do what is due, and return the ms until more may be. Raises ShareError, QueueError and DiskError."""
+        index = partition.log.queue
+        if index is None or partition.log.offsets.log_start >= partition.log.offsets.high_watermark:
+            self._has_turn = False
+            self._expiries = ExpiryWatch()
+            return NEVER  # the next append leads to a visit
+        await self._watch_expiries(partition, index)
+        count = None
+        if self._needs_round and now_ms >= self._round_ms:
+            count = await self._run_round(queue, partition)
+            self._round_ms = now_ms + ROUND_MS
+        if self._must_count and count is None:
+            count = await self._count(queue, partition)
+        return self._wait_ms(count, now_ms)
+
+    async def _watch_expiries(self, partition: LocalPartition, index: QueueIndex) -> None:
+        await slices.run(index.catch_up())
+        runs = [run for run in index.runs if run.end > self._start_offset]
+        end = partition.log.offsets.high_watermark
+        if await slices.run(self._expiries.advance(runs, end, self._ports.shares.ports.wall_ms())):
+            self._must_count = True
+
+    async def _run_round(self, queue: AmqpQueueRecord, partition: LocalPartition) -> StoredCount | None:
+        shares = self._ports.shares
+        trims = self._has_turn or is_large(partition.log)
+        if not trims:
+            self._ports.small_logs.add(queue.key)
+        # A message cannot expire while a consumer has it, so its return may come after its time.
+        may_expire = may_have_expired(partition.log, self._start_offset, shares.ports.wall_ms())
+        self._needs_round = False  # before the count, during which the state may change again
+        if not (trims or may_expire or queue.has_dead_letters):
+            return None
+        try:
+            count = await self._count(queue, partition)
+        except Exception:
+            self._needs_round = True
+            raise
+        if trims:
+            self._has_turn = self._trimmer.trim(shares, partition, count)
+            self._needs_round |= self._has_turn
+        return count
+
+    async def _count(self, queue: AmqpQueueRecord, partition: LocalPartition) -> StoredCount:
+        try:
+            count = await count_stored(self._ports.shares, queue.group, partition)
+        except ShareError as failure:
+            if failure.error is ErrorCode.GROUP_ID_NOT_FOUND:
+                await self._ports.catalog.count(queue)  # which creates the group for the next visit
+            raise
+        self._start_offset = count.counts.start_offset
+        self._must_count = count.counts.archiving > 0
+        return count
+
+    def _wait_ms(self, count: StoredCount | None, now_ms: int) -> int:
+        waits = [NEVER]
+        if self._needs_round:
+            waits.append(self._round_ms - now_ms)
+        if count is not None and self._must_count:
+            waits.append(_STUCK_LETTERS_MS if count.counts.problem else _LETTERS_MS)
+        return min(waits)

@@ -1,0 +1,81 @@
+"""Decides when the log of a declared queue is trimmed, which deletes the finished messages at its start.
+
+Trimming a log to its end costs a new segment on each replica. So a log is trimmed at once only if it is large. A small
+one is trimmed once, some minutes after its change, so that acknowledged messages do not stay for good.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable
+from typing import Final
+
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.queues.leader.service import ShareService
+from odradek.node.queues.upkeep.finished import StoredCount, delete_finished, first_needed
+from odradek.node.runtime.deadline_timer import NewTimer
+from odradek.storage.log.partition_log import PartitionLog
+
+LARGE_LOG_BYTES: Final = 256 * 1024
+SMALL_LOG_WAIT_MS: Final = 300_000
+_SMALL_LOG_PAUSE_MS: Final = 500
+"""The time between two small logs of a node, so that thousands of them take under a percent of a core."""
+
+
+def is_large(log: PartitionLog) -> bool:
+    """Whether the segments that have messages are worth a new one."""
+    size = 0
+    if log.local is not None:
+        for segment in reversed(log.local.segments):
+            size += segment.size
+            if size >= LARGE_LOG_BYTES or segment.base_offset <= log.offsets.log_start:
+                break
+    return size >= LARGE_LOG_BYTES
+
+
+class Trimmer:
+    """Trims one log a round late, so that a backup can copy what was unfinished at its snapshot."""
+
+    __slots__ = ("_finished_end",)
+
+    def __init__(self) -> None:
+        self._finished_end = 0
+        """All messages below it were finished in the last round."""
+
+    def trim(self, shares: ShareService, partition: LocalPartition, count: StoredCount) -> bool:
+        """Delete what the last round has found finished too. Returns whether another round is needed."""
+        delete_finished(shares, partition, [count], self._finished_end)
+        self._finished_end = first_needed(shares, partition, count)
+        return count.counts.start_offset > partition.log.offsets.log_start
+
+
+class SmallLogs:
+    """The small logs of a node that wait to be trimmed. `on_turn` is called with their names, one after the other."""
+
+    def __init__(self, new_timer: NewTimer, on_turn: Callable[[str], None]) -> None:
+        self._on_turn = on_turn
+        self._timer = new_timer(self._on_due)
+        self._due_ms: OrderedDict[str, int] = OrderedDict()
+        """The earliest comes first."""
+
+    def add(self, name: str) -> None:
+        """Let a log wait for its turn. One that waits already keeps its place."""
+        if name not in self._due_ms:
+            self._due_ms[name] = self._timer.monotonic_ms() + SMALL_LOG_WAIT_MS
+            self._timer.schedule(self._due_ms[name])
+
+    def remove(self, name: str) -> None:
+        self._due_ms.pop(name, None)
+
+    def stop(self) -> None:
+        self._timer.cancel()
+
+    def _on_due(self, now_ms: int) -> int | None:
+        if not self._due_ms:
+            return None
+        name, due_ms = next(iter(self._due_ms.items()))
+        if due_ms > now_ms:
+            return due_ms
+        del self._due_ms[name]
+        self._on_turn(name)
+        return now_ms + _SMALL_LOG_PAUSE_MS
