@@ -37,8 +37,8 @@ class Demand(NamedTuple):
     partitions: Sequence[PartitionId]
     most: int
     max_bytes: int
-    waits: bool = False
-    """Whether to wait for messages. Even then the answer may have none, such as after a remote leader's long poll."""
+    wait_ms: int = 0
+    """How long to wait for messages."""
     caution: int = TAKES_ALL
 
 

@@ -7,7 +7,7 @@ keeps its id when it must join again, and works on while it has no coordinator o
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
 
@@ -24,7 +24,6 @@ from odradek.proto.kafka.messages.share import (
 )
 
 RETRY_PAUSE_S: Final = 0.5
-_OPEN_S: Final = 0.5
 _FULL_PAUSE_S: Final = 5.0
 _JOIN: Final = 0
 _LEAVE: Final = -1
@@ -93,14 +92,6 @@ class ShareMember:
         """Open or close the session at a leader, if that can be reached. Its locks otherwise expire."""
         with suppress(NoAnswerError):
             await self.ask(leader, ShareAcknowledgeRequest(share_session_epoch=epoch))
-
-    async def open_sessions(self, leaders: Iterable[int]) -> None:
-        """Open the sessions at the leaders that answer at once. Raises ConsumeError if one has no room."""
-        for leader in leaders:
-            with suppress(NoAnswerError):
-                response = await self.ask(leader, ShareAcknowledgeRequest(share_session_epoch=1), _OPEN_S)
-                if response.error_code == ErrorCode.SHARE_SESSION_LIMIT_REACHED:
-                    raise ConsumeError(ErrorCode.SHARE_SESSION_LIMIT_REACHED, response.error_message)
 
     async def join(self, *, only_existing: bool) -> None:
         """Send the first heartbeat, which creates the group unless `only_existing`. Raises ConsumeError."""

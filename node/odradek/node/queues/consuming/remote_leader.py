@@ -9,7 +9,6 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from odradek.common.slices import Steps, run_if_long
-from odradek.node.gateway.consume.fetcher import TIMEOUT_S, WAIT_MS
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S
 from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.leader import (
@@ -67,7 +66,7 @@ class RemoteLeader:
         request = ShareFetchRequest(
             share_session_epoch=_ANY_EPOCH,
             caution=demand.caution,
-            max_wait_ms=WAIT_MS if demand.waits else 0,
+            max_wait_ms=demand.wait_ms,
             min_bytes=1,
             max_bytes=demand.max_bytes,
             max_records=demand.most,
@@ -75,7 +74,7 @@ class RemoteLeader:
             share_acquire_mode=_RECORD_LIMIT,
             topics=_fetch_topics(demand.partitions),
         )
-        timeout_s = TIMEOUT_S if demand.waits else REQUEST_TIMEOUT_S
+        timeout_s = demand.wait_ms / 1000 + REQUEST_TIMEOUT_S
         try:
             return _acquired_of(await self._member.ask(self._node_id, request, timeout_s))
         except NoAnswerError as failure:

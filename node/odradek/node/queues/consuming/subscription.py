@@ -27,14 +27,17 @@ from odradek.node.gateway.consume.fetcher import RECORD_COPIES, TIMEOUT_S, WAIT_
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.consuming.consumer import UNLIMITED, AmqpConsumer, Delivery
-from odradek.node.queues.consuming.fetcher import ANY_EPOCH, CLOSE, RECORD_LIMIT, fetch_topics
 from odradek.node.queues.consuming.held import HeldMessages, HeldRun, PartitionId
 from odradek.node.queues.consuming.leaders import Leaders
 from odradek.node.queues.consuming.membership import ShareMember
 from odradek.node.queues.consuming.ordered_answers import OrderedAnswers
+from odradek.node.queues.consuming.remote_leader import _ANY_EPOCH as ANY_EPOCH
+from odradek.node.queues.consuming.remote_leader import _RECORD_LIMIT as RECORD_LIMIT
+from odradek.node.queues.consuming.remote_leader import _fetch_topics as fetch_topics
 from odradek.node.queues.consuming.settlements import Verdict
 from odradek.node.queues.consuming.settler import Pipelining, Settler
 from odradek.node.queues.leader.reader import decode_batches
+from odradek.node.queues.leader.sessions import CLOSING as CLOSE
 from odradek.node.queues.options import queue_options
 from odradek.node.queues.state.acknowledgements import Answer, ShareError
 from odradek.node.requests.router import NoAnswerError, after

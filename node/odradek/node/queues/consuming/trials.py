@@ -8,7 +8,8 @@ for at most `PATIENCE_S`. After that it still keeps other retrials away, and fro
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from math import ceil
+from typing import Final, NamedTuple
 
 from odradek.node.queues.consuming.held import HeldMessages
 from odradek.node.queues.state.suspects import (
@@ -34,11 +35,18 @@ def spread(held: HeldMessages, max_deliveries: int) -> Iterator[tuple[range, int
     The two deliveries before the last are spread over time. So most suspects finish without the culprit beside them,
     and few need trials, which run one by one."""
     runs = [one.ids for one in held.runs if max_deliveries - one.delivery_count in _DELIVERIES_LEFT]
-    size, passed = -(-sum(map(len, runs)) // _SPREAD_PARTS), 0
+    size = ceil(sum(map(len, runs)) / _SPREAD_PARTS)
+    passed = 0
     for ids in runs:
         for at in range(0, len(ids), size):
             yield ids[at : at + size], (passed + at) // size * _SPREAD_STEP_MS
         passed += len(ids)
+
+
+class _Trial(NamedTuple):
+    ids: range
+    risk: int
+    young_until_s: float
 
 
 class Trials:
@@ -46,7 +54,7 @@ class Trials:
 
     def __init__(self, held: HeldMessages) -> None:
         self._held = held
-        self._running: list[tuple[range, int, float]] = []
+        self._running: list[_Trial] = []
         self.caution = TAKES_ALL
         self.wants_quiet = False
         """Whether no message may be acquired."""
@@ -54,15 +62,15 @@ class Trials:
     def add(self, ids: range, risk: int, delivered_s: float) -> None:
         if risk >= TRIAL:
             patience_s = PATIENCE_S * 0.5 ** len(self._running) if risk == TRIAL else PATIENCE_S
-            self._running.append((ids, risk, delivered_s + patience_s))
+            self._running.append(_Trial(ids, risk, delivered_s + patience_s))
 
     def update(self, now_s: float) -> bool:
         """Bring `caution` and `wants_quiet` up to date. True if time alone can change them."""
         if not self._running:
             return False
-        self._running = [one for one in self._running if self._held.parts_of(one[0])]
-        young = [risk for _, risk, until_s in self._running if now_s < until_s]
-        lasting = [_LASTING_CAUTION.get(risk, TAKES_ALL) for _, risk, _ in self._running]
+        self._running = [one for one in self._running if self._held.parts_of(one.ids)]
+        young = [one.risk for one in self._running if now_s < one.young_until_s]
+        lasting = [_LASTING_CAUTION.get(one.risk, TAKES_ALL) for one in self._running]
         self.caution = max([NO_TRIALS if young else TAKES_ALL, *lasting])
         self.wants_quiet = any(risk >= RETRIAL for risk in young)
         return bool(young)

@@ -20,12 +20,13 @@ from typing import Final
 
 from odradek.common.slices import Limiter, Steps, begin
 from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
-from odradek.node.gateway.consume.fetcher import TIMEOUT_S, WAIT_MS
+from odradek.node.gateway.consume.fetcher import WAIT_MS
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S
 from odradek.node.metadata.delta import MetadataDelta
-from odradek.node.queues.consuming.fetcher import ANY_EPOCH, RECORD_LIMIT, fetch_topics
 from odradek.node.queues.consuming.held import PartitionId
+from odradek.node.queues.consuming.leader import Demand
 from odradek.node.queues.consuming.membership import ShareMember
+from odradek.node.queues.consuming.remote_leader import RemoteLeader
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.watch import POLL_MS, PartitionsWatch
@@ -33,7 +34,6 @@ from odradek.node.queues.state.suspects import TAKES_ALL
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import WatchQueuesRequest, WatchQueuesResponse
-from odradek.proto.kafka.messages.share import ShareFetchRequest
 
 _BATCH_MAX: Final = 500
 """A request cancels at most so many watches, and takes no further new one once it names so many partitions."""
@@ -110,8 +110,7 @@ class Watches:
     ) -> Watch:
         """Have `on_wake` called once, in a later turn, when `leader` may have a message in these partitions.
 
-        It gets NONE, or an error to treat like that of an acquisition. The member must have no acquisition that waits
-        at this leader."""
+        It gets NONE, or an error to treat like that of an acquisition."""
         assert partitions, "a watch without partitions would never wake"
         watch = Watch(self, member, leader, partitions, caution, on_wake)
         for topic_id, _ in partitions:
@@ -120,11 +119,16 @@ class Watches:
             watch.wake(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         elif leader == self._node_id:
             self._set_locally(watch)
-        elif self._shares.ports.image().features.get(DATA_VERSION, 0) >= QUEUES_LEVEL:
+        elif self.allows_several(leader):
             self._set_remotely(watch)
         else:
-            watch.withdraw = asyncio.create_task(_wait_in_share_fetch(watch)).cancel
+            self._set_as_share_fetch(watch)
         return watch
+
+    def allows_several(self, leader: int) -> bool:
+        """Whether a member may have several watches at a leader. Otherwise each of its requests there wakes its one."""
+        level = self._shares.ports.image().features.get(DATA_VERSION, 0)
+        return leader == self._node_id or level >= QUEUES_LEVEL
 
     def _set_locally(self, watch: Watch) -> None:
         local = PartitionsWatch(self._shares, watch.member.member_id, watch.caution, watch.wake)
@@ -138,6 +142,13 @@ class Watches:
             self._remotes[watch.leader] = remote
         watch.withdraw = partial(remote.remove, watch.watch_id)
         remote.add(watch)
+
+    def _set_as_share_fetch(self, watch: Watch) -> None:
+        """Wait at a leader that may not know WatchQueues. A ShareFetch for no records is answered when it has some."""
+        demand = Demand(watch.partitions, most=0, max_bytes=1, wait_ms=WAIT_MS, caution=watch.caution)
+        answer = RemoteLeader(watch.member, watch.leader).acquire(demand)
+        watch.withdraw = answer.abandon
+        answer.then(lambda acquired: watch.wake(acquired.result.error))
 
     def forget(self, watch: Watch) -> None:
         for topic_id in dict(watch.partitions):
@@ -286,25 +297,3 @@ def _as_added(watch: Watch) -> WatchQueuesRequest.AddedWatch:
             for topic_id, index in watch.partitions
         ],
     )
-
-
-async def _wait_in_share_fetch(watch: Watch) -> None:
-    """Wait at a leader that may not know WatchQueues. A ShareFetch for no records is answered when it has some."""
-    request = ShareFetchRequest(
-        share_session_epoch=ANY_EPOCH,
-        caution=watch.caution,
-        max_wait_ms=WAIT_MS,
-        min_bytes=1,
-        max_bytes=1,
-        max_records=0,
-        batch_size=0,
-        share_acquire_mode=RECORD_LIMIT,
-        topics=fetch_topics(list(watch.partitions)),
-    )
-    try:
-        response = await watch.member.ask(watch.leader, request, TIMEOUT_S)
-    except NoAnswerError as failure:
-        watch.wake(failure.error)
-        return
-    errors = [one.error_code for topic in response.responses for one in topic.partitions]
-    watch.wake(ErrorCode(response.error_code or max(errors, key=bool, default=0)))

@@ -1,4 +1,7 @@
-"""Serves one Receive stream: joins the share group, delivers messages within the credit, and reports settlements.
+"""Serves one worker: joins the share group, delivers messages within the credit, and reports settlements.
+
+A worker is a subscription with a single client, which hears the result of each settlement. gRPC's Receive stream
+translates to it (`outlet`).
 
 A message uses one credit from its acquisition until its settlement has a result, even if its lock ends before.
 Otherwise a worker that hangs would be sent message after message, and use up their deliveries. A stream may ask
@@ -13,50 +16,44 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Set
+from collections.abc import Callable, Set
 from contextlib import suppress
 from functools import partial
-from random import Random
 from typing import Final, NamedTuple
 
-from odradek.common.slices import Limiter, Steps, collect, run, run_if_long
+from odradek.common.slices import Limiter, Steps, run, run_if_long
 from odradek.node.controller.controller import Controller
 from odradek.node.gateway.consume.delivery import FETCH_BYTES_MAX, MESSAGE_BYTES_MAX, TIGHT_DIVISOR
 from odradek.node.gateway.consume.subscription import ConsumeError
-from odradek.node.queues.consuming.fetcher import Acquisition, ShareFetcher
-from odradek.node.queues.consuming.held import HeldMessages, HeldRun, PartitionId, Receipt
+from odradek.node.queues.consuming.acquisition import Acquisition
+from odradek.node.queues.consuming.fetcher import ShareFetcher
+from odradek.node.queues.consuming.handout import Handout, Holdings
+from odradek.node.queues.consuming.held import LEASE_S, HeldMessages, HeldRun, PartitionId, Receipt
 from odradek.node.queues.consuming.leaders import Leaders
 from odradek.node.queues.consuming.membership import ShareMember
-from odradek.node.queues.consuming.reading import AcquiredReader
+from odradek.node.queues.consuming.outlet import WorkerOutlet, WorkerTerms
 from odradek.node.queues.consuming.settlements import Verdict
-from odradek.node.queues.consuming.settler import Pipelining, Results, Settler
+from odradek.node.queues.consuming.settler import Pipelining, Settler
 from odradek.node.queues.consuming.trials import PATIENCE_S, Trials, spread
+from odradek.node.queues.consuming.watches import Watches
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.state.acknowledgements import Answer
-from odradek.node.queues.state.queue import LEASE_MS
 from odradek.node.queues.state.suspects import RETRIAL
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
-from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryLimit
+from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import InvalidBatchError
-from odradek.proto.transcoding import field_head
-from odradek.v1 import queue_service_pb2 as pb
-from odradek.v1.error_pb2 import Error
 
 CREDIT_MAX: Final = 10_000
 """Also the most messages of a stream with its pending accepts, because the next stream takes over no more."""
-UNASSIGNED_MAX: Final = 32
-"""A stream fetches its assigned partitions and so many others, or messages would wait for a busy worker while this one
-is idle. If the queue has more, it moves on to the next ones at each tick."""
 RESUME_GRACE_S: Final = 5.0
 _GRACE_PART: Final = 0.25
 """A node cannot tell a dead worker from a cut connection. The more work is at stake, the longer it waits."""
 _DOUBT_S: Final = 0.05
 """gRPC reports a disconnect as a half-close first, and cancels the call a moment later."""
-_TICK_S: Final = 1.0
-_TICK_MAX_S: Final = 10.0
+_TRIAL_CHECK_S: Final = 1.0
+"""How often a worker with a trial looks whether it has waited long enough."""
 _CLAIMS_S: Final = 2.0
 """How long a stream that resumes waits for the answers to its claims, before it goes on without them."""
 _DRAIN_S: Final = 0.7
@@ -68,14 +65,17 @@ log = logging.getLogger(__name__)
 
 
 class WorkerSettings(NamedTuple):
-    """What the first request of a Receive stream asks for."""
+    """What a worker asks for when it opens a stream."""
 
+    api: str
+    """The call's name in the audit log."""
     queue: str
+    member_id: str
     topics: list[str]
     follows_topics: bool
     """Whether the stream also reads the topics that the queue gets later."""
-    joined_of: Callable[[list[str]], pb.Joined]
-    """Describes the stream with these topics, and the queue's present settings."""
+    terms_of: Callable[[list[str]], WorkerTerms]
+    """Returns the queue's present terms for a worker of these topics."""
     credit: int
     credit_bytes: int
     auto_renew_s: float
@@ -84,11 +84,22 @@ class WorkerSettings(NamedTuple):
     pipelining: Pipelining
 
 
+class EarlierMessage(NamedTuple):
+    """A message that the worker got through an earlier stream."""
+
+    receipt: Receipt
+    offset: int
+    size: int
+    held_s: float
+    """How long ago that was."""
+    is_accepted: bool
+    """Whether the worker has sent an accept, and has had no result."""
+
+
 class StreamWorker:
-    """The share consumer that a node runs for one gRPC Receive stream. `ConsumeService` runs and closes it.
+    """The share consumer that a node runs for one stream of a worker. `ConsumeService` runs and closes it.
 
     Only the task in `run` writes to the client and acquires messages. Other methods record a request and wake it.
-    `error_of` describes an error to the client.
     """
 
     is_static_member = False
@@ -96,77 +107,90 @@ class StreamWorker:
     def __init__(
         self,
         shares: ShareService,
+        watches: Watches,
         controller: Controller,
-        memory: MemoryLimit,
         context: RequestContext,
         settings: WorkerSettings,
-        write: Callable[[pb.ReceiveResponse | bytes], Awaitable[None]],
-        error_of: Callable[[int, str | None], Error | None],
+        outlet: WorkerOutlet,
     ) -> None:
-        self._refusal = partial(shares.access.refusal, context, "Receive", Operation.READ)
-        self._controller = controller
-        self._memory = memory
-        self._settings = settings
-        self.lingers_in = settings.queue if settings.pipelining.linger_s else None
-        self._write = write
-        self._error_of = error_of
-        self._loop = asyncio.get_running_loop()
+        self.settings = settings
+        self.last_seen_id: int | None = None
+        """Set by a worker that is closing."""
+        self.is_login_over = False
+        self._outlet = outlet
+        self._image = shares.ports.image
+        self._memory = shares.memory
+        self._refusal = partial(shares.access.refusal, context, settings.api, Operation.READ)
         self._awake = asyncio.Event()
-        wake = self._wake = self._awake.set
-        joined = self._joined = self._told = settings.joined_of(settings.topics)
-        self._seen_topics = set(settings.topics)
+        self._wake = self._awake.set
+
         self._member = ShareMember(
             shares.ports.router,
             context,
             settings.queue,
-            joined.member_id,
+            settings.member_id,
             settings.stream_number or 1,
             settings.topics,
-            wake,
+            lambda: None,
         )
+        self._member.wants_partitions = settings.credit > 0
+        self._heartbeats: asyncio.Task[None] | None = None
+        self._terms = settings.terms_of(settings.topics)
+        self._told_terms = self._terms
+        self._seen_topics = set(settings.topics)
+        """The topics for which the client's permission has been checked."""
+        self._must_follow = True
+        """Whether the partitions or their leaders may have changed."""
+
         self._held = HeldMessages()
+        self._trials = Trials(self._held)
+        leaders = Leaders(self._member, controller)
+        self.settler = Settler(leaders, self._held, settings.pipelining, self._wake)
+        self._fetcher = ShareFetcher(self._member, leaders, watches, shares.memory, self._wake)
+        self._holdings = Holdings(self._held, self.settler, self._trials, settings.auto_renew_s)
         self._accepted_ids: list[int] = []
         """The messages whose accept an earlier stream has not answered."""
-        self._trials = Trials(self._held)
         self._retrial: Acquisition | None = None
         """One that waits until the worker holds nothing."""
-        self._tick: asyncio.TimerHandle | None = None
-        self._unassigned_from = Random(joined.member_id).getrandbits(31)
-        self._rotation_s = 0.0
-        """How often it moves on to other unassigned partitions. 0 if it fetches all."""
-        self._is_broken = self.is_login_over = False
-        self.last_seen_id: int | None = None
-        """Set by a worker that is closing."""
-        self._fetcher = ShareFetcher(self._member, memory, wake)
-        self._leaders = Leaders(self._member, controller)
-        self.settler = Settler(self._leaders, self._held, settings.pipelining, wake)
-        self._heartbeats: asyncio.Task[None] | None = None
-        self._followed: list[PartitionId] | None = None
-        """The assignment that the fetcher follows. None after a change of the topics."""
+        self._trial_check: asyncio.TimerHandle | None = None
+
         self._credit = settings.credit
-        self._member.wants_partitions = settings.credit > 0
-        self._must_repeat_credit = self._is_throttled = self._is_ending = False
+        self._must_repeat_credit = False
+        self._is_throttled = False
+        self._is_ending = False
+        self._is_broken = False
         self._failure: ConsumeError | None = None
 
     # -- the client's requests, and the node's
 
-    def take_over(self, receipt: Receipt, message: pb.HeldMessage) -> None:
+    def take_over(self, message: EarlierMessage) -> None:
         """Hold a message of an earlier stream, before `run`."""
-        delivered_s, lock_s = after(-message.held_ms / 1000), self._joined.lock_duration_ms / 1000
-        renew_until_s = delivered_s + self._settings.auto_renew_s
-        what = receipt[:2], message.offset, receipt.delivery_count, receipt.epoch, message.size
+        receipt = message.receipt
+        lock_s = self._terms.lock_ms / 1000
+        delivered_s = after(-message.held_s)
+        renew_until_s = delivered_s + self.settings.auto_renew_s
         held = HeldRun(
-            self._held.next_id, 1, *what, lock_s, min(after(0), renew_until_s) + lock_s, renew_until_s
+            first_id=self._held.next_id,
+            count=1,
+            partition=(receipt.topic_id, receipt.partition),
+            first_offset=message.offset,
+            delivery_count=receipt.delivery_count,
+            epoch=receipt.epoch,
+            size=message.size,
+            lock_s=lock_s,
+            expires_s=min(after(0), renew_until_s) + lock_s,
+            renew_until_s=renew_until_s,
+            delivered_s=delivered_s,
         )
-        held.delivered_s = delivered_s
         self._held.add(held)
         self._trials.add(held.ids, receipt.risk, delivered_s)
-        if message.accepted:
+        if message.is_accepted:
             self._accepted_ids.append(held.first_id)
 
     def set_credit(self, credit: int) -> None:
         self._member.wants_partitions = credit > 0
-        self._credit, self._must_repeat_credit = credit, True
+        self._credit = credit
+        self._must_repeat_credit = True
         self._wake()
 
     def throttle(self, is_throttled: bool) -> None:
@@ -184,9 +208,13 @@ class StreamWorker:
         self._failure = self._failure or failure
         self._wake()
 
+    def on_client_gone(self) -> None:
+        self._is_ending = True
+        self._is_broken = True
+
     def on_image(self, changed: Set[str]) -> Steps[None]:
         if not changed.isdisjoint(self._member.topics):
-            self._followed = None
+            self._must_follow = True
             self._wake()
             yield from self.settler.renew()
         yield
@@ -194,91 +222,192 @@ class StreamWorker:
     def on_acls(self) -> Steps[None]:
         """End the stream if it lacks a permission. It might otherwise send no request for a long time."""
         self._seen_topics = set(self._member.topics)  # it may be allowed the others now
-        if refusal := self._refusal(Resource.GROUP, self._settings.queue):
-            self.fail(ConsumeError(refusal.error, f"queue {self._settings.queue}: {refusal.message}"))
+        if refusal := self._refusal(Resource.GROUP, self.settings.queue):
+            self.fail(ConsumeError(refusal.error, f"queue {self.settings.queue}: {refusal.message}"))
         for topic in self._member.topics:
             if self._failure is None and (refusal := self._refusal(Resource.TOPIC, topic)):
                 self.fail(ConsumeError(refusal.error, f"topic {topic}: {refusal.message}"))
             yield
 
+    # -- the beginning
+
+    async def _join(self) -> None:
+        """Take over from the worker's earlier stream, join the group, and tell the client. Raises ConsumeError."""
+        await run(self.on_acls())
+        if self._failure is not None:
+            raise self._failure
+        lost_ids = await self._resume() if self.settings.stream_number else None
+        try:
+            await self._member.join(only_existing=self.settings.follows_topics)
+            if self.settings.stream_number == 1:  # once it has its terms, a new worker says that it runs
+                await self._fetcher.open_sessions(await run_if_long(self._by_leader()))
+        except ConsumeError as failure:
+            self.fail(ConsumeError(failure.error, failure.message))
+            raise
+        self._heartbeats = asyncio.create_task(self._stay())
+        await self._outlet.send_terms(self._terms, lost_ids)
+
+    async def _resume(self) -> list[int]:
+        """Claim the worker's messages, and return the ids of those that are lost. A fetch might get them again."""
+        if self.settings.stream_number > 1:
+            for leader in await run_if_long(self._by_leader()):
+                self.settler.greet(leader)
+        await run(self.settler.settle(self._accepted_ids, Verdict(Answer.ACCEPT), is_repeated=True))
+        await run(self.settler.renew())
+        await self.settler.flush(_CLAIMS_S if self._held.count else 0)
+        lost = [one for one in self._held.runs if one.is_over(after(0)) and one.settlement is None]
+        for one in lost:
+            self._held.remove(one)
+        return [one.first_id for one in lost]
+
+    async def _stay(self) -> None:
+        try:
+            await self._member.stay(self._follow_queue)
+        except ConsumeError as failure:
+            self.fail(ConsumeError(failure.error, failure.message))  # a traceback would be a cycle
+
+    def _follow_queue(self) -> None:
+        """Subscribe to the queue's new topics, and note changed terms for the client."""
+        if self.settings.follows_topics:
+            for topic_id in self._member.group_topic_ids:
+                self._follow_topic(topic_id)
+        terms = self.settings.terms_of(self._member.topics)
+        if terms != self._terms:
+            self._terms = terms
+            self._must_follow = True
+            self._wake()
+
+    def _follow_topic(self, topic_id: bytes) -> None:
+        topic = self._image().topics_by_id.get(topic_id)
+        if topic is None or topic.name in self._seen_topics:
+            return
+        self._seen_topics.add(topic.name)
+        if not self._refusal(Resource.TOPIC, topic.name):
+            self._member.topics = sorted([*self._member.topics, topic.name])
+
+    def _by_leader(self) -> Steps[dict[int, list[PartitionId]]]:
+        """Return all partitions of the worker's topics. With only its assigned ones, a message could wait for a busy
+        worker while this one is idle."""
+        by_leader: dict[int, list[PartitionId]] = {}
+        for topic in filter(None, map(self._image().topic, self._member.topics)):
+            for index, partition in enumerate(topic.partitions):
+                if partition.leader >= 0:
+                    by_leader.setdefault(partition.leader, []).append((topic.topic_id, index))
+                yield
+        return by_leader
+
     # -- the work
 
     async def run(self, waking: Limiter) -> None:
         """Serve the stream until the client half-closes it. Raises ConsumeError. A disconnect cancels it."""
-        await run(self.on_acls())
-        if self._failure is not None:
-            raise self._failure
-        resumed = await self._resume() if self._settings.stream_number else None
-        try:
-            await self._member.join(only_existing=self._settings.follows_topics)
-            if self._settings.stream_number == 1:  # after Joined, a new worker says that it runs
-                await self._member.open_sessions(await run_if_long(self._by_leader()))
-        except ConsumeError as failure:
-            self.fail(ConsumeError(failure.error, failure.message))
-            raise
-        self._heartbeats = self._loop.create_task(self._stay())
-        await self._write(pb.ReceiveResponse(joined=self._joined, resumed=resumed))
+        await self._join()
         while not self._is_ending:
             self._awake.clear()
             if self._failure is not None:
                 if self._is_handing_over:
                     await self._hand_over()
                 raise self._failure
-            if self._told is not self._joined:
-                self._told = self._joined
-                await self._write(pb.ReceiveResponse(joined=self._joined))
+            if self._told_terms is not self._terms:
+                self._told_terms = self._terms
+                await self._outlet.send_terms(self._terms)
             if (acquisition := self._next_acquisition()) is not None:
                 await self._deliver(acquisition)
                 del acquisition  # an idle stream holds no records
                 continue
-            if self._followed is not self._member.assigned:
-                self._followed = self._member.assigned
+            if self._must_follow:
+                self._must_follow = False
                 self._fetcher.follow(await run_if_long(self._by_leader()))
-            if tick_s := _TICK_S if self._trials.update(after(0)) or self._retrial else self._rotation_s:
-                self._tick_within(tick_s)
-            self._fetcher.set_caution(self._trials.caution)
-            self._fetcher.send_fetches(self._room, self._fetch_bytes, self._credit)
+            self._fetch()
             await self._report()
             if not self._awake.is_set():
                 await self._awake.wait()
                 await waking.turn()
-        self._fetcher.send_fetches(0, 0)
+        self._fetcher.stop_watching()
         await self.settler.flush()
         self.settler.report_unanswered()
         await self._report()
 
-    async def _resume(self) -> pb.Resumed:
-        """Claim the worker's messages. That comes before any fetch, which might get them again."""
-        if self._settings.stream_number > 1:
-            topics = filter(None, map(self._controller.image.topic, self._member.topics))
-            for leader in sorted({one.leader for topic in topics for one in topic.partitions} - {-1}):
-                self.settler.greet(leader)
-        await run(self.settler.settle(self._accepted_ids, Verdict(Answer.ACCEPT), is_repeated=True))
-        await run(self.settler.renew())
-        await self.settler.flush(_CLAIMS_S if self._held.count else 0)
-        lost = [one for one in self._held.runs if one.is_over(after(0)) and not one.settlement]
-        for one in lost:
-            self._held.remove(one)
-        return pb.Resumed(lost_ids=[one.first_id for one in lost])
+    def _fetch(self) -> None:
+        depends_on_time = self._trials.update(after(0)) or self._retrial is not None
+        if depends_on_time and self._trial_check is None:
+            self._trial_check = asyncio.get_running_loop().call_later(_TRIAL_CHECK_S, self._on_trial_check)
+        most_bytes = FETCH_BYTES_MAX // TIGHT_DIVISOR if self._memory.is_tight else FETCH_BYTES_MAX
+        max_bytes = min(most_bytes, self.settings.credit_bytes - self._held.size)
+        self._fetcher.fetch(self._room(), max_bytes, self._credit, self._trials.caution)
+
+    def _on_trial_check(self) -> None:
+        self._trial_check = None
+        self._wake()
+
+    def _room(self) -> int:
+        """Return how many messages may be acquired."""
+        is_full = self._is_throttled or self._held.size >= self.settings.credit_bytes
+        if is_full or self._retrial is not None or self._trials.wants_quiet:
+            return 0
+        return max(0, min(self._credit + self.settler.freed_credit, CREDIT_MAX) - self._held.count)
+
+    def _next_acquisition(self) -> Acquisition | None:
+        """Return an acquisition to deliver. A retrial comes last, once the worker is clear. Raises ConsumeError."""
+        while (acquisition := self._fetcher.take_answered()) is not None:
+            if self._retrial is not None or acquisition.risk < RETRIAL:
+                return acquisition
+            self._retrial = acquisition
+        retrial = self._retrial
+        if retrial is None:
+            return None
+        patience_s = min(PATIENCE_S, self._terms.lock_ms / 3000)  # nothing renews its lock yet
+        is_clear = not (self._held.count or self._fetcher.reserved)
+        if not is_clear and after(0) < retrial.answered_s + patience_s:
+            return None
+        self._retrial = None
+        return retrial
+
+    async def _deliver(self, acquisition: Acquisition) -> None:
+        """Send the acquired messages, in as many responses as their size needs."""
+        handout = Handout(acquisition, self._holdings, self._outlet)
+        unpaused = _STEPS_OF_A_BATCH if acquisition.claim.size <= SMALL_BYTES else 0
+        try:
+            while not (handout.is_done or self._is_ending) and (
+                self._failure is None or self._is_handing_over
+            ):
+                room = MESSAGE_BYTES_MAX // TIGHT_DIVISOR if self._memory.is_tight else MESSAGE_BYTES_MAX
+                if runs := await run_if_long(handout.take(room, self._image), unpaused):
+                    await self._outlet.send_messages(self.settler.take_results(), runs)
+        finally:
+            acquisition.claim.release()
+        if handout.damage is not None:
+            log.error("%s", handout.damage.message)
+            self.fail(handout.damage)
+
+    async def _report(self) -> None:
+        """Send the results of settlements, and a new credit once no acquisition exceeds it."""
+        results = self.settler.take_results()
+        if self._must_repeat_credit and self._retrial is None and self._fetcher.reserved <= self._room():
+            self._must_repeat_credit = False
+            await self._outlet.send_results(results, self._credit)
+        elif results:
+            await self._outlet.send_results(results, None)
+
+    # -- the end
+
+    @property
+    def _may_resume(self) -> bool:
+        return self.settings.stream_number > 0 and self.last_seen_id is None
 
     @property
     def _is_handing_over(self) -> bool:
         """Whether this node ends the stream for reasons of its own, and the worker will open another."""
         return self._failure is not None and self._failure.error in _OF_NODE and self._may_resume
 
-    @property
-    def _may_resume(self) -> bool:
-        return self._settings.stream_number > 0 and self.last_seen_id is None
-
     async def _hand_over(self) -> None:
         """Leave nothing in flight: deliver what is acquired, have all locks stored, and report the settlements."""
+        self._fetcher.stop_watching()
         until_s = after(_DRAIN_S)
         while self._fetcher.reserved and after(0) < until_s:
             self._awake.clear()
             if (acquisition := self._next_acquisition()) is not None:
                 await self._deliver(acquisition)
             elif self._fetcher.reserved:
-                self._fetcher.send_fetches(0, 0)
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._awake.wait(), until_s - after(0))
         for one in self._held.runs:
@@ -287,69 +416,47 @@ class StreamWorker:
         await self.settler.flush(_DRAIN_S)
         await self._report()
 
-    def _next_acquisition(self) -> Acquisition | None:
-        while (acquisition := self._fetcher.take_answered()) is not None:
-            if self._retrial or acquisition.risk < RETRIAL:
-                return acquisition
-            self._retrial = acquisition
-        if (retrial := self._retrial) is not None:
-            wait_s = min(PATIENCE_S, self._joined.lock_duration_ms / 3000)  # nothing renews its lock yet
-            if not (self._held.count or self._fetcher.reserved) or after(0) >= retrial.answered_s + wait_s:
-                self._retrial = None
-                return retrial
-        return None
-
-    def _tick_within(self, seconds: float) -> None:
-        if self._tick is None or after(seconds) < self._tick.when():
-            if self._tick is not None:
-                self._tick.cancel()
-            self._tick = self._loop.call_later(seconds, self._on_tick)
-
-    def _on_tick(self) -> None:
-        self._tick = None
-        if self._rotation_s:
-            self._unassigned_from, self._followed = self._unassigned_from + UNASSIGNED_MAX, None
-        self._wake()
-
     async def commit_before_error(self) -> None:
-        """Stop acquiring, and let the settlements that the client has sent reach their leaders."""
-        self._fetcher.send_fetches(0, 0)
+        """Let the settlements that the client has sent reach their leaders."""
+        self._fetcher.stop_watching()
         if not self._may_resume:  # else the next stream sends them again
             await self.settler.flush()
-
-    def on_client_gone(self) -> None:
-        self._is_ending = self._is_broken = True
 
     async def close(self, reason: str, *, leaves: bool) -> bool:
         """Release what the worker holds and leave the group, unless another stream takes over."""
         if self._heartbeats is not None:
             self._heartbeats.cancel()
             self._heartbeats = None
-        if not self._is_handing_over and not self._member.is_replaced:
-            if self._is_broken:
-                await self.commit_before_error()
-            if self.last_seen_id is not None:
-                self.settler.abandon(self.last_seen_id, is_crash=False)
-            elif self._held.count:
-                if self._may_resume:
-                    self.settler.stop_claiming()
-                until_s = after(self._grace_s if self._may_resume else _DOUBT_S)
-                if self._is_broken and self._may_resume and not self.is_login_over:
-                    await self._member.leave()  # a member keeps partitions, and its queue from being deleted
-                await asyncio.sleep(until_s - after(0))
-                # The messages of a worker that cannot resume are promised to others at once.
-                is_spread = self._may_resume and self._is_broken
-                delays = spread(self._held, self._joined.max_deliveries) if is_spread else ()
-                self.settler.abandon(self._held.next_id, is_crash=self._is_broken, delays=delays)
-            await self.settler.flush(_CLAIMS_S)
-            await self._fetcher.close()
-            await self._member.leave()
+        if self._is_handing_over or self._member.is_replaced:
+            return True
+        if self._is_broken:
+            await self.commit_before_error()
+        if self.last_seen_id is not None:
+            self.settler.abandon(self.last_seen_id, is_crash=False)
+        elif self._held.count:
+            await self._abandon_after_grace()
+        await self.settler.flush(_CLAIMS_S)
+        await self._fetcher.close()
+        await self._member.leave()
         return True
 
-    @property
+    async def _abandon_after_grace(self) -> None:
+        """Release the messages of a worker that has not said which ones it has seen."""
+        if not self._may_resume:  # its messages are promised to others at once
+            await asyncio.sleep(_DOUBT_S)
+            self.settler.abandon(self._held.next_id, is_crash=self._is_broken)
+            return
+        self.settler.stop_claiming()
+        until_s = after(self._grace_s())
+        if self._is_broken and not self.is_login_over:
+            await self._member.leave()  # a member keeps partitions, and its queue from being deleted
+        await asyncio.sleep(until_s - after(0))
+        delays = spread(self._held, self._terms.max_deliveries) if self._is_broken else ()
+        self.settler.abandon(self._held.next_id, is_crash=self._is_broken, delays=delays)
+
     def _grace_s(self) -> float:
         # Nothing renews the locks of messages that were acquired and not sent, and they must not run out.
-        most_s = min(self._joined.lock_duration_ms, LEASE_MS) / 1000 - RESUME_GRACE_S
+        most_s = min(self._terms.lock_ms / 1000, LEASE_S) - RESUME_GRACE_S
         if self._retrial is not None:
             most_s -= after(0) - self._retrial.answered_s
         if not self.is_login_over:  # else the worker lives, and may be slow to get its next token
@@ -359,158 +466,10 @@ class StreamWorker:
     def clear(self) -> Steps[None]:
         self.settler.cancel()
         self._fetcher.cancel()
-        if self._tick is not None:
-            self._tick.cancel()
+        if self._trial_check is not None:
+            self._trial_check.cancel()
         if self._retrial is not None:
             self._retrial.claim.release()
         while self._held.runs:
             self._held.runs.pop()
             yield
-
-    async def _stay(self) -> None:
-        try:
-            await self._member.stay(self._follow_queue)
-        except ConsumeError as failure:
-            self.fail(ConsumeError(failure.error, failure.message))  # a traceback would be a cycle
-
-    def _follow_queue(self) -> None:
-        """Subscribe to the queue's new topics that the client may read, and note changed settings for the client."""
-        member, topics = self._member, self._controller.image.topics_by_id
-        for topic_id in member.group_topic_ids if self._settings.follows_topics else ():
-            if (topic := topics.get(topic_id)) is not None and topic.name not in self._seen_topics:
-                self._seen_topics.add(topic.name)
-                if not self._refusal(Resource.TOPIC, topic.name):
-                    member.topics = sorted([*member.topics, topic.name])
-        if (joined := self._settings.joined_of(member.topics)) != self._joined:
-            self._joined, self._followed = joined, None
-            self._wake()
-
-    @property
-    def _room(self) -> int:
-        """How many messages may be acquired."""
-        is_full = self._is_throttled or self._held.size >= self._settings.credit_bytes
-        if is_full or self._retrial or self._trials.wants_quiet:
-            return 0
-        return max(0, min(self._credit + self.settler.freed_credit, CREDIT_MAX) - self._held.count)
-
-    @property
-    def _divisor(self) -> int:
-        return TIGHT_DIVISOR if self._memory.is_tight else 1
-
-    @property
-    def _fetch_bytes(self) -> int:
-        return max(1, min(FETCH_BYTES_MAX // self._divisor, self._settings.credit_bytes - self._held.size))
-
-    def _by_leader(self) -> Steps[dict[int, list[PartitionId]]]:
-        """Return the partitions to fetch by their leaders. Those of the assigned partitions come first."""
-        image, wanted = self._controller.image, self._member.assigned
-        topics = [topic for name in self._member.topics if (topic := image.topic(name))]
-        assigned = set(wanted)
-        every = yield from collect(
-            (one.topic_id, index) for one in topics for index in range(len(one.partitions))
-        )
-        others = [one for one in every if one not in assigned]
-        # The more workers there are, the less often each needs to look.
-        other_workers = max(1, len(others) // len(assigned)) if assigned else 1
-        self._rotation_s = min(other_workers * _TICK_S, _TICK_MAX_S) if len(others) > UNASSIGNED_MAX else 0
-        first = self._unassigned_from % max(len(others), 1)
-        wanted = wanted + (others[first:] + others[:first])[:UNASSIGNED_MAX]
-        by_leader: dict[int, list[PartitionId]] = {}
-        for topic_id, index in wanted:
-            topic = image.topics_by_id.get(topic_id)
-            if topic is not None and index < len(topic.partitions) and topic.partitions[index].leader >= 0:
-                by_leader.setdefault(topic.partitions[index].leader, []).append((topic_id, index))
-            yield
-        return {leader: sorted(partitions) for leader, partitions in by_leader.items()}
-
-    # -- responses
-
-    async def _report(self) -> None:
-        """Send the results of settlements, and a new credit once no acquisition exceeds it."""
-        results = self.settler.take_results()
-        repeats_credit = (
-            self._must_repeat_credit and not self._retrial and self._fetcher.reserved <= self._room
-        )
-        if results or repeats_credit:
-            self._must_repeat_credit &= not repeats_credit
-            await self._write(self._response(results, self._credit if repeats_credit else None))
-
-    def _response(self, results: Results, credit: int | None = None) -> pb.ReceiveResponse:
-        response = pb.ReceiveResponse(credit=credit)
-        for (answer, result), ids in results.items():
-            response.settled.add(ids=ids, outcome=int(answer), error=self._error_of(*result))
-        return response
-
-    async def _deliver(self, acquisition: Acquisition) -> None:
-        """Send the acquired messages, in as many responses as their size needs."""
-        readers = [(key, AcquiredReader(one)) for key, one in acquisition.parts]
-        unpaused = _STEPS_OF_A_BATCH if acquisition.claim.size <= SMALL_BYTES else 0
-        try:
-            while readers and not self._is_ending and (self._failure is None or self._is_handing_over):
-                if deliveries := await run_if_long(self._fill(acquisition, readers), unpaused):
-                    # The results come first: they have freed the credit for these messages.
-                    results = self._response(self.settler.take_results()).SerializeToString()
-                    await self._write(b"".join((results, *deliveries)))
-        finally:
-            acquisition.claim.release()
-
-    def _fill(
-        self, acquisition: Acquisition, readers: list[tuple[PartitionId, AcquiredReader]]
-    ) -> Steps[list[bytes]]:
-        """Encode the deliveries of one response, hold their messages, and remove the readers that are done."""
-        parts: list[bytes] = []
-        lock_ms = acquisition.task.result().acquisition_lock_timeout_ms
-        lock_s, room = lock_ms / 1000, MESSAGE_BYTES_MAX // self._divisor
-        expires_s, renew_until_s = acquisition.answered_s + lock_s, after(self._settings.auto_renew_s)
-        while readers:
-            key, reader = readers[-1]
-            topic = self._controller.image.topics_by_id.get(key[0])
-            if (
-                reader.is_done
-                or topic is None
-                or after(0) >= min(expires_s, acquisition.answered_s + LEASE_MS / 1000)
-            ):  # the client has not read for that long
-                readers.pop()
-                continue
-            try:
-                found = yield from reader.read(room, needs_one=not parts)
-            except InvalidBatchError as error:
-                message = f"partition {key[1]} of topic {topic.name} is damaged: {error}"
-                log.error("%s", message)
-                self.fail(ConsumeError(ErrorCode.CORRUPT_MESSAGE, message))
-                readers.clear()
-                break
-            if found is None:
-                break
-            first_id, size = self._held.next_id, sum(map(len, found.pieces))
-            # A leader of an earlier release does not name its epoch.
-            epoch = reader.epoch if reader.epoch >= 0 else topic.partitions[key[1]].leader_epoch
-            where = key, found.first_offset, found.delivery_count, epoch
-            held = HeldRun(first_id, found.length, *where, size, lock_s, expires_s, renew_until_s)
-            held.known_epoch = epoch
-            held.known_s = held.delivered_s = acquisition.answered_s
-            if not found.pieces:
-                self.settler.skip(held)
-                continue
-            self._held.add(held)
-            self._trials.add(held.ids, reader.risk, after(0))
-            self.settler.keep_locked(held)
-            if topic.partitions[key[1]].leader_epoch > epoch:
-                self.settler.keep(held)
-            receipt = Receipt(*key, epoch, found.delivery_count, reader.risk)
-            head = pb.Delivery(
-                topic=topic.name,
-                partition=key[1],
-                first_id=first_id,
-                delivery_count=found.delivery_count,
-                lock_duration_ms=lock_ms,
-                receipt=receipt.encode() if self._settings.stream_number else None,
-            ).SerializeToString()
-            parts += (
-                field_head(pb.ReceiveResponse.DELIVERIES_FIELD_NUMBER, len(head) + size),
-                head,
-                *found.pieces,
-            )
-            room -= len(head) + size
-            yield
-        return parts

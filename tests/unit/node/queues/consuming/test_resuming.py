@@ -139,9 +139,10 @@ async def test_another_key_or_principal_takes_nothing_over(node):
 @on_node
 async def test_a_message_that_was_acquired_and_not_sent_was_not_delivered(node):
     queue = await Queue(node.services).create(max_deliveries=1)
-    await queue.publish(b"a")
+    worker = await queue.worker()
+    await asyncio.sleep(1)
     async with node.holding("ShareFetch", is_eager=True):
-        worker = await queue.worker()
+        await queue.publish(b"a")
         await asyncio.sleep(1)
         assert await queue.counts() == {"in_progress": 1}
         await worker.close()

@@ -14,8 +14,6 @@ from odradek.client.connection import ClusterConnection
 from odradek.client.consumer.stream import ReconnectingStream
 from odradek.client.patterns import Cluster, WorkQueue, running
 from odradek.node.api.grpc.queues.queue_service import receive
-from odradek.node.queues.consuming.fetcher import ShareFetcher
-from odradek.proto.kafka.messages.share import ShareFetchResponse
 from odradek.v1 import queue_service_pb2 as pb
 
 ROUNDS = 50
@@ -79,48 +77,3 @@ async def test_the_cost_of_a_round_trip(node, monkeypatch, concurrency, client_c
         sys.setprofile(None)
     limits = {"requests": 1, "responses": 1.25, "stores": 0.25, "gateway": 102, "client": client_calls}
     assert all(0 < costs[name] <= most for name, most in limits.items()), str(costs)
-
-
-@pytest.mark.parametrize(
-    ("credit", "room", "shares"),
-    [(1, 1, [1]), (2, 2, [1, 1]), (10, 10, [5, 5]), (10, 5, [5]), (300, 40, [32, 8]), (300, 300, [100] * 3)],
-)
-@on_node
-async def test_ready_leaders_get_large_parts_but_not_the_whole_credit(node, credit, room, shares):
-    asked = []
-
-    async def ask(leader, request, timeout_s):
-        asked.append(request.max_records)
-        return ShareFetchResponse()
-
-    fetcher = ShareFetcher(SimpleNamespace(ask=ask), node.services.memory, lambda: None)
-    fetcher.follow({leader: [(bytes(16), leader)] for leader in range(3)})
-    for session in fetcher._sessions.values():
-        session.is_ready = True
-    fetcher.send_fetches(room, 1000, credit)
-    await settle()
-    assert asked == shares
-
-
-@pytest.mark.parametrize("leaders", [2, 3])
-@pytest.mark.parametrize("frozen", [0, 1])
-@on_node
-async def test_a_frozen_leader_leaves_half_of_the_credit_to_the_others(node, leaders, frozen):
-    async def ask(leader, request, timeout_s):
-        if leader == frozen and request.max_records:
-            await asyncio.Future()
-        response = ShareFetchResponse()
-        acquired = response.AcquiredRecords(first_offset=1, last_offset=request.max_records)
-        part = response.PartitionData(has_records=True, acquired_records=[acquired])
-        response.responses = [response.ShareFetchableTopicResponse(partitions=[part])]
-        return response
-
-    fetcher = ShareFetcher(SimpleNamespace(ask=ask), node.services.memory, lambda: None)
-    fetcher.follow({leader: [(bytes(16), leader)] for leader in range(leaders)})
-    for session in fetcher._sessions.values():
-        session.is_ready = True
-    for _ in range(5):
-        fetcher.send_fetches(10, 1000, 10)
-        await settle()
-        assert sum(one.count for one in iter(fetcher.take_answered, None)) == 5
-    fetcher.cancel()

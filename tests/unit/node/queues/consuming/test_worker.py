@@ -13,7 +13,8 @@ from odradek.node.api.grpc.queues import queue_stream
 from odradek.node.gateway.consume.delivery import MESSAGE_BYTES_MAX
 from odradek.node.net.peer import PeerNotReachedError
 from odradek.node.queues.catalog.lookup import queue_exists
-from odradek.node.queues.consuming import worker as worker_module
+from odradek.node.queues.consuming import fetcher
+from odradek.node.queues.consuming.acquisition import Acquisition
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.v1 import queue_service_pb2 as pb
 from odradek.v1.group_service_pb2 import DeleteGroupRequest
@@ -112,18 +113,12 @@ async def test_an_id_that_is_not_held_fails_alone(node):
 async def test_a_lock_that_the_leader_has_ended_fails_alone(node):
     queue = await queue_with(node)
     worker = await queue.worker(credit=3, auto_renew_ms=0)
-    async with node.holding(
-        "ShareFetch", is_eager=True
-    ):  # so the stream thinks that the first lock lasts longer
-        worker.send(credit=0)
-        await settle()
-    async with node.holding("ShareFetch", is_eager=True):
+    await settle()
+    async with node.holding("ShareFetch", is_eager=True):  # so the stream thinks that the lock lasts longer
         await queue.publish(b"early")
-        worker.send(credit=1)
-        await asyncio.sleep(10)
-    worker.send(credit=3)
+        await asyncio.sleep(6)
     await queue.publish(b"b", b"c")
-    await asyncio.sleep(LOCK_S - 5)
+    await asyncio.sleep(LOCK_S - 3)
     assert await worker.settle(ACCEPT, 1, 2, 3) == [EXPIRED, "", ""]
 
 
@@ -206,7 +201,7 @@ async def test_a_stream_outlasts_failed_fetches_and_heartbeats(node):
 
 
 @on_node
-async def test_credit_0_takes_the_waiting_fetch_back(node):
+async def test_credit_0_is_confirmed_when_no_acquisition_is_left(node):
     queue = await queue_with(node)
     worker = await queue.worker()
     await settle()
@@ -266,10 +261,12 @@ async def test_a_client_that_does_not_read_gets_no_message_whose_lock_has_ended(
     queue = await queue_with(node)
     worker = await queue.worker()
     await settle()
-    worker.reading.clear()
-    worker.send(settlements=[{"ids": [7], "outcome": ACCEPT}])
-    await settle()
-    await queue.publish(b"a")
+    async with node.holding("ShareFetch", is_eager=True):
+        await queue.publish(b"a")
+        await settle()
+        worker.reading.clear()
+        worker.send(settlements=[{"ids": [7], "outcome": ACCEPT}])
+        await settle()
     await asyncio.sleep(LOCK_S + 1)
     worker.reading.set()
     assert (await worker.message(1)).deliveries == 2
@@ -282,23 +279,24 @@ async def test_a_worker_gets_messages_while_memory_is_short(node):
     claim.hold(node.services.memory.limit_bytes)
     worker = await queue.worker()
     await settle()
-    assert [one.max_records for one in node.sent["ShareFetch"]] == [0]
     await queue.publish(b"a")
     await worker.message(1)
+    await settle()
+    assert node.services.memory.used_bytes == claim.size, "no acquisition waits with a reservation"
     claim.release()
 
 
-@pytest.mark.parametrize(("unassigned_max", "wait_s"), [(3, 0.1), (1, 3.1)])
+@pytest.mark.parametrize("source_partitions", [6, 2])
 @on_node
-async def test_an_idle_worker_helps_a_busy_one(node, unassigned_max, wait_s, monkeypatch):
-    monkeypatch.setattr(worker_module, "UNASSIGNED_MAX", unassigned_max)
+async def test_an_idle_worker_helps_a_busy_one(node, source_partitions, monkeypatch):
+    monkeypatch.setattr(fetcher, "SOURCE_PARTITIONS_MAX", source_partitions)
     queue = await queue_with(node, b"long", partition_count=6)
     await (await queue.worker(credit=1)).message(1)
     idle = await queue.worker()
     await asyncio.sleep(12)
     for partition in range(6):
         await queue.publish(b"a", partition=partition)
-    await asyncio.sleep(wait_s)
+    await asyncio.sleep(0.1)
     assert len(idle.got) == 6
 
 
@@ -320,7 +318,7 @@ async def test_a_new_worker_of_a_large_queue_gets_messages_before_its_assignment
     await queue.worker(credit=0)
     worker = await queue.worker(credit=40)
     await asyncio.sleep(0.4)
-    assert len(worker.got) == worker_module.UNASSIGNED_MAX
+    assert len(worker.got) == 40
 
 
 @on_node
@@ -460,11 +458,15 @@ async def test_a_worker_does_not_follow_a_topic_that_it_may_not_read(node):
 
 
 @on_node
-async def test_each_of_many_idle_workers_seldom_looks_at_further_partitions(node, monkeypatch):
-    monkeypatch.setattr(worker_module, "UNASSIGNED_MAX", 2)
+async def test_idle_workers_acquire_nothing_and_a_message_costs_only_its_source(node, monkeypatch):
+    monkeypatch.setattr(fetcher, "SOURCE_PARTITIONS_MAX", 2)
     queue = await queue_with(node, partition_count=6)
     workers = [await queue.worker() for _ in range(6)]
     await asyncio.sleep(12)
-    node.sent.clear()
-    await asyncio.sleep(10)
-    assert len(node.sent["ShareFetch"]) <= 7 * len(workers)
+    with patch.object(Acquisition, "send", autospec=True, side_effect=Acquisition.send) as send:
+        await asyncio.sleep(100)
+        assert send.call_count == 0
+        await queue.publish(b"a", partition=5)
+        await asyncio.sleep(1)
+    assert {len(call.args[0].demand.partitions) for call in send.call_args_list} == {2}
+    assert sum(len(one.got) for one in workers) == 1

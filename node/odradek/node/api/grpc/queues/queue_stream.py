@@ -1,4 +1,4 @@
-"""Validates the requests of a Receive stream and passes them to its `StreamWorker`, which writes the responses."""
+"""Validates the requests of a Receive stream and passes them to its `StreamWorker`."""
 
 from __future__ import annotations
 
@@ -13,15 +13,17 @@ from grpc import StatusCode
 from odradek.common.slices import Steps, run_if_long
 from odradek.node.api.grpc.methods import GrpcCall, Stream
 from odradek.node.api.grpc.queues.queue_descriptions import authorized_queue, no_queue
+from odradek.node.api.grpc.queues.receive_responses import ReceiveResponses
 from odradek.node.api.grpc.records.consume_stream import TOPICS_MAX, first_request, serve_consumer
-from odradek.node.api.grpc.refusal import StatusError, error_of, invalid, refused
+from odradek.node.api.grpc.refusal import StatusError, invalid, refused
 from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.queues.catalog import lookup
 from odradek.node.queues.consuming.held import Receipt
+from odradek.node.queues.consuming.outlet import WorkerTerms
 from odradek.node.queues.consuming.settlements import Verdict
 from odradek.node.queues.consuming.settler import Pipelining
-from odradek.node.queues.consuming.worker import CREDIT_MAX, StreamWorker, WorkerSettings
+from odradek.node.queues.consuming.worker import CREDIT_MAX, EarlierMessage, StreamWorker, WorkerSettings
 from odradek.node.queues.state.acknowledgements import Answer
 from odradek.node.requests.api import Operation
 from odradek.node.requests.router import after
@@ -50,11 +52,11 @@ async def serve(call: GrpcCall, stream: Stream) -> None:
         )
     if first.settlements:
         raise invalid("the first request has settlements: a stream settles only its own messages")
-    node, context = call.node, replace(call.context, client_id=call.context.client_id or "odradek-grpc")
+    context = replace(call.context, client_id=call.context.client_id or "odradek-grpc")
     settings = await _settings_of(call, first.join, _number(first, "credit", CREDIT_MAX))
-    worker = StreamWorker(
-        node.shares, node.controller, node.memory, context, settings, stream.write, error_of
-    )
+    responses = ReceiveResponses(stream, settings.member_id, sends_receipts=settings.stream_number > 0)
+    queues = call.node.queues
+    worker = StreamWorker(queues.shares, queues.watches, call.node.controller, context, settings, responses)
     await run_if_long(_take_over(first.join.resume, worker))
     try:
         await serve_consumer(call, worker, partial(_read, stream, worker))
@@ -66,7 +68,7 @@ async def await_accepts(call: GrpcCall, queue: str) -> None:
     """Wait briefly for the accepts that linger at this node. A program may look at its queue right after a handler."""
     until_s = after(_ACCEPTS_WAIT_S)
     for one in call.node.consume:
-        if isinstance(one, StreamWorker) and one.lingers_in == queue:
+        if isinstance(one, StreamWorker) and one.settings.queue == queue and one.settings.pipelining.linger_s:
             await one.settler.flush(until_s - after(0))
 
 
@@ -78,42 +80,53 @@ async def _settings_of(call: GrpcCall, join: pb.Join, credit: int) -> WorkerSett
         _number(join, "max_pending_accepts", CREDIT_MAX),
         _number(join, "accept_linger_ms", LINGER_MS_MAX) / 1000,
     )
+    topics = _named_topics(join) or await _topics_of_queue(call, name)
+    auto_renew_ms = join.auto_renew_ms if join.HasField("auto_renew_ms") else AUTO_RENEW_MS
+    return WorkerSettings(
+        api="Receive",
+        queue=name,
+        member_id=_member_id(call, join),
+        topics=sorted(topics),
+        follows_topics=not join.topics,
+        terms_of=partial(_terms_of, call, name),
+        credit=credit,
+        credit_bytes=join.credit_bytes or CREDIT_BYTES,
+        auto_renew_s=auto_renew_ms / 1000,
+        stream_number=join.resume.stream_number,
+        pipelining=pipelining,
+    )
+
+
+def _named_topics(join: pb.Join) -> set[str]:
     if len(join.topics) > TOPICS_MAX:
         raise invalid(f"join: {len(join.topics)} topics; at most {TOPICS_MAX}")
     for topic in join.topics:
         if (reason := name_error(topic)) is not None:
             raise refused(ErrorCode.INVALID_TOPIC_EXCEPTION, f"join: {reason}")
-    topics = set(join.topics)
+    return set(join.topics)
+
+
+async def _topics_of_queue(call: GrpcCall, name: str) -> set[str]:
+    if not await lookup.queue_exists(call, name):
+        raise no_queue(name)
+    topics = {one.topic_name for one in await lookup.offsets_by_topic(call, name, as_node=True)}
+    topics = topics or set(awaited_by(call.node.image, name))
     if not topics:
-        if not await lookup.queue_exists(call, name):
-            raise no_queue(name)
-        topics = {one.topic_name for one in await lookup.offsets_by_topic(call, name, as_node=True)}
-        topics = topics or set(awaited_by(call.node.image, name))
-        if not topics:
-            message = (
-                f"queue '{name}' has no topic: run `odradek queue create {name} --topic TOPIC --from-start`"
-            )
-            raise refused(ErrorCode.INVALID_GROUP_ID, message, queue=name)
-        if not all(map(call.node.image.topic, topics)):
-            await call.node.router.catch_up()  # another node has just created the queue
-        topics |= lookup.settings_of(call, name).bindings.keys()
-    member_id = _member_id(call, join)
+        message = f"queue '{name}' has no topic: run `odradek queue create {name} --topic TOPIC --from-start`"
+        raise refused(ErrorCode.INVALID_GROUP_ID, message, queue=name)
+    if not all(map(call.node.image.topic, topics)):
+        await call.node.router.catch_up()  # another node has just created the queue
+    return topics | lookup.settings_of(call, name).bindings.keys()
 
-    def joined_of(topics: list[str]) -> pb.Joined:
-        settings = lookup.settings_of(call, name)
-        return pb.Joined(
-            member_id=member_id,
-            topics=topics,
-            max_deliveries=settings.max_deliveries,
-            backoff_ms=settings.backoff_ms,
-            backoff_max_ms=settings.backoff_max_ms,
-            lock_duration_ms=settings.lock_ms,
-        )
 
-    auto_renew_ms = join.auto_renew_ms if join.HasField("auto_renew_ms") else AUTO_RENEW_MS
-    limits = credit, join.credit_bytes or CREDIT_BYTES, auto_renew_ms / 1000
-    return WorkerSettings(
-        name, sorted(topics), not join.topics, joined_of, *limits, join.resume.stream_number, pipelining
+def _terms_of(call: GrpcCall, queue: str, topics: list[str]) -> WorkerTerms:
+    settings = lookup.settings_of(call, queue)
+    return WorkerTerms(
+        topics=topics,
+        max_deliveries=settings.max_deliveries,
+        backoff_ms=settings.backoff_ms,
+        backoff_max_ms=settings.backoff_max_ms,
+        lock_ms=settings.lock_ms,
     )
 
 
@@ -133,7 +146,8 @@ def _take_over(resume: pb.Resumption, worker: StreamWorker) -> Steps[None]:
             raise invalid("resume: a message lacks the receipt of its delivery")
         if min(message.offset, message.held_ms, message.size) < 0:
             raise invalid("resume: offset, held_ms and size must not be negative")
-        worker.take_over(receipt, message)
+        held_s = message.held_ms / 1000
+        worker.take_over(EarlierMessage(receipt, message.offset, message.size, held_s, message.accepted))
         yield
 
 
@@ -178,7 +192,8 @@ def _verdict_of(settlement: pb.Settlement) -> Verdict:
         raise invalid(f"outcome {settlement.outcome}: allowed are {', '.join(_OUTCOMES.values())}")
     if not 0 < len(settlement.ids) <= CREDIT_MAX:
         raise invalid(f"a settlement has {len(settlement.ids)} ids: allowed are 1 to {CREDIT_MAX}")
-    answer, delay_ms = Answer(settlement.outcome), -1
+    answer = Answer(settlement.outcome)
+    delay_ms = -1
     if settlement.HasField("delay_ms"):
         if answer is not Answer.RELEASE:
             raise invalid(

@@ -4,8 +4,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from odradek.common.slices import finish
-from odradek.node.queues.consuming.reading import AcquiredReader
-from odradek.proto.kafka.messages.share import ShareFetchResponse
+from odradek.node.api.grpc.queues.acquired_reader import AcquiredReader
+from odradek.node.queues.consuming.leader import AcquiredPart, AcquiredRange
 from odradek.proto.kafka.record_batch import build_batch
 from odradek.proto.kafka.records import Record
 from odradek.v1.queue_service_pb2 import Delivery
@@ -22,17 +22,13 @@ def test_acquired_offsets_come_as_runs_of_records_and_gaps(missing, batch_starts
             batches.append([])
         if offset not in missing:
             batches[-1].append(Record(offset, 0, None, b"%d" % offset, ()))
-        if offset not in free and ranges and ranges[-1].last_offset == offset - 1 and offset % 9:
-            ranges[-1].last_offset = offset
+        if offset not in free and ranges and ranges[-1].end == offset and offset % 9:
+            ranges[-1] = ranges[-1]._replace(end=offset + 1)
         elif offset not in free:
-            ranges.append(
-                ShareFetchResponse.AcquiredRecords(first_offset=offset, last_offset=offset, delivery_count=3)
-            )
+            ranges.append(AcquiredRange(offset, offset + 1, delivery_count=3))
     records = b"".join(build_batch(one) for one in batches if one)
-    reader, found = (
-        AcquiredReader(ShareFetchResponse.PartitionData(records=records, acquired_records=ranges)),
-        [],
-    )
+    reader = AcquiredReader(AcquiredPart((bytes(16), 0), records, ranges))
+    found = []
     while not reader.is_done:
         run = finish(reader.read(room, needs_one=False)) or finish(reader.read(room, needs_one=True))
         data = b"".join(run.pieces)

@@ -1,0 +1,98 @@
+"""Follows one demand of a worker for messages, from the reservation of memory to the leader's answer."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from odradek.node.gateway.consume.fetcher import RECORD_COPIES
+from odradek.node.queues.consuming.leader import Acquired, Demand, Leader
+from odradek.node.queues.state.suspects import HARMLESS
+from odradek.node.requests.router import after
+from odradek.node.runtime.deferred import Deferred
+from odradek.node.runtime.memory_limit import MemoryClaim
+
+_LATE_S: Final = 1.0
+"""How long an acquisition may go on after its leader was replaced, or its session has ended."""
+
+
+class Acquisition:
+    """One demand to a leader, with the memory claim for its answer. It calls `on_over` when it `is_over`."""
+
+    __slots__ = (
+        "_answer",
+        "_give_up",
+        "_on_over",
+        "acquired",
+        "answered_s",
+        "claim",
+        "count",
+        "demand",
+        "is_over",
+        "risk",
+    )
+
+    def __init__(self, demand: Demand, claim: MemoryClaim, on_over: Callable[[], None]) -> None:
+        self.demand = demand
+        self.claim = claim
+        self.is_over = False
+        self.acquired = Acquired()
+        self.answered_s = 0.0
+        self.count = 0
+        """The number of acquired offsets."""
+        self.risk = HARMLESS
+        """The highest among them."""
+        self._on_over = on_over
+        self._answer: Deferred[Acquired] | None = None
+        self._give_up: asyncio.TimerHandle | None = None
+
+    def send(self, leader: Leader) -> None:
+        if not self.is_over:
+            self._answer = leader.acquire(self.demand)
+            self._answer.then(self._on_answer)
+
+    def send_with_room(self, leader: Leader) -> None:
+        """Send the demand once the memory for its answer is reserved."""
+        send_soon = partial(asyncio.get_running_loop().call_soon, self.send, leader)
+        if self.claim.reserve(RECORD_COPIES * self.demand.max_bytes, "own share fetch", send_soon):
+            self.send(leader)
+
+    def _on_answer(self, acquired: Acquired) -> None:
+        self.acquired = acquired
+        self.answered_s = after(0)
+        size = 0
+        for part in acquired.parts:
+            size += len(part.records)
+            self.risk = max(self.risk, part.risk)
+            for offsets in part.ranges:
+                self.count += offsets.end - offsets.first
+        self.claim.hold(RECORD_COPIES * size)
+        self._end()
+
+    def give_up_soon(self) -> None:
+        if self._give_up is None and not self.is_over:
+            self._give_up = asyncio.get_running_loop().call_later(_LATE_S, self.cancel)
+
+    async def finish(self) -> None:
+        """Wait briefly for the answer, in place of the worker."""
+        if not self.is_over:
+            is_over = asyncio.Event()
+            self._on_over = is_over.set
+            self.give_up_soon()
+            await is_over.wait()
+
+    def cancel(self) -> None:
+        if self._answer is not None:
+            self._answer.abandon()
+        self.claim.release()
+        self._end()
+
+    def _end(self) -> None:
+        self.is_over = True
+        self._answer = None
+        if self._give_up is not None:
+            self._give_up.cancel()
+            self._give_up = None
+        self._on_over()

@@ -1,0 +1,113 @@
+"""Turns what one acquisition has brought into messages that a worker holds, one response at a time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from odradek.common.slices import Steps
+from odradek.node.gateway.consume.subscription import ConsumeError
+from odradek.node.metadata.image import MetadataImage, TopicImage
+from odradek.node.queues.consuming.acquisition import Acquisition
+from odradek.node.queues.consuming.held import LEASE_S, HeldMessages, HeldRun, Receipt
+from odradek.node.queues.consuming.leader import AcquiredPart
+from odradek.node.queues.consuming.outlet import DeliveredRun, EncodedRun, PartEncoder, WorkerOutlet
+from odradek.node.queues.consuming.settler import Settler
+from odradek.node.queues.consuming.trials import Trials
+from odradek.node.requests.router import after
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.record_batch import InvalidBatchError
+
+_RUN_BYTES: Final = 80
+"""What a response needs for a run besides its records and the name of its topic, at most."""
+
+
+class Holdings(NamedTuple):
+    """Where a worker notes the messages that it holds."""
+
+    held: HeldMessages
+    settler: Settler
+    trials: Trials
+    auto_renew_s: float
+    """For how long the node renews a lock unasked."""
+
+
+class Handout:
+    """The messages of an acquisition that the client has not been sent yet."""
+
+    __slots__ = ("_answered_s", "_holdings", "_left", "_lock_ms", "damage")
+
+    def __init__(self, acquisition: Acquisition, holdings: Holdings, outlet: WorkerOutlet) -> None:
+        self._holdings = holdings
+        self._answered_s = acquisition.answered_s
+        self._lock_ms = acquisition.acquired.lock_ms
+        self._left: list[tuple[AcquiredPart, PartEncoder]] = []
+        for part in acquisition.acquired.parts:
+            self._left.append((part, outlet.encoder_of(part)))
+        self.damage: ConsumeError | None = None
+        """Set if a batch could not be read. The runs before it are still returned."""
+
+    @property
+    def is_done(self) -> bool:
+        return not self._left
+
+    def take(self, room: int, image: Callable[[], MetadataImage]) -> Steps[list[DeliveredRun]]:
+        """Encode and hold the messages of one response, which has about `room` bytes."""
+        runs: list[DeliveredRun] = []
+        locked_until_s = self._answered_s + min(self._lock_ms / 1000, LEASE_S)
+        while self._left:
+            part, encoder = self._left[-1]
+            topic = image().topics_by_id.get(part.partition[0])
+            # The locks end if the client does not read for that long.
+            if encoder.is_done or topic is None or after(0) >= locked_until_s:
+                self._left.pop()
+                continue
+            try:
+                encoded = yield from encoder.read(room, needs_one=not runs)
+            except InvalidBatchError as error:
+                message = f"partition {part.partition[1]} of topic {topic.name} is damaged: {error}"
+                self.damage = ConsumeError(ErrorCode.CORRUPT_MESSAGE, message)
+                self._left.clear()
+                break
+            if encoded is None:
+                break
+            run = self._run_of(encoded, part, topic)
+            if encoded.pieces:
+                runs.append(self._hold(run, encoded, part, topic))
+                room -= _RUN_BYTES + len(topic.name) + run.size
+            else:
+                self._holdings.settler.skip(run)
+            yield
+        return runs
+
+    def _run_of(self, encoded: EncodedRun, part: AcquiredPart, topic: TopicImage) -> HeldRun:
+        epoch = part.lock_epoch
+        if epoch < 0:  # a leader of an early release does not name it
+            epoch = topic.partitions[part.partition[1]].leader_epoch
+        lock_s = self._lock_ms / 1000
+        return HeldRun(
+            first_id=self._holdings.held.next_id,
+            count=encoded.length,
+            partition=part.partition,
+            first_offset=encoded.first_offset,
+            delivery_count=encoded.delivery_count,
+            epoch=epoch,
+            size=sum(map(len, encoded.pieces)),
+            lock_s=lock_s,
+            expires_s=self._answered_s + lock_s,
+            renew_until_s=after(self._holdings.auto_renew_s),
+            known_epoch=epoch,
+            known_s=self._answered_s,
+            delivered_s=self._answered_s,
+        )
+
+    def _hold(self, run: HeldRun, encoded: EncodedRun, part: AcquiredPart, topic: TopicImage) -> DeliveredRun:
+        holdings = self._holdings
+        topic_id, index = part.partition
+        holdings.held.add(run)
+        holdings.trials.add(run.ids, part.risk, after(0))
+        holdings.settler.keep_locked(run)
+        if topic.partitions[index].leader_epoch > run.epoch:
+            holdings.settler.keep(run)
+        receipt = Receipt(topic_id, index, run.epoch, run.delivery_count, part.risk)
+        return DeliveredRun(topic.name, run.first_id, receipt, self._lock_ms, encoded.pieces)
