@@ -19,7 +19,14 @@ from odradek.node.partition.partition import LocalPartition, OffsetWaiter
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.sequence_gaps import SequenceGaps
-from odradek.node.partition.waiters import APPENDED, HW_ADVANCED, INVALIDATED, START_MOVED, PartitionWatchers
+from odradek.node.partition.waiters import (
+    APPENDED,
+    HW_ADVANCED,
+    INVALIDATED,
+    RECONFIGURED,
+    START_MOVED,
+    PartitionWatchers,
+)
 from odradek.node.runtime.metrics import Traffic
 from odradek.node.runtime.serial_queue import SerialQueue
 from odradek.proto.kafka.errors import ErrorCode
@@ -418,6 +425,7 @@ class Replicas:
         log.update_config(config)
         if partition is None:
             return
+        self.note_change(partition, RECONFIGURED)
         advanced = partition.replica.set_min_insync_replicas(config.min_insync_replicas)
         if partition.replica.is_leader:
             self.after_isr_change(partition, advanced=advanced)

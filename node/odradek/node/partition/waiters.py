@@ -23,6 +23,8 @@ START_MOVED: Final = 4
 """The log start offset advanced."""
 INVALIDATED: Final = 8
 """The partition was deleted, went offline, or has another leader or leader epoch."""
+RECONFIGURED: Final = 16
+"""The log has other settings. Share groups wait for this."""
 
 
 class OffsetWaiters(list[tuple[int, W]]):

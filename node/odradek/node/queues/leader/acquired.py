@@ -48,7 +48,6 @@ class AcquiredBatches:
         spans: list[Span],
         on_ready: Callable[[], None],
         log: LogMoment,
-        *,
         whole_batches: bool,
     ) -> None:
         """Add acquired spans. Finish their void records, and put back what cannot be sent now. Raises ShareError.

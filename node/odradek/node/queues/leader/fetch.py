@@ -33,8 +33,6 @@ _MEMBER_ID_LENGTH_MAX: Final = 255
 _FEW_PARTITIONS: Final = 64
 """A request with no more partitions, also in its session, needs no time slices."""
 _UNPAUSED_STEPS: Final = 16
-_LOOK_AGAIN_MS: Final = 500
-"""A parked fetch tries again after so long, because the wall clock may have jumped, or the lease come back."""
 
 
 class ShareRemark:
@@ -51,6 +49,29 @@ class ShareRequest:
     """One ShareFetch or ShareAcknowledge, which begins at once. Unless it `is_over` then, its owner sets `on_answer`.
 
     `readable` has the ids of topics that the client is known to be allowed to read. The request adds to it."""
+
+    __slots__ = (
+        "_acls",
+        "_awaited",
+        "_awaits_ownership",
+        "_is_parked",
+        "_readable",
+        "_refusals",
+        "_session",
+        "_shares",
+        "_sources",
+        "_started_ms",
+        "answered",
+        "batch_size",
+        "context",
+        "failure",
+        "is_fetch",
+        "is_over",
+        "lock_ms",
+        "on_answer",
+        "remarks",
+        "request",
+    )
 
     def __init__(
         self,
@@ -81,55 +102,99 @@ class ShareRequest:
         self._session: ShareSession | None = None  # while this is its fetch
         self._sources: list[SharePartition] = []
         self._awaited = 1  # the answers of the coordinator, and the end of `_prepare`
-        self._is_parked = self._awaits_ownership = False
+        self._is_parked = False
+        self._awaits_ownership = False
         begin(self._prepare(), _UNPAUSED_STEPS)
 
     def _prepare(self) -> Steps[None]:
-        request, shares = self.request, self._shares
+        """Apply the acknowledgements, find the partitions, and fetch unless the coordinator is awaited."""
+        request = self.request
+        shares = self._shares
         try:
-            _check(request, self.is_fetch)
-            # With ACLs, a request that another node forwards has the context of its gRPC call.
-            if request.stream_number and shares.access.is_enabled and self.context.connected_ms is not None:
-                raise invalid("Only a node speaks for a Receive stream.")
+            self._check()
             session = shares.sessions.use(request, self.context.liveness, self._started_ms)
             if request.stream_number != session.stream_number:
                 shares.follow_stream(session, request.stream_number)
-            fetches = self.is_fetch and request.share_session_epoch != CLOSING
-            named: list[PartitionKey] = []
-            for topic in request.topics:
-                for one in topic.partitions:
-                    named.append(key := (topic.topic_id, one.partition_index))
-                    partition = session.partitions.get(key)
-                    if one.acknowledgement_batches:
-                        try:
-                            if self._acls is not None and topic.topic_id not in self._readable:
-                                self._authorize(topic.topic_id)
-                            if partition is None or not partition.is_led:
-                                partition = yield from self._find(session.group_id, key)
-                            self._acknowledge(session, partition, one.acknowledgement_batches)
-                        except ShareError as failure:
-                            self._remark(key).acknowledge_failure = failure.with_traceback(None)
-                    elif request.share_session_epoch == OPENING:
-                        self.answered[key] = None
-                    if fetches and key not in session.partitions:
-                        shares.sessions.add_partition(session, key)
-                    if len(named) > _FEW_PARTITIONS:
-                        yield
+            is_closing = request.share_session_epoch == CLOSING
+            fetches = self.is_fetch and not is_closing
+            named = yield from self._take_partitions(session, adds=fetches)
+            if fetches and request.forgotten_topics_data:
+                yield from self._forget_partitions(session)
             if fetches:
                 yield from self._open_sources(session, named)
-            elif request.share_session_epoch == CLOSING:
-                for released in shares.close_session(session):
-                    self._awaited += 1
-                    released.then(self._on_stored)
+            elif is_closing:
+                self._close(session)
         except ShareError as failure:
-            self.failure, self._sources = failure.with_traceback(None), []
+            self.failure = failure.with_traceback(None)
+            self._sources = []
         self._awaited -= 1
         if not self._awaited:
             self._fetch()
 
+    def _check(self) -> None:
+        """Raise ShareError for a request that is wrong as a whole."""
+        request = self.request
+        if not request.group_id:
+            raise invalid("The group id is missing.")
+        if not 0 < len(request.member_id or "") <= _MEMBER_ID_LENGTH_MAX:
+            raise invalid(f"The member id must have 1 to {_MEMBER_ID_LENGTH_MAX} characters.")
+        # With ACLs, a request that another node forwards has the context of its gRPC call.
+        if request.stream_number and self._acls is not None and self.context.connected_ms is not None:
+            raise invalid("Only a node speaks for a Receive stream.")
+        if request.share_session_epoch == OPENING:
+            _check_opening(request, self.is_fetch)
+        if not self.is_fetch:
+            return
+        limits = request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms
+        if request.is_renew_ack and any(limits):
+            raise invalid("With IsRenewAck, MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0.")
+        if request.share_acquire_mode not in (0, 1):
+            raise invalid(f"{request.share_acquire_mode} is no acquire mode.")
+        if request.caution not in RISK_MAX:
+            raise invalid(f"{request.caution} is no caution.")
+
+    def _take_partitions(self, session: ShareSession, *, adds: bool) -> Steps[list[PartitionKey]]:
+        """Apply the acknowledgements of the request's partitions, and return their keys. `adds` them to the session."""
+        named: list[PartitionKey] = []
+        for topic in self.request.topics:
+            for one in topic.partitions:
+                key = topic.topic_id, one.partition_index
+                named.append(key)
+                if one.acknowledgement_batches:
+                    try:
+                        if self._acls is not None and topic.topic_id not in self._readable:
+                            self._authorize(topic.topic_id)
+                        partition = session.partitions.get(key)
+                        if partition is None or not partition.is_led:
+                            partition = yield from self._find(session.group_id, key)
+                        self._acknowledge(session, partition, one.acknowledgement_batches)
+                    except ShareError as failure:
+                        self._remark(key).acknowledge_failure = failure.with_traceback(None)
+                elif self.request.share_session_epoch == OPENING:
+                    self.answered[key] = None
+                if adds and key not in session.partitions:
+                    self._shares.sessions.add_partition(session, key)
+                if len(named) > _FEW_PARTITIONS:
+                    yield
+        return named
+
+    def _forget_partitions(self, session: ShareSession) -> Steps[None]:
+        for gone in self.request.forgotten_topics_data:
+            for index in gone.partitions:
+                self._shares.sessions.forget_partition(session, (gone.topic_id, index))
+                yield
+
+    def _close(self, session: ShareSession) -> None:
+        for released in self._shares.close_session(session):
+            self._awaited += 1
+            released.then(self._on_stored)
+
     def _remark(self, key: PartitionKey) -> ShareRemark:
+        """Return a partition's remark, and make the partition a part of the response."""
         self.answered.setdefault(key)
-        return self.remarks.get(key) or self.remarks.setdefault(key, ShareRemark())
+        if key not in self.remarks:
+            self.remarks[key] = ShareRemark()
+        return self.remarks[key]
 
     def _authorize(self, topic_id: bytes) -> None:
         """Raise ShareError unless the client may read the topic. A session has topics that no request names."""
@@ -152,12 +217,13 @@ class ShareRequest:
     # -- acknowledging
 
     def _acknowledge(self, session: ShareSession, partition: SharePartition, batches: list[Any]) -> None:
-        request, self.answered[partition.key] = self.request, None
+        request = self.request
+        self.answered[partition.key] = None
         if session.stream_number:
             partition.add_stream(session.member_id)
         if partition.acknowledge(session.member_id, batches, request.is_renew_ack, request.is_unordered):
             self._awaited += 1
-            may_linger = self._will_park(session) if partition.fetches else False
+            may_linger = bool(partition.fetches) and self._will_park(session)
             partition.confirm(self._on_stored, self._started_ms, may_linger)
             partition.while_storing.append(self._fetch_ahead)
 
@@ -176,25 +242,25 @@ class ShareRequest:
             self._remark(acknowledged).acknowledge_failure = ShareError(error)
             self._put_back()
         self._awaited -= 1
-        if not self._awaited:
-            (self._finish if self._shares.unsent.pop(self._put_back, None) else self._fetch)()
+        if self._awaited:
+            return
+        has_fetched_ahead = self._shares.unsent.pop(self._put_back, None) is not None
+        if has_fetched_ahead:
+            self._finish()
+        else:
+            self._fetch()
 
     # -- fetching
 
     def _open_sources(self, session: ShareSession, named: list[PartitionKey]) -> Steps[None]:
-        """Drop the partitions that the request forgets, and find the share partitions to fetch from."""
-        request, started_ms, sources = self.request, self._started_ms, self._sources
-        for gone in request.forgotten_topics_data:
-            for index in gone.partitions:
-                self._shares.sessions.forget_partition(session, (gone.topic_id, index))
-                yield
+        """Find the share partitions to fetch from, and become the session's fetch."""
+        request = self.request
         if request.is_renew_ack or (request.max_records <= 0 and not request.is_unordered):
             return
         if request.share_acquire_mode == BATCH_OPTIMIZED:
             self.batch_size = request.batch_size
-        keys = dict.fromkeys(named) if request.is_unordered else session.partitions
-        is_large = len(keys) > _FEW_PARTITIONS
-        for key in [*keys]:
+        keys = [*dict.fromkeys(named)] if request.is_unordered else [*session.partitions]
+        for key in keys:
             try:
                 if self._acls is not None and key[0] not in self._readable:
                     self._authorize(key[0])
@@ -204,22 +270,29 @@ class ShareRequest:
                 else:
                     if partition.streams.absent:
                         partition.on_heard(session.member_id)
-                    if started_ms >= partition.ownership.until_ms and started_ms >= partition.empty_until_ms:
+                    if self._started_ms >= max(partition.ownership.until_ms, partition.empty_until_ms):
                         self._await_ownership(session, partition)
-                sources.append(partition)
+                self._sources.append(partition)
             except ShareError as failure:
                 self._remark(key).failure = failure.with_traceback(None)
-            if is_large:
+            if len(keys) > _FEW_PARTITIONS:
                 yield
-        if request.stream_number != session.stream_number:  # replaced meanwhile
+        self._become_fetch_of(session)
+
+    def _become_fetch_of(self, session: ShareSession) -> None:
+        """Take the place of the session's last fetch, with the next of the partitions first."""
+        if self.request.stream_number != session.stream_number:  # a later stream has come meanwhile
             return
         if session.end_fetch is not None:
             session.end_fetch()
-        if session.is_open and not self.is_over:
-            self._session, session.end_fetch = session, self._displace
-            session.fetch_count += 1
-            if sources and (turn := session.fetch_count % len(sources)):
-                self._sources = sources[turn:] + sources[:turn]
+        if not session.is_open or self.is_over:
+            return
+        self._session = session
+        session.end_fetch = self._displace
+        session.fetch_count += 1
+        if len(self._sources) > 1:
+            first = session.fetch_count % len(self._sources)
+            self._sources = self._sources[first:] + self._sources[:first]
 
     def _join(self, session: ShareSession, key: PartitionKey) -> Steps[SharePartition]:
         """Find a share partition that the session has not fetched from yet. Raises ShareError."""
@@ -234,13 +307,15 @@ class ShareRequest:
     def _await_ownership(self, session: ShareSession, partition: SharePartition) -> None:
         """Wait until a partition with records may deliver, or those with acknowledgements would always win."""
         if partition.has_records(session.member_id, self._shares.timer.monotonic_ms()):
-            self._awaited, self._awaits_ownership = self._awaited + 1, True
+            self._awaited += 1
+            self._awaits_ownership = True
             partition.confirm(lambda error, _: self._on_stored(error), self._started_ms)
 
     def _displace(self) -> None:
         """Give up fetching. The acknowledgements are still answered when they are stored."""
         assert self._session is not None
-        self._session.end_fetch, self._session = None, None
+        self._session.end_fetch = None
+        self._session = None
         self._put_back()
         if not self._awaited:
             self._finish()
@@ -251,48 +326,56 @@ class ShareRequest:
         if not self._awaited or self._session is None or self._awaits_ownership or self._put_back in unsent:
             return
         if self._acquire(self._sources, now_ms, True) and self._awaited:  # a disk error ends the wait
-            unsent[self._put_back] = due_ms = now_ms + SLOW_CONFIRMATION_MS
+            due_ms = now_ms + SLOW_CONFIRMATION_MS
+            unsent[self._put_back] = due_ms
             if len(unsent) == 1:
                 self._shares.timer.schedule(due_ms)
 
     def _put_back(self) -> None:
         """Undo `_fetch_ahead`, so that records which the member has not seen lose no delivery and no lock time."""
-        for partition in self._sources if self._shares.unsent.pop(self._put_back, None) else ():
-            if acquired := self.answered.get(partition.key):
-                self.answered[partition.key] = None
-                if partition.queue is not None:
-                    for first, end, _ in acquired.ranges(None):
-                        partition.queue.put_back(first, end, self.request.member_id)
-                    partition.serve_soon()
+        if self._shares.unsent.pop(self._put_back, None) is None:
+            return  # nothing was fetched ahead
+        for partition in self._sources:
+            acquired = self.answered.get(partition.key)
+            if acquired is None:
+                continue
+            self.answered[partition.key] = None
+            if partition.queue is not None:
+                for first, end, _ in acquired.ranges(None):
+                    partition.queue.put_back(first, end, self.request.member_id)
+                partition.serve_soon()
 
     def _fetch(self) -> None:
-        """Answer, or else park the request. Its timer calls this again."""
-        request, shares = self.request, self._shares
+        """Answer, or else park the request. Its deadline and a change of the ACLs call this again."""
         if self.is_over:
             return
+        request = self.request
+        shares = self._shares
         now_ms = shares.timer.monotonic_ms()
-        left_ms = self._started_ms + request.max_wait_ms - now_ms if self.is_fetch else 0
-        if self.failure is not None:  # clients that get no session try again without a pause
-            is_answer = (
-                self.failure.error is not ErrorCode.SHARE_SESSION_LIMIT_REACHED or request.is_unordered
-            )
+        deadline_ms = self._started_ms + request.max_wait_ms if self.is_fetch else now_ms
+        if self.failure is not None:
+            is_answer = not self._delays_failure(self.failure)
         elif self._session is None:
             is_answer = True
         else:
-            may_park = left_ms > 0 and not request.min_bytes <= 0 < request.max_records
+            may_park = now_ms < deadline_ms and not request.min_bytes <= 0 < request.max_records
             if self.remarks and any(map(self._ends_wait, self.remarks.values())):
                 may_park = False
             is_answer = self._acquire(self._sources, now_ms, may_park) or not may_park
-        if is_answer or left_ms <= 0:
+        if is_answer or deadline_ms <= now_ms:
             self._finish()
             return
         if not self._is_parked:
             self._is_parked = True
             for partition in self._sources:
-                (partition.fetches if request.max_records > 0 else partition.watchers)[self] = None
-        deadline_ms = now_ms + min(left_ms, _LOOK_AGAIN_MS)
+                waiters = partition.fetches if request.max_records > 0 else partition.watchers
+                waiters[self] = None
         shares.deadlines.add(self._fetch, deadline_ms)
         shares.timer.schedule(deadline_ms)
+
+    def _delays_failure(self, failure: ShareError) -> bool:
+        """Whether an error waits for the deadline. Kafka clients that get no session try again without a pause."""
+        return failure.error is ErrorCode.SHARE_SESSION_LIMIT_REACHED and not self.request.is_unordered
 
     def _ends_wait(self, remark: ShareRemark) -> bool:
         """Whether a partition has an error to answer before the deadline. Kafka clients repeat most without a pause."""
@@ -306,56 +389,82 @@ class ShareRequest:
 
     def _acquire(self, sources: list[SharePartition], now_ms: int, skips_empty: bool) -> bool:
         """Acquire from these partitions, and return whether the request is to be answered now."""
-        request, session = self.request, self._session
+        request = self.request
+        shares = self._shares
+        session = self._session
         assert session is not None
-        if self._acls is not None and self._shares.acls is not self._acls:
+        if self._acls is not None and shares.acls is not self._acls:
             return True  # the next request is authorized anew
-        bytes_max = SMALL_BYTES if self._shares.memory.is_tight else self._shares.response_bytes_max
-        most, room = request.max_records, request.max_bytes if request.max_bytes < bytes_max else bytes_max
-        is_answer, is_first, whole_batches = False, True, self.batch_size is not None
+        most = request.max_records
+        room = min(request.max_bytes, SMALL_BYTES if shares.memory.is_tight else shares.response_bytes_max)
         risk_max = SUSPECT if session.trial_in and session.has_trial() else RISK_MAX[request.caution]
+        whole_batches = self.batch_size is not None
+        is_answer = False
+        is_first = True
         for partition in sources:
             if skips_empty and now_ms < partition.empty_until_ms and partition.log.has_not_grown():
                 continue
             try:
                 if request.max_records <= 0:
-                    if partition.has_records(session.member_id, now_ms, risk_max):
-                        is_answer = self._remark(partition.key).has_records = True
+                    is_answer |= self._watch(partition, session, now_ms, risk_max)
                     continue
                 acquired = partition.acquire(
                     session.member_id, most, room, self._started_ms, now_ms, is_first, whole_batches, risk_max
                 )
             except ShareError as failure:
-                remark = self._remark(partition.key)
-                remark.failure = failure.with_traceback(None)
-                is_answer = is_answer or self._ends_wait(remark)
-                partition.leave(self)
+                is_answer |= self._on_failure(partition, failure)
                 continue
-            if acquired is not None:
-                self.answered[partition.key], is_answer, is_first = acquired, True, False
-                if session.stream_number or self.remarks:
-                    remark = self._remark(partition.key)
-                    remark.failure, remark.lock_epoch = None, partition.partition.replica.leader_epoch
-                if acquired.risk >= TRIAL:  # it comes alone. A stream looks after its own, at all leaders
-                    session.trial_in = None if session.stream_number else partition
-                    break
-                most, room = most - acquired.count, acquired.room
-                if most <= 0 or room <= 0:
-                    break
-                risk_max = min(risk_max, SUSPECT)
+            if acquired is None:
+                continue
+            self.answered[partition.key] = acquired
+            if session.stream_number or self.remarks:
+                self._note_lock(partition)
+            if acquired.risk >= TRIAL:  # it comes alone. A stream looks after its own, at all leaders
+                session.trial_in = None if session.stream_number else partition
+                return True
+            most -= acquired.count
+            room = acquired.room
+            if min(most, room) <= 0:
+                return True
+            is_answer = True
+            is_first = False
+            risk_max = min(risk_max, SUSPECT)
         return is_answer
+
+    def _watch(self, partition: SharePartition, session: ShareSession, now_ms: int, risk_max: int) -> bool:
+        """Note in the response if a partition has records, and return whether it has. Raises ShareError."""
+        has_records = partition.has_records(session.member_id, now_ms, risk_max)
+        if has_records:
+            self._remark(partition.key).has_records = True
+        return has_records
+
+    def _on_failure(self, partition: SharePartition, failure: ShareError) -> bool:
+        """Stop waiting at a partition that has failed, and return whether that ends the whole wait."""
+        remark = self._remark(partition.key)
+        remark.failure = failure.with_traceback(None)
+        partition.leave(self)
+        return self._ends_wait(remark)
+
+    def _note_lock(self, partition: SharePartition) -> None:
+        remark = self._remark(partition.key)
+        remark.failure = None
+        remark.lock_epoch = partition.partition.replica.leader_epoch
 
     def _finish(self) -> None:
         if self._session is not None:
-            self._session.end_fetch, self._session = None, None
+            self._session.end_fetch = None
+            self._session = None
         if self._is_parked:
             self._is_parked = False
             self._shares.deadlines.discard(self._fetch)
             for partition in self._sources:
                 partition.leave(self)
-        if (group := self._shares.groups.get(self.request.group_id)) is not None:
+        group = self._shares.groups.get(self.request.group_id)
+        if group is not None:
             self.lock_ms = group.settings.lock_ms
-        self.is_over, on_answer, self.on_answer = True, self.on_answer, None
+        self.is_over = True
+        on_answer = self.on_answer
+        self.on_answer = None
         if on_answer is not None:
             on_answer()
 
@@ -366,26 +475,8 @@ class ShareRequest:
         self._finish()
 
 
-def _check(request: Any, is_fetch: bool) -> None:
-    """Raise ShareError for a request that is wrong as a whole."""
-    if not request.group_id:
-        raise invalid("The group id is missing.")
-    if not 0 < len(request.member_id or "") <= _MEMBER_ID_LENGTH_MAX:
-        raise invalid(f"The member id must have 1 to {_MEMBER_ID_LENGTH_MAX} characters.")
-    is_opening = request.share_session_epoch == OPENING
+def _check_opening(request: Any, is_fetch: bool) -> None:
     if not is_fetch:
-        if is_opening:
-            raise ShareError(ErrorCode.INVALID_SHARE_SESSION_EPOCH, "Only a ShareFetch opens a session.")
-        return
-    if is_opening and any(
-        one.acknowledgement_batches for topic in request.topics for one in topic.partitions
-    ):
+        raise ShareError(ErrorCode.INVALID_SHARE_SESSION_EPOCH, "Only a ShareFetch opens a session.")
+    if any(one.acknowledgement_batches for topic in request.topics for one in topic.partitions):
         raise invalid("The request that opens a session may have no acknowledgements.")
-    if request.is_renew_ack and (
-        request.max_bytes or request.min_bytes or request.max_records or request.max_wait_ms
-    ):
-        raise invalid("With IsRenewAck, MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0.")
-    if request.share_acquire_mode not in (0, 1):
-        raise invalid(f"{request.share_acquire_mode} is no acquire mode.")
-    if request.caution not in RISK_MAX:
-        raise invalid(f"{request.caution} is no caution.")

@@ -9,10 +9,8 @@ from typing import Final
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.partition.partition import LocalPartition
-from odradek.node.queues.leader.acquired import AcquiredBatches
 from odradek.node.queues.leader.reader import BatchReader
-from odradek.node.queues.state.open_records import Span
-from odradek.node.queues.state.queue import LogMoment, ShareQueue
+from odradek.node.queues.state.queue import LogMoment
 from odradek.proto.kafka.errors import ErrorCode
 
 _BUSY_MS: Final = 20
@@ -97,17 +95,8 @@ class LogView:
         """Whether the last `look` reaches the high watermark. The news of a change may come a turn later."""
         return self.last.end_offset == self._partition.log.offsets.high_watermark
 
-    def read(
-        self,
-        acquired: AcquiredBatches,
-        queue: ShareQueue,
-        locked: list[Span],
-        on_ready: Callable[[], None],
-        now_ms: int,
-        whole_batches: bool,
-    ) -> None:
-        """Fill `acquired` with the batches of records that were just locked. Raises ShareError and DiskError."""
+    def begin_reads(self, now_ms: int) -> None:
+        """Prepare the reader for the fetches of a new millisecond."""
         is_busy = now_ms < self.read_ms + _BUSY_MS
         self.read_ms = now_ms
         self.reader.ahead_end = self.last.end_offset if is_busy else 0
-        acquired.read(queue, self.reader, locked, on_ready, self.last, whole_batches=whole_batches)

@@ -15,9 +15,9 @@ Nothing polls, and a waiter needs no deadline. Whatever keeps a record from a wa
 | the records are delayed, or back off              | `wakeups`, and in the last moments the timer        |
 | the records are locked, or too many are open      | `_after_release`, or the write of a dead letter     |
 | the index or the page cache is behind             | `log`, or its reader                                |
-| a setting excludes the records                    | `configure`                                         |
+| a setting excludes the records                    | `configure`, or for the topic's `on_change`         |
 | an earlier waiter has the turn                    | `wake`, when that one is served or has left         |
-| the state was reset                               | `verify`, for a member that has joined since        |
+| the state was reset                               | `close`, which `management/resets` asks for         |
 
 `close` gives each waiter a last attempt, which raises the error.
 """
@@ -69,6 +69,8 @@ _IDLE_MS: Final = 300_000
 """A share partition without waiters is unloaded when nobody has used it for this long."""
 _WRITE_WITHIN_MS: Final = 10_000
 """A change that no member waits for, such as an expiry, is stored after so long."""
+_UNCONFIRMED_MS: Final = 10_000
+"""A consumer that finds nothing has the coordinator asked for a reset, unless that was done within this time."""
 _UNLOCK_SLACK_MS: Final = 20
 """Locks expire up to this much late, so that one look at all of them serves many."""
 _KEPT_MS: Final = 1_000
@@ -428,10 +430,13 @@ class SharePartition:
                 return None
             acquired = AcquiredBatches(most, room, is_first)
             if self.log.read_ms != now_ms:
+                self.log.begin_reads(now_ms)
                 self._timer.schedule(now_ms + _KEPT_MS)
             assert self.queue is not None
             try:
-                self.log.read(acquired, self.queue, spans, self.serve_soon, now_ms, whole_batches)
+                acquired.read(
+                    self.queue, self.log.reader, spans, self.serve_soon, self.log.last, whole_batches
+                )
             except DiskError as error:
                 raise self._on_disk_error(error) from None
             if acquired.count:
@@ -506,7 +511,9 @@ class SharePartition:
             self._timer.schedule(now_ms + max(left_ms, 1))
         elif due_ms < NEVER:
             self.ports.wakeups.at_wall_time(self.serve_soon, due_ms - _NEAR_MS)
-        if queue.has_progressed or queue.open.changed:
+        if now_ms > self.ownership.asked_ms + _UNCONFIRMED_MS:
+            self._write_soon()
+        elif queue.has_progressed or queue.open.changed:
             self._timer.schedule(self.ownership.asked_ms + _WRITE_WITHIN_MS)
         if self.log.index_error:
             raise ShareError(self.log.index_error, "The queue index cannot be built.")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import chain
 
 from odradek.common.slices import Steps, begin
 from odradek.node.metadata.amqp_clients import is_gone
@@ -39,7 +40,7 @@ class ShareService:
         sessions_max = int(str(ports.config().value("group.share.max.share.sessions")))
         self.sessions = ShareSessions(sessions_max, self.close_session, ports.image)
         self.deadlines: Deadlines[Callable[[], None]] = Deadlines()
-        """The timeout callbacks of parked fetches."""
+        """The parked fetches, each as the callback that looks for records once more, and answers at its deadline."""
         self.unsent: dict[Callable[[], None], int] = {}
         """Callbacks that release the records of a fetch whose acknowledgements are slow to store, with deadlines."""
         self.timer = ports.new_timer(self._on_due)
@@ -59,18 +60,20 @@ class ShareService:
         """Return a share partition, and begin to load it if necessary. Raises ShareError."""
         if (found := self.loaded(group_id, key)) is not None:
             return found
-        topic = self.ports.image().topics_by_id.get(key[0])
-        if topic is not None:
-            yield from self.ports.replicas.prepare(topic.name, key[1])
-        partition = self.ports.replicas.find(topic.name, key[1]) if topic else ErrorCode.UNKNOWN_TOPIC_ID
+        topic_id, index = key
+        topic = self.ports.image().topics_by_id.get(topic_id)
+        if topic is None:
+            raise ShareError(ErrorCode.UNKNOWN_TOPIC_ID)
+        yield from self.ports.replicas.prepare(topic.name, index)
+        partition = self.ports.replicas.find(topic.name, index)
         if not isinstance(partition, LocalPartition):
             raise ShareError(partition)
-        if partition.topic_id != key[0]:
+        if partition.topic_id != topic_id:
             raise ShareError(ErrorCode.UNKNOWN_TOPIC_ID)
-        if partition.log.is_offline or self._is_stopped:
-            raise ShareError(
-                ErrorCode.NOT_LEADER_OR_FOLLOWER if self._is_stopped else ErrorCode.KAFKA_STORAGE_ERROR
-            )
+        if self._is_stopped:
+            raise ShareError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        if partition.log.is_offline:
+            raise ShareError(ErrorCode.KAFKA_STORAGE_ERROR)
         if (found := self.loaded(group_id, key)) is not None:  # by another request, during a pause
             return found
         if group_id not in self.groups:
@@ -80,7 +83,8 @@ class ShareService:
     def close_session(self, session: ShareSession) -> list[Deferred[ErrorCode]]:
         """Remove a session, and release its member's records. The results resolve when that is stored."""
         self.sessions.remove(session)
-        partitions, member_id = self._partitions_of(session), session.member_id
+        partitions = self._partitions_of(session)
+        member_id = session.member_id
         held = sum(span.end - span.first for one in partitions for span in one.held_by(member_id))
         return [one.release_all(member_id, is_alone=held == 1) for one in partitions]
 
@@ -88,8 +92,9 @@ class ShareService:
         """Hand a session to a later Receive stream of its worker. Raises ShareError for an earlier one."""
         if stream_number < session.stream_number:
             raise ShareError(ErrorCode.FENCED_INSTANCE_ID, "The worker has opened a later stream.")
-        earlier, session.stream_number = session.stream_number, stream_number
-        if not earlier:
+        is_first = not session.stream_number
+        session.stream_number = stream_number
+        if is_first:
             return
         if session.end_fetch is not None:
             session.end_fetch()
@@ -101,22 +106,33 @@ class ShareService:
         return list(group.partitions.values()) if group else []
 
     def on_image(self, delta: MetadataDelta) -> None:
-        self.acls = self.ports.image().acls
-        if self.groups:
-            begin(self._configure(self._reconfigured(delta)), _UNPAUSED_STEPS)
+        """Follow a change of the metadata. Only one of the brokers or their settings looks at all groups."""
+        image = self.ports.image()
+        if image.acls is not self.acls:
+            self.acls = image.acls
+            if self.access.is_enabled:
+                begin(self._look_again(list(self.deadlines)), _UNPAUSED_STEPS)
+        if self.groups and (group_ids := self._reconfigured(delta)):
+            begin(self._configure(group_ids), _UNPAUSED_STEPS)
         if delta.changed_brokers and delta.before.amqp_queues:
             begin(self._release_gone(), _UNPAUSED_STEPS)
-        if delta.deleted_topics and self.sessions.of_amqp:
-            self._remove_sessions_of({topic.name for topic in delta.deleted_topics.values()})
+        # A consumer's node closes the session of a deleted queue only once, and may be cut off.
+        for topic in delta.deleted_topics.values():
+            for session in list(self.sessions.node_bound.get(topic.name, ())):
+                self.sessions.remove(session)
 
-    def _remove_sessions_of(self, queues: set[str]) -> None:
-        """Remove the sessions of deleted AMQP queues. A consumer's node asks for that only once, and may be cut off."""
-        for session in [one for one in self.sessions.of_amqp if one.group_id in queues]:
-            self.sessions.remove(session)
+    def _look_again(self, parked: list[Callable[[], None]]) -> Steps[None]:
+        for look in parked:
+            if look in self.deadlines:
+                self.deadlines.discard(look)
+                look()
+            yield
 
     def _release_gone(self) -> Steps[None]:
-        """End the locks and the sessions of the AMQP consumers at fenced or restarted nodes."""
-        gone = [one for one in self.sessions.of_amqp if is_gone(self.ports.image(), one.member_id)]
+        """End the locks and the sessions of the members that have ended with their node."""
+        image = self.ports.image()
+        node_bound = chain.from_iterable(self.sessions.node_bound.values())
+        gone = [one for one in node_bound if is_gone(image, one.member_id)]
         for session in gone:
             self.sessions.remove(session)  # first, or its parked fetch would get the released records
         for partition in [one for group in self.groups.values() for one in group.partitions.values()]:
@@ -127,24 +143,30 @@ class ShareService:
             yield
 
     def _reconfigured(self, delta: MetadataDelta) -> list[str]:
-        """Return the groups whose settings may have changed. A topic that comes or goes changes none."""
-        image, before, names = self.ports.image(), delta.before, []
+        """Return the groups whose settings may have changed. A topic's own reach its share partitions by its log."""
+        if self.ports.image().features != delta.before.features:
+            return list(self.groups)
+        group_ids = []
         for kind, name in delta.changed_configs:
             if kind == ResourceType.GROUP:
-                names.append(name)
-            elif kind != ResourceType.TOPIC or (image.topic(name) and before.topic(name)):
+                group_ids.append(name)
+            elif kind == ResourceType.BROKER:
                 return list(self.groups)
-        return names if image.features == before.features else list(self.groups)
+        return group_ids
 
-    def _configure(self, names: list[str]) -> Steps[None]:
-        for group in filter(None, map(self.groups.get, names)):
-            group.configure()
+    def _configure(self, group_ids: list[str]) -> Steps[None]:
+        for group_id in group_ids:
+            group = self.groups.get(group_id)
+            if group is not None:
+                group.configure()
             yield
 
     def _on_due(self, now_ms: int) -> int | None:
-        late = [put_back for put_back, due_ms in self.unsent.items() if due_ms <= now_ms]
-        begin((expire() for expire in late + self.deadlines.pop_due(now_ms)), _UNPAUSED_STEPS)
-        return min(filter(None, [self.deadlines.next_deadline_ms(), *self.unsent.values()]), default=None)
+        due = [put_back for put_back, due_ms in self.unsent.items() if due_ms <= now_ms]
+        due += self.deadlines.pop_due(now_ms)
+        begin((expire() for expire in due), _UNPAUSED_STEPS)
+        next_ms = [self.deadlines.next_deadline_ms(), *self.unsent.values()]
+        return min(filter(None, next_ms), default=None)
 
     async def hand_over(self, group_id: str, key: PartitionKey) -> None:
         """Serve a new leader: return when this broker has stored its last changes of a share partition."""
@@ -162,6 +184,7 @@ class ShareService:
     def stop(self) -> None:
         self._handovers.stop()
         self._close_all()
+        self.ports.wakeups.stop()
 
     def _close_all(self) -> None:
         self._is_stopped = True

@@ -13,6 +13,7 @@ from typing import Any, Final
 from odradek.node.metadata.amqp_clients import is_amqp
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.net.liveness import ClientLiveness
+from odradek.node.queues.leader.ownership import PartitionKey as PartitionKey
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.suspects import TRIAL
@@ -26,12 +27,24 @@ _UNUSED_MS: Final = 60_000
 _PARTITIONS_MAX: Final = 1_000_000
 """The most partitions in all sessions together."""
 
-PartitionKey = tuple[bytes, int]
-"""A topic id and a partition."""
-
 
 class ShareSession:
     """One member's session on this broker. `on_closed` releases the member's records."""
+
+    __slots__ = (
+        "_on_closed",
+        "connection",
+        "end_fetch",
+        "fetch_count",
+        "group_id",
+        "is_open",
+        "member_id",
+        "next_epoch",
+        "partitions",
+        "stream_number",
+        "trial_in",
+        "used_ms",
+    )
 
     def __init__(
         self,
@@ -57,6 +70,7 @@ class ShareSession:
         self._on_closed = on_closed
 
     def has_trial(self) -> bool:
+        """Whether the member still holds the record of its last trial."""
         queue = None if self.trial_in is None else self.trial_in.queue
         if queue is None or all(queue.risk(span) < TRIAL for span in queue.held_by(self.member_id)):
             self.trial_in = None
@@ -80,30 +94,32 @@ class ShareSessions:
         image: Callable[[], MetadataImage],
     ) -> None:
         self._image = image
-        self._sessions: dict[tuple[str, str], ShareSession] = {}
-        self._sessions_max = sessions_max
-        self.of_amqp: dict[ShareSession, None] = {}
-        """These do not count: each node has one for each AMQP queue that it consumes, and the queues have a limit."""
         self._on_closed = on_closed
+        self._sessions_max = sessions_max
+        self._sessions: dict[tuple[str, str], ShareSession] = {}
+        self._counted: dict[ShareSession, None] = {}
+        """The sessions that count against `sessions_max`."""
+        self.node_bound: dict[str, list[ShareSession]] = {}
+        """The others, by group id. Each node has one for each declared queue that it consumes, which are limited."""
         self._partition_count = 0
         self._last_streams: dict[tuple[str, str], int] = {}
         """The stream numbers of the latest removed sessions. An earlier stream may still be half-open."""
 
     def use(self, request: Any, connection: ClientLiveness | None, now_ms: int) -> ShareSession:
         """Return the session of a ShareFetch or ShareAcknowledge, and advance its epoch. Raises ShareError."""
-        group_id, member_id, epoch = request.group_id, request.member_id, request.share_session_epoch
-        session = self._sessions.get((group_id, member_id))
+        epoch = request.share_session_epoch
+        session = self._sessions.get((request.group_id, request.member_id))
         if request.is_unordered:
-            last_stream = self._last_streams.get((group_id, member_id), 0)
-            if session is None and 0 < request.stream_number < last_stream:
-                raise ShareError(ErrorCode.FENCED_INSTANCE_ID, "The worker has opened a later stream.")
-            session = session or self._open(group_id, member_id, None, now_ms, bool(request.stream_number))
+            if session is None:
+                session = self._open_unordered(
+                    request.group_id, request.member_id, request.stream_number, now_ms
+                )
         elif session is not None and session.stream_number:
             raise ShareError(ErrorCode.INVALID_REQUEST, "The member id is that of a Receive stream.")
         elif epoch == OPENING:
             if session is not None:
                 self.remove(session)  # as in Kafka, the member keeps its records
-            session = self._open(group_id, member_id, connection, now_ms, False)
+            session = self._open_counted(request.group_id, request.member_id, connection, now_ms)
         elif session is None:
             raise ShareError(ErrorCode.SHARE_SESSION_NOT_FOUND)
         elif epoch == session.next_epoch:
@@ -113,43 +129,51 @@ class ShareSessions:
         session.used_ms = now_ms
         return session
 
-    def _open(
-        self, group_id: str, member_id: str, connection: ClientLiveness | None, now_ms: int, is_stream: bool
+    def _open_unordered(self, group_id: str, member_id: str, stream_number: int, now_ms: int) -> ShareSession:
+        if 0 < stream_number < self._last_streams.get((group_id, member_id), 0):
+            raise ShareError(ErrorCode.FENCED_INSTANCE_ID, "The worker has opened a later stream.")
+        is_declared = self._image().amqp_queue_of(group_id) is not None
+        if not (stream_number and is_declared and is_amqp(member_id)):
+            return self._open_counted(group_id, member_id, None, now_ms)
+        session = ShareSession(group_id, member_id, None, self._on_closed)
+        self._sessions[group_id, member_id] = session
+        self.node_bound.setdefault(group_id, []).append(session)
+        return session
+
+    def _open_counted(
+        self, group_id: str, member_id: str, connection: ClientLiveness | None, now_ms: int
     ) -> ShareSession:
-        if connection is not None and connection.on_closed is None:
+        if connection is not None and connection.on_closed is None:  # it has closed already
             raise ShareError(ErrorCode.SHARE_SESSION_NOT_FOUND)
-        is_free = is_stream and is_amqp(member_id) and self._image().amqp_queue_of(group_id) is not None
-        if not is_free and self._is_full:
-            for old in list(self._sessions.values()):
-                if old.connection is None and old.end_fetch is None and old.used_ms + _UNUSED_MS < now_ms:
-                    self.remove(old)
-        if not is_free and self._is_full:
-            message = f"The broker has group.share.max.share.sessions={self._sessions_max} sessions."
-            raise ShareError(ErrorCode.SHARE_SESSION_LIMIT_REACHED, message)
+        if len(self._counted) >= self._sessions_max:
+            self._make_room(now_ms)
         session = ShareSession(group_id, member_id, connection, self._on_closed)
         self._sessions[group_id, member_id] = session
-        if is_free:
-            self.of_amqp[session] = None
+        self._counted[session] = None
         if connection is not None and connection.on_closed is not None:
             connection.on_closed.append(session.on_disconnect)
             connection.holders.append(session.holds_locks)
         return session
 
-    @property
-    def _is_full(self) -> bool:
-        return len(self._sessions) - len(self.of_amqp) >= self._sessions_max
+    def _make_room(self, now_ms: int) -> None:
+        """Remove the sessions that are unused. Raises ShareError if there are none."""
+        for old in list(self._counted):
+            if old.connection is None and old.end_fetch is None and old.used_ms + _UNUSED_MS < now_ms:
+                self.remove(old)
+        if len(self._counted) >= self._sessions_max:
+            message = f"The broker has group.share.max.share.sessions={self._sessions_max} sessions."
+            raise ShareError(ErrorCode.SHARE_SESSION_LIMIT_REACHED, message)
 
     def add_partition(self, session: ShareSession, key: PartitionKey) -> None:
         """Add a new partition. If the sessions have too many, remove the largest: ShareError if that is this one."""
-        if session.is_open:
-            if self._partition_count >= _PARTITIONS_MAX:
-                self.remove(max(self._sessions.values(), key=lambda one: len(one.partitions)))
-            if not session.is_open:
-                raise ShareError(
-                    ErrorCode.SHARE_SESSION_LIMIT_REACHED, "The sessions have too many partitions."
-                )
-            session.partitions[key] = None
-            self._partition_count += 1
+        if not session.is_open:
+            return
+        if self._partition_count >= _PARTITIONS_MAX:
+            self.remove(max(self._sessions.values(), key=lambda one: len(one.partitions)))
+        if not session.is_open:
+            raise ShareError(ErrorCode.SHARE_SESSION_LIMIT_REACHED, "The sessions have too many partitions.")
+        session.partitions[key] = None
+        self._partition_count += 1
 
     def forget_partition(self, session: ShareSession, key: PartitionKey) -> None:
         if key in session.partitions:
@@ -157,20 +181,35 @@ class ShareSessions:
             self._partition_count -= 1
 
     def remove(self, session: ShareSession) -> None:
+        """End a session and its fetch. The member keeps its records."""
         if not session.is_open:
             return
         session.is_open = False
-        del self._sessions[session.group_id, session.member_id]
-        self.of_amqp.pop(session, None)
+        self._unlist(session)
         if session.stream_number > 1:
-            self._last_streams[session.group_id, session.member_id] = session.stream_number
-            if len(self._last_streams) > self._sessions_max:
-                del self._last_streams[next(iter(self._last_streams))]
-        if session.connection is not None and session.connection.on_closed is not None:
-            session.connection.on_closed.remove(session.on_disconnect)
-        if session.connection is not None:
-            session.connection.holders.remove(session.holds_locks)
+            self._remember_stream(session)
+        connection = session.connection
+        if connection is not None:
+            if connection.on_closed is not None:
+                connection.on_closed.remove(session.on_disconnect)
+            connection.holders.remove(session.holds_locks)
         self._partition_count -= len(session.partitions)
         session.partitions = {}
         if session.end_fetch is not None:
             session.end_fetch()
+
+    def _unlist(self, session: ShareSession) -> None:
+        del self._sessions[session.group_id, session.member_id]
+        if session in self._counted:
+            del self._counted[session]
+            return
+        of_group = self.node_bound[session.group_id]
+        of_group.remove(session)
+        if not of_group:
+            del self.node_bound[session.group_id]
+
+    def _remember_stream(self, session: ShareSession) -> None:
+        self._last_streams[session.group_id, session.member_id] = session.stream_number
+        if len(self._last_streams) > self._sessions_max:
+            oldest = next(iter(self._last_streams))
+            del self._last_streams[oldest]

@@ -21,6 +21,7 @@ from odradek.node.groups.share.state import ShareReset, ShareStates, TopicStates
 from odradek.node.metadata import guards
 from odradek.node.metadata.image import MetadataImage, TopicImage
 from odradek.node.node import Node
+from odradek.node.queues.management.resets import unload_at_leaders
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
 from odradek.proto.kafka.codec import encode_to_bytes
@@ -172,8 +173,8 @@ async def alter(
     if request.only_existing and group_id not in node.coordinators.shard(group_id).machine(GroupShard).groups:
         message = f"Share group {group_id} was deleted."
         return AlterShareGroupOffsetsResponse(error_code=ErrorCode.GROUP_ID_NOT_FOUND, error_message=message)
+    present = states.groups.get(group_id, {})
     if request.only_missing:
-        present = states.groups.get(group_id, {})
         offsets = [
             one
             for one in offsets
@@ -187,8 +188,19 @@ async def alter(
         )  # in the same entry, so that no member finds it without them
         return out
 
+    replaced = _with_state(present, offsets)
     error = await node.coordinators.write(GroupShard, group_id, reset, ShareReset(group_id, offsets)).wait()
-    return AlterShareGroupOffsetsResponse(error_code=error) if error else response
+    if error:
+        return AlterShareGroupOffsetsResponse(error_code=error)
+    if not request.only_missing:
+        await unload_at_leaders(node.router, group_id, replaced)
+    return response
+
+
+def _with_state(
+    states: TopicStates, offsets: list[tuple[TopicImage, int, int]]
+) -> list[tuple[TopicImage, int]]:
+    return [(topic, index) for topic, index, _ in offsets if index in states.get(topic.topic_id, ())]
 
 
 def _checked_offsets(
@@ -255,8 +267,16 @@ async def delete(
         result = known.pop(topic_id)
         result.error_code, result.error_message = _UNKNOWN, "There is no offset information to delete."
     tombstone = ShareStateTombstone(group_id=group_id, topic_ids=list(known))
+    deleted = [
+        (image.topics_by_id[topic_id], index)
+        for topic_id in known
+        for index in states.groups[group_id][topic_id]
+    ]
     error = await node.coordinators.write(ShareStates, group_id, ShareStates.delete, tombstone).wait()
-    return DeleteShareGroupOffsetsResponse(error_code=error) if error else response
+    if error:
+        return DeleteShareGroupOffsetsResponse(error_code=error)
+    await unload_at_leaders(node.router, group_id, deleted)
+    return response
 
 
 async def restore(
