@@ -224,7 +224,7 @@ class SharePartition:
         self.ownership.on_loaded(queue, self._timer.monotonic_ms(), is_alone=ports.lease.is_alone)
         self.streams.on_loaded(queue, self.partition.replica.log_end_offset)
         # A leader of release 0.4.0 may deliver beyond a stored horizon without any write that would remove it.
-        if self.settings.amqp and ports.image().features.get(DATA_VERSION, 0) >= HORIZON_LEVEL:
+        if self.settings.flags_redeliveries and ports.image().features.get(DATA_VERSION, 0) >= HORIZON_LEVEL:
             self.ownership.horizon = DeliveryHorizon(queue)
         queue.release_gone(partial(is_gone, ports.image()), ports.wall_ms())
         self.streams.restart_locks(queue, self._lock_timer.monotonic_ms())
@@ -419,7 +419,7 @@ class SharePartition:
             if self.has_records(member_id, now_ms, risk_max):
                 self._request_store(self)
             return None
-        if self.settings.amqp and len(self.fetches) > 1:
+        if self.settings.splits_bursts and len(self.fetches) > 1:
             most = self._fair_share(most)
         for attempt in _ATTEMPTS:
             spans = self._choose(member_id, max(most, _AFTER_VOID) if attempt else most, risk_max, now_ms)
@@ -484,7 +484,7 @@ class SharePartition:
         if view.start_offset and view.start_offset > queue.start_offset and self.follow_log_start(view):
             self._timer.schedule(now_ms)
             return []
-        if self.settings.amqp:
+        if self.settings.spares_awaited:
             queue.is_awaited = bool(self.fetches)
         unlock_ms = queue.next_unlock_ms
         try:

@@ -107,7 +107,7 @@ class DeadLetters:
         self.write_soon(queue)
         if self._task is not None and not self._task.done():
             # AMQP's letters have many destinations, so later ones must not wait for one that is stuck.
-            await asyncio.wait([self._task], timeout=_PAUSE_S_MAX if queue.settings.amqp else None)
+            await asyncio.wait([self._task], timeout=_PAUSE_S_MAX if queue.settings.letter_exchange else None)
         else:
             await self._stored().wait()
 
@@ -157,8 +157,8 @@ class DeadLetters:
 
     async def _write(self, queue: ShareQueue) -> None:
         """Write one batch of letters, and finish their records. Raises ShareError."""
-        name, amqp = queue.settings.dead_letter_topic, queue.settings.amqp
-        if amqp and amqp.has_dead_letters:
+        name, amqp = queue.settings.dead_letter_topic, queue.settings.letter_exchange
+        if amqp:
             await self.to_exchange.write(queue, amqp)
             return
         if not name:

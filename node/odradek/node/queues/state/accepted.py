@@ -7,7 +7,6 @@ when it took over, and that is enough to promise that they do not come again.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
@@ -21,15 +20,19 @@ _REMEMBERED_MAX: Final = 1_024
 class AcceptedRecords:
     """What a queue had finished when it was loaded, and the latest accepts since."""
 
+    __slots__ = ("_cursors", "_first_offset", "_inherited", "_latest")
+
     def __init__(self, queue: ShareQueue) -> None:
-        self._first_offset, self._cursors = queue.progress.first_offset, dict(queue.cursors)
+        self._first_offset = queue.progress.first_offset
+        self._cursors = dict(queue.cursors)
         self._inherited = [edge for span in queue.open.spans for edge in (span.first, span.end)]
-        self._latest: deque[tuple[str, int, int]] = deque(maxlen=_REMEMBERED_MAX)
+        self._latest: list[tuple[str, int, int]] = []  # no deque, which takes 600 bytes when it is empty
 
     def add(self, member_id: str, applied: Sequence[Acknowledgement]) -> None:
         for one in applied:
             if one.kind in (ACCEPT, ACCEPT_AGAIN):
                 self._latest.append((member_id, one.first, one.end))
+        del self._latest[:-_REMEMBERED_MAX]
 
     def repeated(
         self, queue: ShareQueue, member_id: str, claims: Sequence[Acknowledgement], index: QueueIndex | None

@@ -33,12 +33,14 @@ _TAKES_MAX: Final = 16
 
 def store_old_locks(queue: ShareQueue, now_ms: int) -> tuple[bool, int]:
     """Note as changed the locks that are due to be stored. Returns whether there are any, and when to look again."""
-    has_old, next_ms = False, NEVER
+    has_old = False
+    next_ms = NEVER
     for span in queue.open.acquired:
         if span.lease != UNSTORED:
             continue
         if span.leased_until_ms - LEASE_MS + STORE_AFTER_MS // 2 <= now_ms:
-            has_old, span.lease = True, STORED
+            has_old = True
+            span.lease = STORED
             queue.open.changed.append((span.first, span.end))
         else:
             next_ms = now_ms + STORE_AFTER_MS // 2
@@ -58,7 +60,8 @@ def store_all_locks(queue: ShareQueue) -> None:
 def on_loaded(queue: ShareQueue, now_ms: int) -> set[str]:
     """Start the stored locks anew, and return their members."""
     for span in queue.open.acquired:
-        span.locked_until_ms = queue.next_unlock_ms = now_ms + queue.settings.lock_ms
+        span.locked_until_ms = now_ms + queue.settings.lock_ms
+        queue.next_unlock_ms = span.locked_until_ms
     return {span.member_id for span in queue.open.acquired}
 
 
@@ -77,14 +80,16 @@ def end_unclaimed_soon(queue: ShareQueue, member_id: str, now_ms: int) -> None:
 
 def claim(queue: ShareQueue, member_id: str, claims: Sequence[Acknowledgement], log: LogMoment) -> None:
     """Give a member the locks that it can have back. Then raise ShareError if others remain. May raise DiskError."""
-    is_complete, lost = _take_again(queue, claims, log), -1
+    is_complete = _take_again(queue, claims, log)
+    lost = -1
     for one in claims:
         for span in queue.open.isolate(one.first, one.end):
             if span.state not in (ACQUIRED, ARCHIVING) and 0 <= one.claimed_count - span.deliveries <= 1:
                 span.deliveries = one.claimed_count - 1
                 queue.lock(span, member_id, log.monotonic_ms)
             if (span.state, span.member_id, span.deliveries) == (ACQUIRED, member_id, one.claimed_count):
-                span.lease, span.leased_until_ms = STORED, NEVER
+                span.lease = STORED
+                span.leased_until_ms = NEVER
                 queue.open.changed.append((span.first, span.end))
             else:
                 lost = span.first
@@ -96,7 +101,8 @@ def claim(queue: ShareQueue, member_id: str, claims: Sequence[Acknowledgement], 
 
 def _take_again(queue: ShareQueue, claims: Sequence[Acknowledgement], log: LogMoment) -> bool:
     """Open the claimed records that the last leader took without storing it. False if that needs another call."""
-    index, takes = log.queue_index, 0
+    index = log.queue_index
+    takes = 0
     for one in claims:
         for offset in range(one.first, one.end):
             while offset >= queue.progress.first_offset and not queue.open.overlapping(offset, offset + 1):

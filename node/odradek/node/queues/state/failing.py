@@ -29,6 +29,8 @@ _BLAMES_MAX: Final = 10
 class FailingMessages:
     """The back-offs of one queue."""
 
+    __slots__ = ("_open", "_random", "round_end", "round_ms")
+
     def __init__(self, open_records: OpenRecords, random: Random) -> None:
         self._open = open_records
         self._random = random

@@ -30,6 +30,8 @@ _DUE_AHEAD_MS: Final = 1_000
 class DeliveryHorizon:
     """The horizon of one queue, from its load on. It only advances."""
 
+    __slots__ = ("_locked", "_queue", "_reached", "_stored", "_written")
+
     def __init__(self, queue: ShareQueue) -> None:
         self._queue = queue
         self._stored: dict[int, Cursor] = {}
@@ -68,12 +70,14 @@ class DeliveryHorizon:
 
     def _ahead(self, lane: int, reached: int, count: int, log: LogMoment) -> Cursor:
         """Return where a lane's cursor would be after `count` more deliveries."""
-        index, cursor = log.queue_index, self._queue.cursors[lane]
+        index = log.queue_index
+        cursor = self._queue.cursors[lane]
         has_delays = index is not None and index.has_delays(lane)
         # Without delays, a cursor takes many more records than are delivered.
         start = cursor._replace(offset=max(cursor.offset, reached) if has_delays else reached)
         if index is not None:
-            end, due_ms = min(log.end_offset, index.end_offset), log.wall_ms + _DUE_AHEAD_MS
+            end = min(log.end_offset, index.end_offset)
+            due_ms = log.wall_ms + _DUE_AHEAD_MS
             with suppress(DiskError):  # the next fetch reports it
                 taken = index.take(lane, start, self._queue.progress.first_offset, end, due_ms, count, None)
                 if taken.next_ms == 0:  # more records are ready

@@ -17,9 +17,8 @@ from odradek.proto.kafka.messages.between_nodes import ShareRange
 from odradek.storage.log.retention import NEVER
 
 READY, ACQUIRED, BACKING_OFF, ARCHIVING, REDRIVEN = range(5)
-"""REDRIVEN records wait for room among the others, like those that are not taken yet."""
+"""The states and the leases are plain numbers, which index `counts`. The package's docstring explains them."""
 NO_LEASE, UNSTORED, STORED, UNCLAIMED = range(4)
-"""The lock of a Kafka client, and the states of that of a Receive stream."""
 _FIRST: Final = attrgetter("first")
 _END: Final = attrgetter("end")
 _DUE: Final = attrgetter("due_ms", "first")
@@ -62,6 +61,20 @@ class OpenRecords:
     A span's state, due time and reason change only by `move` and `acquire`.
     The caller notes in `changed` what must be stored."""
 
+    __slots__ = (
+        "acquired",
+        "acquired_in_lane",
+        "archiving",
+        "backing_off",
+        "changed",
+        "counts",
+        "in_lane",
+        "ready",
+        "reason_characters",
+        "redriven",
+        "spans",
+    )
+
     def __init__(self) -> None:
         self.spans: list[Span] = []
         self.ready: dict[int, list[Span]] = {}
@@ -80,6 +93,7 @@ class OpenRecords:
         self.acquired_in_lane: dict[int, int] = defaultdict(int)
         self.reason_characters = 0
         self.changed: list[tuple[int, int]] = []
+        """The first and end offsets of what the next write must store."""
 
     def add(self, span: Span) -> None:
         """Add a span, in place of any open records at its offsets."""
@@ -95,12 +109,16 @@ class OpenRecords:
 
     def remove(self, span: Span) -> None:
         self._unindex(span)
-        del self.spans[0 if self.spans[0] is span else bisect_left(self.spans, span.first, key=_FIRST)]
+        at = 0 if self.spans[0] is span else bisect_left(self.spans, span.first, key=_FIRST)
+        assert self.spans[at] is span, f"{span} is not open"
+        del self.spans[at]
         self.changed.append((span.first, span.end))
 
     def move(self, span: Span, state: int, due_ms: int = 0, reason: str = "") -> None:
         self._unindex(span)
-        span.state, span.due_ms, span.reason = state, due_ms, reason
+        span.state = state
+        span.due_ms = due_ms
+        span.reason = reason
         self._index(span, span.end - span.first)
 
     def archive(self, span: Span, reason: str) -> None:
@@ -119,14 +137,16 @@ class OpenRecords:
         """Return the records of a READY span below `end` as an ACQUIRED one. A rest keeps its place in `ready`."""
         assert span.state == READY and span.first < end, f"{span} has no ready record below {end}"
         if end < span.end:
-            rest, span = span, Span(span.first, end, span.lane, READY, span.deliveries, 0, span.is_redriven)
-            span.suspicion, rest.first = rest.suspicion, end
-            self.spans.insert(
-                -1 if self.spans[-1] is rest else bisect_left(self.spans, end, key=_FIRST), span
-            )
+            rest = span
+            span = Span(rest.first, end, rest.lane, READY, rest.deliveries, 0, rest.is_redriven)
+            span.suspicion = rest.suspicion
+            rest.first = end
+            at = -1 if self.spans[-1] is rest else bisect_left(self.spans, end, key=_FIRST)
+            self.spans.insert(at, span)
         else:
             _unlist(self.ready, span)
-        span.state, size = ACQUIRED, span.end - span.first
+        size = span.end - span.first
+        span.state = ACQUIRED
         self.acquired[span] = None
         self.counts[READY] -= size
         self.counts[ACQUIRED] += size
@@ -174,13 +194,11 @@ class OpenRecords:
 
     def restore(self, stored: ShareRange) -> None:
         """Add stored records, which come in the order of their offsets."""
-        state = REDRIVEN if stored.is_redriven and not stored.deliveries else READY
-        state = ARCHIVING if stored.reason else BACKING_OFF if stored.due_ms else state
         span = Span(
             stored.first,
             stored.end,
             stored.lane,
-            state,
+            _state_of(stored),
             stored.deliveries,
             stored.due_ms,
             stored.is_redriven,
@@ -188,7 +206,8 @@ class OpenRecords:
             suspicion=stored.suspicion,
         )
         if stored.holder:
-            span.state, span.member_id, span.lease = ACQUIRED, stored.holder, UNCLAIMED
+            span.member_id = stored.holder
+            span.lease = UNCLAIMED
             span.deliveries += 1
         self.spans.append(span)
         self._index(span, span.end - span.first)
@@ -207,24 +226,38 @@ class OpenRecords:
         self.changed = []
         ranges: list[ShareRange] = []
         for first, end in zip(cleared[::2], cleared[1::2], strict=True):
-            before = None
-            for span in self.overlapping(first, end):
-                deliveries = span.deliveries - (span.state == ACQUIRED)
-                holder = span.member_id if span.state == ACQUIRED and span.lease else ""
-                schedule = span.lane, deliveries, span.due_ms, span.is_redriven
-                fields = schedule, span.reason, holder, span.suspicion
-                if fields != before or ranges[-1].end != span.first:
-                    ranges.append(one := ShareRange(first=max(span.first, first)))
-                    one.lane, one.deliveries, one.due_ms, one.is_redriven = schedule
-                    one.reason, one.holder, one.suspicion = fields[1:]
-                ranges[-1].end, before = min(span.end, end), fields
+            self._add_ranges(first, end, ranges)
         return cleared, ranges
+
+    def _add_ranges(self, first: int, end: int, ranges: list[ShareRange]) -> None:
+        """Add the open records from `first` to `end` as they are stored. Neighbours that are alike share a range."""
+        last_fields = None
+        for span in self.overlapping(first, end):
+            is_acquired = span.state == ACQUIRED
+            deliveries = span.deliveries - 1 if is_acquired else span.deliveries
+            holder = span.member_id if is_acquired and span.lease != NO_LEASE else ""
+            fields = span.lane, deliveries, span.due_ms, span.is_redriven, span.reason, holder, span.suspicion
+            if fields != last_fields or ranges[-1].end != span.first:
+                stored = ShareRange(
+                    first=max(span.first, first),
+                    lane=span.lane,
+                    deliveries=deliveries,
+                    due_ms=span.due_ms,
+                    is_redriven=span.is_redriven,
+                    reason=span.reason,
+                    holder=holder,
+                    suspicion=span.suspicion,
+                )
+                ranges.append(stored)
+            ranges[-1].end = min(span.end, end)
+            last_fields = fields
 
     def _index(self, span: Span, size: int) -> None:
         """List a span under its state, and count `size` more records."""
         state = span.state
         self.counts[state] += size
-        self.in_lane[span.lane] += size * (state != REDRIVEN)
+        if state != REDRIVEN:
+            self.in_lane[span.lane] += size
         if state in (READY, REDRIVEN):
             by_lane = self.ready if state == READY else self.redriven
             insort(by_lane.setdefault(span.lane, []), span, key=_FIRST)
@@ -238,9 +271,11 @@ class OpenRecords:
             self.reason_characters += len(span.reason)
 
     def _unindex(self, span: Span) -> None:
-        size, state = span.end - span.first, span.state
+        size = span.end - span.first
+        state = span.state
         self.counts[state] -= size
-        self.in_lane[span.lane] -= size * (state != REDRIVEN)
+        if state != REDRIVEN:
+            self.in_lane[span.lane] -= size
         if state in (READY, REDRIVEN):
             _unlist(self.ready if state == READY else self.redriven, span)
         elif state == ACQUIRED:
@@ -253,8 +288,19 @@ class OpenRecords:
             self.reason_characters -= len(span.reason)
 
 
+def _state_of(stored: ShareRange) -> int:
+    if stored.holder:
+        return ACQUIRED
+    if stored.reason:
+        return ARCHIVING
+    if stored.due_ms:
+        return BACKING_OFF
+    return REDRIVEN if stored.is_redriven and not stored.deliveries else READY
+
+
 def _unlist(by_lane: dict[int, list[Span]], span: Span) -> None:
-    if len(spans := by_lane[span.lane]) == 1:
+    spans = by_lane[span.lane]
+    if len(spans) == 1:
         del by_lane[span.lane]
     else:
         del spans[bisect_left(spans, span.first, key=_FIRST)]

@@ -11,8 +11,9 @@ Source: KIP-932, KIP-1191, KIP-1222 (renewal); Kafka 4.4's `SharePartition`, obs
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import groupby
+from math import ceil
 from operator import attrgetter
 from random import Random
 from typing import Final, NamedTuple
@@ -21,6 +22,7 @@ from odradek.node.metadata.amqp_clients import is_amqp
 from odradek.node.queues.state.acknowledgements import (
     ABANDON,
     ABANDON_SEVERAL,
+    ACCEPT,
     GAP,
     HOLD,
     PUT_BACK,
@@ -92,6 +94,8 @@ class LogMoment(NamedTuple):
 class _LaneCursors(dict[int, Cursor]):
     """The cursors of the lanes that have moved. Any other lane's is at the first offset."""
 
+    __slots__ = ("_progress",)
+
     def __init__(self, progress: ShareProgress) -> None:
         super().__init__(cursors_of(progress.cursors))
         self._progress = progress
@@ -102,6 +106,30 @@ class _LaneCursors(dict[int, Cursor]):
 
 class ShareQueue:
     """The records of one partition in one share group: its cursors, and the states of the open records."""
+
+    __slots__ = (
+        "__weakref__",
+        "_fruitless_us",
+        "_lane_due_ms",
+        "_random",
+        "_risk_max",
+        "cursors",
+        "failing",
+        "has_progressed",
+        "is_awaited",
+        "is_refusing",
+        "next_ms",
+        "next_unlock_ms",
+        "open",
+        "progress",
+        "settings",
+        "skipped",
+        "streams",
+        "topic",
+        "turn",
+        "turns",
+        "unsure",
+    )
 
     def __init__(self, topic: str, progress: ShareProgress, settings: ShareSettings, random: Random) -> None:
         self.topic = topic
@@ -123,19 +151,27 @@ class ShareQueue:
         self.streams: set[str] = set()
         """The members that are Receive streams."""
         self.is_awaited = False
-        """Before `acquire`: whether an AMQP consumer has been waiting for messages."""
+        """Before `acquire`: whether a consumer has been waiting, if the group `spares_awaited`."""
         self._risk_max = FURTHER_RETRIAL  # that of the last `acquire`
         self._random = random
         self._lane_due_ms: dict[int, int] = {}
-        self._fruitless_us = self.turn = 0
+        """When each lane has its next delayed record. 0, or no entry, if that is not known."""
+        self._fruitless_us = 0
+        self.turn = 0
         self.turns: dict[int, int] = {}
         """The `turn` in which each lane's records were last sent. The other lanes of its priority then come first."""
 
     @property
     def start_offset(self) -> int:
         """No record below it is unfinished. Without a queue index it is Kafka's share-partition start offset."""
-        spans, first_offset = self.open.spans, self.progress.first_offset
+        spans = self.open.spans
+        first_offset = self.progress.first_offset
         return min(spans[0].first, first_offset) if spans else first_offset
+
+    @property
+    def taken_end(self) -> int:
+        """No record from this offset on is taken."""
+        return max([self.progress.first_offset, *(one.offset for one in self.cursors.values())])
 
     # -- storing
 
@@ -146,20 +182,21 @@ class ShareQueue:
     def take_update(self, update: SharePartitionUpdate) -> None:
         """Put all changes since the last call into `update`."""
         self.has_progressed = False
-        self.progress.cursors = [field for lane, one in self.cursors.items() for field in (lane, *one)]
+        self.progress.cursors = []
+        for lane, cursor in self.cursors.items():
+            self.progress.cursors += lane, *cursor
         update.cleared, update.ranges = self.open.take_changes()
         if self.skipped.changed_pages or self.skipped.sweeps or self.progress.sweeps:
             store_skipped(self.skipped, self.progress, update)
-        update.start_offset, update.progress = self.start_offset, b"".join(encode(self.progress, 0))
+        update.start_offset = self.start_offset
+        update.progress = b"".join(encode(self.progress, 0))
 
     # -- the log
 
     def truncate(self, end_offset: int) -> None:
         """Forget what was taken from `end_offset` on: after an unclean election, other records get these offsets."""
         progress = self.progress
-        if progress.first_offset > end_offset or any(
-            one.offset > end_offset for one in self.cursors.values()
-        ):
+        if self.taken_end > end_offset:
             progress.first_offset = min(progress.first_offset, end_offset)
             progress.accounted = min(progress.accounted, end_offset - progress.lost_untaken)
             for lane, cursor in self.cursors.items():
@@ -171,26 +208,23 @@ class ShareQueue:
 
     def pass_to(self, offset: int) -> None:
         """Raise the first offset. The caller accounts for the untaken records below it."""
-        self.progress.first_offset, self.has_progressed = offset, True
+        self.progress.first_offset = offset
+        self.has_progressed = True
         for lane, cursor in self.cursors.items():
             self.cursors[lane] = cursor._replace(offset=max(cursor.offset, offset))
         self.skipped.forget_below(offset)
 
     def follow_log_start(self, log: LogMoment) -> int:
         """Give up records that the log no longer has, and return how many open ones. Call it again until that is 0."""
-        progress, spans, lost = self.progress, self.open.spans, 0
-        if progress.first_offset < log.start_offset:
+        if self.progress.first_offset < log.start_offset:
             self.pass_to(log.start_offset)
-        if spans and spans[0].first < log.start_offset:
-            gone = [
-                one
-                for one in self.open.isolate(0, log.start_offset)
-                if one.state not in (ACQUIRED, ARCHIVING)
-            ]
-            for span in gone[:_SPANS_AT_ONCE_MAX]:
-                lost += span.end - span.first
-                self.open.remove(span)
-            progress.lost_open += lost
+        behind = self.open.isolate(0, log.start_offset)
+        gone = [one for one in behind if one.state not in (ACQUIRED, ARCHIVING)]
+        lost = 0
+        for span in gone[:_SPANS_AT_ONCE_MAX]:
+            lost += span.end - span.first
+            self.open.remove(span)
+        self.progress.lost_open += lost
         return lost
 
     # -- acquiring
@@ -209,52 +243,69 @@ class ShareQueue:
 
     def fair_share(self, end_offset: int, members: int) -> int:
         """Return about one of so many equal parts of the records that wait."""
-        taken = max([self.progress.first_offset, *(one.offset for one in self.cursors.values())])
-        return max(1, -(-(self.open.counts[READY] + end_offset - taken) // members))
+        waiting = self.open.counts[READY] + end_offset - self.taken_end
+        return max(1, ceil(waiting / members))
 
     def acquire(
         self, member_id: str, most: int, log: LogMoment, risk_max: int = FURTHER_RETRIAL
     ) -> list[Span]:
         """Lock up to `most` records for a member, those of the highest priority first. May raise DiskError."""
-        if self.open.backing_off and self.settings.passes_failing:
-            self.failing.retry_one(log.wall_ms, log.end_offset, may_begin_round=not self._others_wait(log))
-        elif self.open.backing_off:
-            self.end_backoffs(log.wall_ms)
-        self.next_ms, self._fruitless_us = NEVER, 0
-        free = self.settings.max_locks - self.open.counts[ACQUIRED]
-        room = most if most < free else free
+        if self.open.backing_off:
+            self._retry_due(log)
+        self.next_ms = NEVER
+        self.is_refusing = False
+        self._fruitless_us = 0
+        self._risk_max = risk_max
+        room = min(most, self.settings.max_locks - self.open.counts[ACQUIRED])
         found: list[Span] = []
-        self.is_refusing, self._risk_max = False, risk_max
-        index, ready, redriven = log.queue_index, self.open.ready, self.open.redriven
-        in_use = {DEFAULT_LANE} if index is None else {*index.lanes, *ready, *redriven}
-        if len(in_use) == 1:
-            self._acquire_in(in_use.pop(), member_id, room, log, found)
+        index = log.queue_index
+        lanes = {DEFAULT_LANE} if index is None else {*index.lanes, *self.open.ready, *self.open.redriven}
+        if len(lanes) == 1:
+            self._acquire_in(lanes.pop(), member_id, room, log, found)
             return found
-        # AMQP has 256 priorities and no tenants, so there each lane is a priority.
-        priority_of = None if self.settings.amqp else _priority_of
-        for _, of_priority in groupby(sorted(in_use, reverse=True), priority_of):
-            lanes = [
-                one for one in of_priority if one in ready or one in redriven or self._may_take(one, log)
-            ]
-            if len(lanes) > 1:
-                lanes.sort(key=lambda lane: (self.open.acquired_in_lane[lane], self.turns.get(lane, 0)))
-            while lanes and room > 0:
-                share, busy = room // len(lanes) or 1, []
-                for lane in lanes:
-                    count = self._acquire_in(lane, member_id, min(share, room), log, found)
-                    room -= count
-                    if count == share:
-                        busy.append(lane)
-                    if self._fruitless_us >= _FRUITLESS_US_MAX:
-                        return found
-                lanes = busy
+        priority_of = None if self.settings.lanes_are_priorities else _priority_of
+        for _, of_priority in groupby(sorted(lanes, reverse=True), priority_of):
+            room = self._acquire_evenly(self._in_turn(of_priority, log), member_id, room, log, found)
             if room <= 0:
                 break
         return found
 
+    def _retry_due(self, log: LogMoment) -> None:
+        if self.settings.passes_failing:
+            self.failing.retry_one(log.wall_ms, log.end_offset, may_begin_round=not self._others_wait(log))
+        else:
+            self.end_backoffs(log.wall_ms)
+
+    def _in_turn(self, lanes: Iterable[int], log: LogMoment) -> list[int]:
+        """Return the lanes that may have records: first those with the fewest locks, then those served longest ago."""
+        ready = self.open.ready
+        redriven = self.open.redriven
+        waiting = [lane for lane in lanes if lane in ready or lane in redriven or self._may_take(lane, log)]
+        if len(waiting) > 1:
+            waiting.sort(key=lambda lane: (self.open.acquired_in_lane[lane], self.turns.get(lane, 0)))
+        return waiting
+
+    def _acquire_evenly(
+        self, lanes: list[int], member_id: str, room: int, log: LogMoment, found: list[Span]
+    ) -> int:
+        """Deal `room` out to the lanes of one priority, and return how much of it lower priorities may have."""
+        while lanes and room > 0:
+            share = room // len(lanes) or 1
+            with_more = []
+            for lane in lanes:
+                count = self._acquire_in(lane, member_id, min(share, room), log, found)
+                room -= count
+                if count == share:
+                    with_more.append(lane)
+                if self._fruitless_us >= _FRUITLESS_US_MAX:
+                    return 0
+            lanes = with_more
+        return room
+
     def _others_wait(self, log: LogMoment) -> bool:
         """Whether records still wait that did so when the last round of failing messages began."""
-        end, began_ms = self.failing.round_end, self.failing.round_ms
+        end = self.failing.round_end
+        began_ms = self.failing.round_ms
         if any(ready[0].first < end for ready in self.open.ready.values()):
             return True
         if self.open.counts[BACKING_OFF] >= self.settings.max_open // 2:
@@ -268,23 +319,28 @@ class ShareQueue:
 
     def _acquire_in(self, lane: int, member_id: str, most: int, log: LogMoment, found: list[Span]) -> int:
         """Lock up to `most` records of a lane, add their spans to `found`, and return how many they are."""
-        count, is_alone = 0, bool(found) and self._comes_alone(found[0])
-        while count < most and not is_alone and (span := self._next_ready(lane, most - count, log)):
-            # The last attempt comes alone, so that a record that kills its consumer takes no others with it.
+        if found and self._comes_alone(found[0]):
+            return 0
+        count = 0
+        while count < most:
+            span = self._next_ready(lane, most - count, log)
+            if span is None:
+                break
             is_alone = span.deliveries + span.suspicion > 0 and self._comes_alone(span)
             if is_alone and found:
                 break
-            end = span.first + (1 if is_alone else most - count)
-            span = self.lock(
-                span, member_id, log.monotonic_ms, end if end < log.end_offset else log.end_offset
-            )
+            wanted = 1 if is_alone else most - count
+            span = self.lock(span, member_id, log.monotonic_ms, min(span.first + wanted, log.end_offset))
             found.append(span)
             count += span.end - span.first
+            if is_alone:
+                break
             if span.end == log.end_offset and self._lane_due_ms.get(lane) == NEVER and not self.open.redriven:
                 break  # only a delayed or redriven record can follow the newest
         return count
 
     def _comes_alone(self, span: Span) -> bool:
+        """Whether it is the last attempt, at which a record that kills its consumer must take no others with it."""
         return self._is_last(span) and (self.settings.max_deliveries > 2 or span.suspicion > 0)
 
     def _is_last(self, span: Span) -> bool:
@@ -300,13 +356,15 @@ class ShareQueue:
             self.open.move(span, READY)
         span = self.open.acquire(span, end)
         span.deliveries += 1
-        span.member_id, span.lease, span.leased_until_ms = member_id, NO_LEASE, NEVER
-        span.locked_until_ms = unlock_ms = now_ms + self.settings.lock_ms
+        span.member_id = member_id
+        span.locked_until_ms = now_ms + self.settings.lock_ms
         if member_id in self.streams:
-            span.lease, span.leased_until_ms = UNSTORED, now_ms + LEASE_MS
-            unlock_ms = min(unlock_ms, span.leased_until_ms)
-        if unlock_ms < self.next_unlock_ms:
-            self.next_unlock_ms = unlock_ms
+            span.lease = UNSTORED
+            span.leased_until_ms = now_ms + LEASE_MS
+        else:
+            span.lease = NO_LEASE
+            span.leased_until_ms = NEVER
+        self.next_unlock_ms = min(self.next_unlock_ms, span.locked_until_ms, span.leased_until_ms)
         return span
 
     def _first_allowed(self, ready: list[Span]) -> Span | None:
@@ -318,34 +376,39 @@ class ShareQueue:
 
     def _next_ready(self, lane: int, wanted: int, log: LogMoment) -> Span | None:
         """Return the first ready span of a lane that has not expired. Take records from the log if there is none."""
-        index, has_taken = log.queue_index, False
+        index = log.queue_index
+        has_taken = False
         while True:
-            span = None
-            if ready := self.open.ready.get(lane):
-                span = self._first_allowed(ready) if ready[0].suspicion else ready[0]
+            ready = self.open.ready.get(lane)
+            span = ready[0] if ready else None
+            if ready and ready[0].suspicion:
+                span = self._first_allowed(ready)
             if has_taken and span is None:
                 self._fruitless_us += _TAKE_US
             if self._fruitless_us >= _FRUITLESS_US_MAX:
                 self.next_ms = 0
                 return None
-            has_taken = False
             if span is None or span.first >= log.end_offset:
-                if not (has_taken := self.take(lane, wanted, log)):
+                has_taken = self.take(lane, wanted, log)
+                if not has_taken:
                     return None
-            elif index is None or span.is_redriven:
+                continue
+            if index is None or span.is_redriven:
                 return span
-            elif span.end > index.end_offset:  # a new leader's index is catching up
+            if span.end > index.end_offset:  # a new leader's index is catching up
                 return None
-            elif not (index.has_expiries and self.expire_in(span, index, log.wall_ms, self.is_awaited)):
+            if not (index.has_expiries and self.expire_in(span, index, log.wall_ms, self.is_awaited)):
                 return span
+            has_taken = False
 
     def expire_in(self, span: Span, index: QueueIndex, now_ms: int, is_awaited: bool = False) -> bool:
         """Give up the expired records of a span. True if there were any. May raise DiskError."""
         grace_ms = _STORING_MS if is_awaited and not span.deliveries else 0
         if not (expired := index.expired(span.first, span.end, now_ms - grace_ms)):
             return False
-        for first, end in index.aborted(span.first, span.end) if self.settings.reads_committed else ():
-            self.finish(first, end)
+        if self.settings.reads_committed:
+            for first, end in index.aborted(span.first, span.end):
+                self.finish(first, end)
         for first, end in expired:
             self.expire(first, end, now_ms)
         self._fruitless_us += _EXPIRE_US * (len(expired) + 1)
@@ -354,7 +417,8 @@ class ShareQueue:
     def _may_take(self, lane: int, log: LogMoment) -> bool:
         """Whether a lane may have records to take. If not, note when its next delayed one is due."""
         assert log.queue_index is not None
-        due_ms, at = self._lane_due_ms.get(lane, 0), self.cursors[lane].offset
+        due_ms = self._lane_due_ms.get(lane, 0)
+        at = self.cursors[lane].offset
         if log.wall_ms >= due_ms or (at < log.queue_index.lanes.get(lane, 0) and at < log.end_offset):
             return True
         if due_ms < self.next_ms:
@@ -363,43 +427,64 @@ class ShareQueue:
 
     def take(self, lane: int, wanted: int, log: LogMoment) -> bool:
         """Move a lane's cursor, and open the records that it passes. Returns whether to look at the lane again."""
-        progress, index, limit = self.progress, log.queue_index, self.settings.max_open
+        limit = self.settings.max_open
         room = limit - sum(self.open.counts[:REDRIVEN])
-        has_lanes = index is not None and len(index.lanes) > 1
+        has_lanes = log.queue_index is not None and len(log.queue_index.lanes) > 1
         if has_lanes:  # so that one tenant's failures leave room for the others
             room = min(room, limit // 2 - self.open.in_lane[lane])
-        if room > 0 and (redriven := self.open.redriven.get(lane)) and redriven[0].first < log.end_offset:
-            span = redriven[0]
-            self.open.move(
-                self.open.isolate(span.first, min(span.end, span.first + min(room, wanted)))[0], READY
-            )
-            return True
-        bindings = self.settings.bindings.get(self.topic)
-        # Without lanes and bindings the records are consecutive, and many cost no more than few.
-        ahead = 0 if has_lanes or bindings is not None else min(8 * wanted, limit // 8)
-        most = min(room, max(wanted, ahead, _TAKEN_AT_ONCE_MIN))
-        if index is None:
-            end = min(progress.first_offset + most, log.end_offset)
-            if end <= progress.first_offset or self.cursors:
-                return False
-            self.open.add(Span(progress.first_offset, end, DEFAULT_LANE))
-            progress.first_offset, progress.accounted = end, progress.accounted + end - progress.first_offset
-            return True
-        if room <= 0 or not self._may_take(lane, log):
+        if room <= 0:
             return False
-        if self.settings.amqp and index.has_delays(lane):
-            most = min(most, wanted)  # what is taken ahead would come before a task that becomes due
+        redriven = self.open.redriven.get(lane)
+        if redriven and redriven[0].first < log.end_offset:
+            self._admit_redriven(redriven[0], min(room, wanted))
+            return True
+        most = max(wanted, _TAKEN_AT_ONCE_MIN)
+        if not has_lanes and self.topic not in self.settings.bindings:
+            most = max(
+                most, min(8 * wanted, limit // 8)
+            )  # they are consecutive, so many cost no more than few
+        if log.queue_index is None:
+            return self._take_in_order(min(room, most), log.end_offset)
+        if not self._may_take(lane, log):
+            return False
+        if self.settings.keeps_due_order and log.queue_index.has_delays(lane):
+            most = wanted
+        return self._take_by_index(lane, min(room, most), log.queue_index, log)
+
+    def _admit_redriven(self, span: Span, most: int) -> None:
+        (admitted,) = self.open.isolate(span.first, min(span.end, span.first + most))
+        self.open.move(admitted, READY)
+
+    def _take_in_order(self, most: int, end_offset: int) -> bool:
+        progress = self.progress
+        end = min(progress.first_offset + most, end_offset)
+        if end <= progress.first_offset or self.cursors:  # only an index knows what cursors have taken
+            return False
+        self.open.add(Span(progress.first_offset, end, DEFAULT_LANE))
+        progress.accounted += end - progress.first_offset
+        progress.first_offset = end
+        return True
+
+    def _take_by_index(self, lane: int, most: int, index: QueueIndex, log: LogMoment) -> bool:
         cursor = self.cursors[lane]
-        taken = index.take(lane, cursor, progress.first_offset, log.end_offset, log.wall_ms, most, bindings)
+        bindings = self.settings.bindings.get(self.topic)
+        taken = index.take(
+            lane, cursor, self.progress.first_offset, log.end_offset, log.wall_ms, most, bindings
+        )
         if taken.cursor == cursor:
-            is_behind = min(log.end_offset, index.end_offset) < cursor.offset
-            self._lane_due_ms[lane] = 0 if is_behind else taken.next_ms
-            self.next_ms = min(self.next_ms, NEVER if is_behind else taken.next_ms)
+            if min(log.end_offset, index.end_offset) < cursor.offset:  # a new leader is catching up
+                self._lane_due_ms[lane] = 0
+            else:
+                self._lane_due_ms[lane] = taken.next_ms
+                self.next_ms = min(self.next_ms, taken.next_ms)
             return False
-        skipped = self.skipped
-        ranges = index.without(skipped, taken.ranges) if skipped.cancelled or skipped.sweeps else taken.ranges
-        self.cursors[lane], self._lane_due_ms[lane], self.has_progressed = taken.cursor, taken.next_ms, True
-        progress.accounted += taken.count
+        ranges = taken.ranges
+        if self.skipped.cancelled or self.skipped.sweeps:
+            ranges = index.without(self.skipped, ranges)
+        self.cursors[lane] = taken.cursor
+        self._lane_due_ms[lane] = taken.next_ms
+        self.progress.accounted += taken.count
+        self.has_progressed = True
         for first, end, due_ms in ranges:
             self.open.add(Span(first, end, lane, BACKING_OFF if due_ms else READY, 0, due_ms))
         return True
@@ -408,7 +493,9 @@ class ShareQueue:
         """Lock new records from `first` up to `end` for the member and lane of `like`, even beyond the lock limit.
 
         Returns the offset after them. May raise DiskError."""
-        reached, log, self._fruitless_us = first, log._replace(end_offset=end), 0
+        reached = first
+        log = log._replace(end_offset=end)
+        self._fruitless_us = 0
         while reached < end and (span := self._next_ready(like.lane, end - reached, log)) is not None:
             if span.first != reached or span.deliveries:
                 break
@@ -435,50 +522,58 @@ class ShareQueue:
             if one.kind == RENEW and not self.settings.may_renew:
                 raise ShareError(ErrorCode.INVALID_RECORD_STATE, "share.renew.acknowledge.enable is false.")
             spans = self.open.overlapping(one.first, one.end)
-            self._check_held(member_id, one, spans, is_strict)
-            checked.append((one, spans))
+            is_one_lock = len(spans) == 1 and (spans[0].first, spans[0].end) == (one.first, one.end)
+            if not (is_one_lock and spans[0].state == ACQUIRED and spans[0].member_id == member_id):
+                self._check_held(member_id, one, spans, is_strict)
+            checked.append((one, spans if is_one_lock else None))
         if len(checked) > 1:
             checked.sort(key=lambda pair: pair[0].rank)
-        returned = []
-        for one, spans in checked:
-            is_partial = spans and (spans[0].first < one.first or spans[-1].end > one.end)
-            for span in self.open.isolate(one.first, one.end) if is_partial else spans:
-                if one.kind in (RENEW, HOLD):
-                    if one.kind == RENEW:
-                        span.locked_until_ms = log.monotonic_ms + self.settings.lock_ms
-                    if span.lease != UNSTORED:  # the lease of such a lock also says when to store it
-                        span.leased_until_ms = NEVER
-                    self.next_unlock_ms = min(self.next_unlock_ms, span.unlock_ms)
-                elif one.kind in (ABANDON, ABANDON_SEVERAL):
-                    self._abandon(span, log.wall_ms, is_alone=one.kind == ABANDON, delay_ms=one.delay_ms)
-                elif one.kind == RELEASE:
-                    span.suspicion = 0  # its worker has survived it
-                    self._release(span, one.delay_ms, log.wall_ms, one.reason)
-                    if self.settings.passes_failing and span.state == READY:
-                        returned.append(span)
-                elif one.kind == REJECT:
-                    self._fail(span, REJECTED, one.reason, log.wall_ms)
-                elif one.kind == PUT_BACK:
-                    self._undo(span)
-                else:
+        returned: list[Span] = []
+        for one, whole in checked:
+            for span in whole or self.open.isolate(one.first, one.end):
+                if one.kind == ACCEPT:
                     self.open.remove(span)
+                else:
+                    self._apply(one, span, log, returned)
         if returned:
             self.failing.on_returned(returned, log.wall_ms)
 
+    def _apply(self, answer: Acknowledgement, span: Span, log: LogMoment, returned: list[Span]) -> None:
+        """Apply an answer to locked records. Add them to `returned` if they are ready again, and may be failing."""
+        kind = answer.kind
+        if kind in (RENEW, HOLD):
+            if kind == RENEW:
+                span.locked_until_ms = log.monotonic_ms + self.settings.lock_ms
+            if span.lease != UNSTORED:  # the lease of such a lock also says when to store it
+                span.leased_until_ms = NEVER
+            self.next_unlock_ms = min(self.next_unlock_ms, span.unlock_ms)
+        elif kind in (ABANDON, ABANDON_SEVERAL):
+            self._abandon(span, log.wall_ms, is_alone=kind == ABANDON, delay_ms=answer.delay_ms)
+        elif kind == RELEASE:
+            span.suspicion = 0  # its worker has survived it
+            self._release(span, answer.delay_ms, log.wall_ms, answer.reason)
+            if self.settings.passes_failing and span.state == READY:
+                returned.append(span)
+        elif kind == REJECT:
+            self._fail(span, REJECTED, answer.reason, log.wall_ms)
+        elif kind == PUT_BACK:
+            self._undo(span)
+        else:
+            self.open.remove(span)
+
     def _check_held(self, member_id: str, one: Acknowledgement, spans: list[Span], is_strict: bool) -> None:
-        at, may_have_holes = one.first, one.kind == GAP
+        """Raise ShareError unless the member holds all acknowledged records. A GAP may also cover finished ones."""
+        at = one.first
         if not is_strict and not (spans and spans[0].first <= at):
             at = max(at, self.start_offset)
         for span in spans:
-            if span.first > at and not may_have_holes:
-                break
+            if span.first > at and one.kind != GAP:
+                raise _not_held(at)
             if span.state != ACQUIRED or span.member_id != member_id:
-                at, may_have_holes = max(at, span.first), False
-                break
+                raise _not_held(max(at, span.first))
             at = span.end
-        if at < one.end and not may_have_holes:
-            message = f"The member does not hold offset {at}: its lock has ended, or it was never acquired."
-            raise ShareError(ErrorCode.INVALID_RECORD_STATE, message)
+        if at < one.end and one.kind != GAP:
+            raise _not_held(at)
 
     def held_by(self, member_id: str) -> list[Span]:
         return sorted((span for span in self.open.acquired if span.member_id == member_id), key=_FIRST)
@@ -572,8 +667,7 @@ class ShareQueue:
         self._give_up(span, standard, reason)
 
     def _give_up(self, span: Span, standard: str, reason: str = "") -> None:
-        amqp = self.settings.amqp
-        if not (self.settings.dead_letter_topic or (amqp and amqp.has_dead_letters)):
+        if not (self.settings.dead_letter_topic or self.settings.letter_exchange):
             self.discard(span, standard)
             return
         if not reason or self.open.reason_characters > _REASON_CHARACTERS_MAX:
@@ -582,7 +676,8 @@ class ShareQueue:
 
     def discard(self, span: Span, reason: str) -> None:
         """Finish records that would be dead letters if the group had a topic for them."""
-        self.progress.discarded += 0 if reason == EXPIRED else span.end - span.first
+        if reason != EXPIRED:  # those have a count of their own
+            self.progress.discarded += span.end - span.first
         self.open.remove(span)
 
     def finish(self, first: int, end: int) -> None:
@@ -599,11 +694,12 @@ class ShareQueue:
 
     def reopen(self, offset: int, lane: int) -> None:
         """Make a finished record ready again, with no deliveries and no expiry."""
-        before = [
-            one
-            for one in self.open.overlapping(offset - 1, offset)
-            if (one.state, one.lane) == (REDRIVEN, lane)
-        ]
-        self.open.add(
-            Span(before[0].first if before else offset, offset + 1, lane, REDRIVEN, is_redriven=True)
-        )
+        before = self.open.overlapping(offset - 1, offset)
+        joins = bool(before) and before[0].state == REDRIVEN and before[0].lane == lane
+        first = before[0].first if joins else offset
+        self.open.add(Span(first, offset + 1, lane, REDRIVEN, is_redriven=True))
+
+
+def _not_held(offset: int) -> ShareError:
+    message = f"The member does not hold offset {offset}: its lock has ended, or it was never acquired."
+    return ShareError(ErrorCode.INVALID_RECORD_STATE, message)

@@ -35,13 +35,26 @@ class ShareSettings(NamedTuple):
     copies_records: bool
     bindings: Mapping[str, Bindings]
     is_queue: bool
-    amqp: AmqpQueueRecord | None = None
+    # The rest is how RabbitMQ's queues behave. No config sets it.
+    splits_bursts: bool = False
+    """Whether a burst is dealt out to all waiting consumers, instead of filling the credit of the first."""
+    spares_awaited: bool = False
+    """Whether a message that a consumer waits for outlives a TTL that is shorter than its own write."""
+    lanes_are_priorities: bool = False
+    """Whether each lane is a priority. Otherwise a priority has a lane for each tenant."""
+    keeps_due_order: bool = False
+    """Whether a delayed message that becomes due comes before those that could have been taken ahead."""
+    flags_redeliveries: bool = False
+    """Whether consumers are told of each message that one may have had: see `unsure` and `horizon`."""
     passes_failing: bool = False
     """Whether other messages pass one that keeps failing: see `failing`."""
+    letter_exchange: AmqpQueueRecord | None = None
+    """The declaration that names an exchange for the dead letters, which then takes the place of a topic."""
 
 
 def share_settings(config: NodeConfig, image: MetadataImage, group_id: str) -> ShareSettings:
-    broker, own = CoordinatorSettings(config, {}), image.config(ResourceType.GROUP, group_id)
+    broker = CoordinatorSettings(config, {})
+    own = image.config(ResourceType.GROUP, group_id)
 
     def value(name: str) -> Any:
         return broker.of_group(own, name)
@@ -50,7 +63,8 @@ def share_settings(config: NodeConfig, image: MetadataImage, group_id: str) -> S
     with suppress(ValueError):  # the controller has validated them
         bindings = parse_bindings(value("odradek.share.bindings") or ())
     has_dead_letters = image.features.get(SHARE_VERSION, 0) >= 2
-    backoff_ms, backoff_max_ms = value("odradek.share.backoff.ms"), value("odradek.share.backoff.max.ms")
+    backoff_ms = value("odradek.share.backoff.ms")
+    backoff_max_ms = value("odradek.share.backoff.max.ms")
     if "odradek.share.backoff.max.ms" not in own:
         backoff_max_ms = max(backoff_max_ms, backoff_ms)
     settings = ShareSettings(
@@ -68,15 +82,26 @@ def share_settings(config: NodeConfig, image: MetadataImage, group_id: str) -> S
         bindings=bindings,
         is_queue=is_queue(own),
     )
-    if (amqp := image.amqp_queue_of(group_id)) is None:
+    amqp = image.amqp_queue_of(group_id)
+    if amqp is None:
         return settings
-    # An AMQP consumer may requeue a message without end, and hold as many as it likes.
-    max_deliveries = value("odradek.share.max.deliveries") or COUNTED_DELIVERIES_MAX + 1
+    return _as_in_rabbitmq(settings, amqp, value("odradek.share.max.deliveries"))
+
+
+def _as_in_rabbitmq(settings: ShareSettings, amqp: AmqpQueueRecord, delivery_limit: int) -> ShareSettings:
+    """Give the group of an AMQP queue its behaviours. Nothing else in the engine asks for the protocol."""
+    # A consumer may requeue a message without end, and hold as many as it likes.
+    max_deliveries = delivery_limit or COUNTED_DELIVERIES_MAX + 1
     # As in RabbitMQ, a classic queue and one with a delivery limit keep their order while a message is retried.
     is_quorum = value_of(read_table(amqp.arguments).get("x-queue-type")) == "quorum"
     return settings._replace(
-        amqp=amqp,
         max_deliveries=max_deliveries,
         max_locks=settings.max_open,
+        splits_bursts=True,
+        spares_awaited=True,
+        lanes_are_priorities=True,
+        keeps_due_order=True,
+        flags_redeliveries=True,
+        letter_exchange=amqp if amqp.has_dead_letters else None,
         passes_failing=is_quorum and max_deliveries >= COUNTED_DELIVERIES_MAX,
     )

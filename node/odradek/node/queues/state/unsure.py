@@ -30,6 +30,8 @@ def covering(one: Cursor, other: Cursor) -> Cursor:
 class UnsureRecords:
     """The unsure records of one share partition. It keeps their fields of `progress` up to date."""
 
+    __slots__ = ("_cursors", "_progress", "_skipped")
+
     def __init__(self, progress: ShareProgress, skipped: Skipped) -> None:
         self._progress = progress
         self._skipped = skipped
