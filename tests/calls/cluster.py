@@ -125,6 +125,8 @@ class Cluster:
                 settings["process.roles"] = "broker,controller"
                 settings["controller.listener.names"] = "CONTROLLER"
                 settings["controller.quorum.voters"] = ",".join(f"{n}@{HOST}:{ports[n]}" for n in nodes)
+            if self._load.has_amqp:
+                settings["odradek.amqp.listener"] = f"{HOST}:0"
             if self._load.is_secured:
                 settings |= _SECURED
             assignments = [f"{name}={value}" for name, value in settings.items()]
@@ -152,9 +154,17 @@ class Cluster:
         end_ms = self.loop.now_ms + milliseconds
         yield from until(lambda: self.loop.now_ms >= end_ms)
 
+    @property
+    def amqp_port(self):
+        return int(self._servers[1].amqp_address.rpartition(":")[2])
+
+    def watch(self, connection):
+        """Have `read` of a connection called whenever its socket has data."""
+        self._connections.append(connection)
+
     def connect(self, node, user="alice"):
         connection = Connection(self, int(self._servers[node].addresses[0].rpartition(":")[2]))
-        self._connections.append(connection)
+        self.watch(connection)
         yield from connection.ask(ApiKey.API_VERSIONS, 0)
         if self._load.is_secured:
             yield from connection.ask(ApiKey.SASL_HANDSHAKE, 1, mechanism="PLAIN")

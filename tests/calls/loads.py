@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
+from tests.calls.amqp import AmqpChannel
 from tests.calls.clients import Consumer, OldConsumer, Producer, ShareConsumer
 from tests.calls.cluster import NAME, until
 
@@ -24,6 +25,7 @@ class Load(NamedTuple):
     is_secured: bool = False
     operations_per_round: int = 1
     rounds: int = 100
+    has_amqp: bool = False
 
 
 def _queue(cluster, count):
@@ -107,6 +109,16 @@ def _heartbeat(cluster):
     return partial(connection.ask, ApiKey.HEARTBEAT, 4, **member)
 
 
+def _amqp_publish(cluster):
+    publisher = yield from AmqpChannel(cluster).open()
+
+    def one_round():
+        publisher.publish()
+        yield from until(lambda: publisher.confirmed == publisher.published)
+
+    return one_round
+
+
 _in_crowd = partial(Load, operations_per_round=_CROWD, rounds=12)
 _java_record = partial(_record, partitions=6, is_idempotent=True)
 _OPEN = {
@@ -127,7 +139,10 @@ _OPEN = {
     "produce-6": _in_crowd("A one-record request, 6 partitions", partial(_produce, partitions=6)),
     "heartbeat": Load("A heartbeat in a classic group", _heartbeat),
 }
-LOADS = _OPEN | {f"{name}-acls": load._replace(is_secured=True) for name, load in _OPEN.items()}
+_AMQP = {
+    "amqp-publish": Load("An AMQP message published and confirmed", _amqp_publish, has_amqp=True),
+}
+LOADS = _OPEN | {f"{name}-acls": load._replace(is_secured=True) for name, load in _OPEN.items()} | _AMQP
 
 
 def load_name(text):

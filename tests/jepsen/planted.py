@@ -315,12 +315,16 @@ def acls_ignored_by_produce(patch: Patches) -> None:
 
 def amqp_confirms_what_it_did_not_store(patch: Patches) -> None:
     """One batch in a hundred of the AMQP messages and dead letters is dropped."""
-    produce, random = MessageWriter._produce, Random(1)
+    append = MessageWriter._append
+    random = Random(1)
 
-    async def lossy(self, to, entries):
-        return "" if random.random() < 0.01 else await produce(self, to, entries)
+    def lossy(self, batch, *arguments):
+        if random.random() < 0.01:
+            self._end(batch, "")
+        else:
+            append(self, batch, *arguments)
 
-    patch.setattr(MessageWriter, "_produce", lossy)
+    patch.setattr(MessageWriter, "_append", lossy)
 
 
 #: Faults of real disks and real requests.

@@ -33,12 +33,13 @@ def amqp_failed_write_gets_no_answer(patch: Patches) -> None:
 
 
 def amqp_batch_written_in_reverse(patch: Patches) -> None:
-    original = MessageWriter._produce
+    original = MessageWriter._seal
 
-    def reverse(self: MessageWriter, to: Any, entries: list[Any], *arguments: Any) -> Any:
-        return original(self, to, entries[::-1], *arguments)
+    def reverse(self: MessageWriter, batch: Any) -> None:
+        batch.entries.reverse()
+        original(self, batch)
 
-    patch.setattr(MessageWriter, "_produce", reverse)
+    patch.setattr(MessageWriter, "_seal", reverse)
 
 
 # -- consuming

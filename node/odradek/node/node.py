@@ -56,6 +56,7 @@ from odradek.node.ports import NodePorts
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.wakeups import Wakeups
 from odradek.node.queues.letters.dead_letter_limits import DeadLetterLimits
+from odradek.node.queues.publishing.local import LocalAppender
 from odradek.node.queues.service import QueueService
 from odradek.node.queues.upkeep.returning_topics import ReturningTopics
 from odradek.node.quorum.feed import MetadataFeed
@@ -352,6 +353,7 @@ class Node:
             self.log_dirs.schedule,
             self.broker_epoch,
             self.data_format,
+            LocalAppender(self.produce_runs, self.replicas),
         )
         self.shares = self.queues.shares
         self.returning_topics = ReturningTopics(self.shares.ports, self.controller, self.coordinators)

@@ -5,22 +5,23 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from odradek.node.amqp.copies import MessageCopier
 from odradek.node.amqp.messages import AmqpMessage, Destination, changed
 from odradek.node.gateway.call import CallPorts
-from odradek.node.queues.publishing.writer import MessageWriter, RecordCopy
+from odradek.node.queues.publishing.batch import RecordCopy
 from odradek.node.runtime.clock import wall_ms
 
 _NO_VALUE: Final = b"V"
 """The field of a table that Celery sends for a task without an `eta`."""
 
 
-class CountdownWriter(MessageWriter):
+class CountdownCopier(MessageCopier):
     """Holds a task for the time that is left until its `eta`, and removes that time from the task.
 
     The sender and the worker have the real time. A worker that saw the `eta` would wait for it again."""
 
-    def __init__(self, ports: CallPorts, producer_name: str, ahead_ms: Callable[[], int]) -> None:
-        super().__init__(ports, producer_name)
+    def __init__(self, ports: CallPorts, ahead_ms: Callable[[], int]) -> None:
+        super().__init__(ports)
         self._ahead_ms = ahead_ms
 
     def copies_of(self, message: AmqpMessage, destinations: Sequence[Destination]) -> list[RecordCopy]:

@@ -34,10 +34,9 @@ class _AdvancedNode(Node):
     def amqp(self) -> AmqpService:
         is_new, service, clock = self.loaded_amqp is None, super().amqp, self.wall_ms
         if is_new and isinstance(clock, AdvancedClock):
-            from odradek.testing.celery_clock import CountdownWriter
+            from odradek.testing.celery_clock import CountdownCopier
 
-            name = f"amqp-test-{service.random.getrandbits(64):x}"
-            service.queues.writer = CountdownWriter(service.ports, name, lambda: clock.ahead_ms)
+            service.copier = CountdownCopier(service.ports, lambda: clock.ahead_ms)
         return service
 
     def log_config(self, name: str) -> LogConfig:

@@ -3,9 +3,8 @@
 import asyncio
 
 from odradek.node.api.amqp.publisher import ChannelPublisher
-from odradek.node.queues.publishing import writer
+from odradek.node.queues.publishing import local, remote
 from odradek.node.queues.publishing.writer import MessageWriter
-from odradek.proto.kafka.messages.produce import ProduceRequest
 
 
 def _ignore(*_):
@@ -24,7 +23,8 @@ def amqp_publisher_answered_when_its_write_begins(patch):
 
 
 def amqp_confirm_waits_only_for_the_leader(patch):
-    patch.setattr(writer, "ProduceRequest", lambda acks, **fields: ProduceRequest(acks=1, **fields))
+    patch.setattr(local, "ACKS_ALL", 1)
+    patch.setattr(remote, "ACKS_ALL", 1)
 
 
 def amqp_commit_does_not_wait_for_its_messages(patch):

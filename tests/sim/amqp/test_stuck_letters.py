@@ -130,15 +130,16 @@ def test_no_letter_overtakes_a_batch_that_was_refused(stage, monkeypatch):
     client.declare("work", letters_to("dead"))
     publish_numbers(stage, client, "work", range(220))
     worker, held = holding(stage, "work", 220)
-    produce = MessageWriter._produce
+    append = MessageWriter._append
     errors = [ErrorCode.NONE, ErrorCode.POLICY_VIOLATION]
 
-    async def refuse_the_second(*arguments):
+    def refuse_the_second(writer, batch, *arguments):
         if errors and (error := errors.pop(0)):
-            return error, ""
-        return await produce(*arguments)
+            writer._on_answer(batch, error, "")
+        else:
+            append(writer, batch, *arguments)
 
-    monkeypatch.setattr(MessageWriter, "_produce", refuse_the_second)
+    monkeypatch.setattr(MessageWriter, "_append", refuse_the_second)
     worker.nack(held[-1], requeue=False, multiple=True)
     assert inbox.wait_for(220) == list(range(220))
     assert not errors

@@ -4,8 +4,8 @@ Start at `service`, which holds the parts. A queue is a topic of one partition w
 
 * Declarations: `topology` has the rules, `arguments` reads what a client asks for, and `queues` talks to the
   controller, the leader and the coordinator of a queue.
-* Publishing: `routing` finds the queues, `permissions` checks them, `messages` makes a record for each, and `writer`
-  stores it.
+* Publishing: `routing` finds the queues, `permissions` checks them, and `copies` makes a record for each, in the
+  format of `messages`. `queues/publishing` stores the records.
 * Consuming: each `consumer` of a node gets its messages from that node's one `subscription` of the queue.
 * Celery's delayed tasks: `messages` holds them, and `revocations` ends that for a revoked one.
 * Without a client: `upkeep`, `dead_lettering` and `orphans`.

@@ -15,6 +15,7 @@ import asyncio
 from collections import defaultdict
 from typing import Final, NamedTuple
 
+from odradek.node.amqp.copies import MessageCopier
 from odradek.node.amqp.errors import AmqpError
 from odradek.node.amqp.messages import PUBLISHER_HEADER, AmqpMessage, Destination, changed, message_of
 from odradek.node.amqp.permissions import RefusedQueue
@@ -24,7 +25,8 @@ from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.leader.ports import DeadMessage, LetterRound, LetterState
 from odradek.node.queues.options import queue_options
-from odradek.node.queues.publishing.writer import MessageWriter, RecordCopy
+from odradek.node.queues.publishing.batch import RecordCopy
+from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.node.queues.state.queue import EXCEEDED, EXPIRED
 from odradek.proto.amqp.tables import (
     Table,
@@ -83,6 +85,7 @@ class _LetterBatch:
         options = queue_options(queue.arguments)
         self._ports = ports
         self._router = router
+        self._copier = MessageCopier(ports)
         self._writer = writer
         self._queue = queue
         self._round = this_round
@@ -160,7 +163,7 @@ class _LetterBatch:
             self._fail(state, key, self._round.failed[key])
             return True
         try:
-            copies = self._writer.copies_of(letter, [to])
+            copies = self._copier.copies_of(letter, [to])
         except AmqpError as refusal:  # of this letter alone, so later ones go on
             state.problem = str(refusal)
             return True

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from odradek.node.amqp.arguments import TIME_MS_MAX
 from odradek.node.amqp.errors import precondition_failed
 from odradek.node.queues.options import QueueArguments
+from odradek.node.queues.publishing.batch import QueuePartition
 from odradek.proto import queue_headers
 from odradek.proto.amqp.properties import (
     EXCHANGE_HEADER,
@@ -72,14 +73,10 @@ class AmqpMessage(NamedTuple):
 class Destination(NamedTuple):
     """A queue that a message reaches. `is_delayed` says that the header `x-delay` counts."""
 
-    topic: str
-    partition: int
+    queue: QueuePartition
     options: QueueArguments
     config: LogConfig
-    is_alias: bool
     is_delayed: bool
-    is_optional: bool = False
-    """Whether a copy that the topic refuses is left out, instead of failing the message."""
     publisher: bytes = b""
     """The value of `PUBLISHER_HEADER`, if the record needs it."""
 
@@ -134,7 +131,9 @@ def entry_of(message: AmqpMessage, to: Destination, now_ms: int) -> Entry:
     if to.is_delayed and (asked_ms := _asked_delay_ms(content.headers)) > 0:
         if not config.queue_enable or asked_ms > config.queue_max_delay_ms:
             most_ms = config.queue_max_delay_ms if config.queue_enable else 0
-            raise precondition_failed(f"x-delay is {asked_ms}, and the topic '{to.topic}' allows {most_ms}")
+            raise precondition_failed(
+                f"x-delay is {asked_ms}, and the topic '{to.queue.topic}' allows {most_ms}"
+            )
         # As RabbitMQ's plugin does, so that a message which is published again is not delayed again.
         content = changed(content, content.properties, content.headers | {"x-delay": field_of(-asked_ms)})
         delay_ms = max(delay_ms, asked_ms)
@@ -155,11 +154,11 @@ def entry_of(message: AmqpMessage, to: Destination, now_ms: int) -> Entry:
             priority = min(content.properties.get("priority", b"\0")[0], options.max_priority)
             level, lane = divmod(priority * 255 // options.max_priority, LANES_PER_PRIORITY)
             headers += (queue_headers.PRIORITY, b"%d" % level), (queue_headers.TENANT, _TENANTS[lane])
-        elif options.is_quorum and not to.is_alias and content.properties.get("priority", b"") > b"\4":
+        elif options.is_quorum and not to.queue.is_alias and content.properties.get("priority", b"") > b"\4":
             headers.append(
                 (queue_headers.PRIORITY, b"%d" % MAX_PRIORITY)
             )  # a quorum queue has normal and high
-    if not to.is_alias:
+    if not to.queue.is_alias:
         return now_ms, None, body, headers
     if config.queue_enable:
         headers.append((queue_headers.ROUTE, routing_key))

@@ -23,25 +23,21 @@ Source: RabbitMQ's rabbit_channel.erl, for what it checks.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
-from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.amqp.errors import AmqpError, ReplyCode, named
 from odradek.node.amqp.routing import ReachedQueue
 from odradek.node.controller.amqp_authorization import AT_EXCHANGE
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord, AmqpQueueRecord
 from odradek.node.queues.options import queue_options
+from odradek.node.queues.publishing.writer import log_left_out
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.authorization.authorizer import WriteGrants
 from odradek.proto.amqp.names import resource_name
-
-log = logging.getLogger(__name__)
-_warnings: Final = RateLimitedLog(log)
 
 
 class RefusedQueue(NamedTuple):
@@ -163,10 +159,6 @@ class LetterPermissions:
 
 def declarer_of(ports: CallPorts, queue: AmqpQueueRecord) -> RequestContext:
     return replace(ports.router.own, principal=queue.principal, client_host=queue.client_host, is_node=False)
-
-
-def log_left_out(topic: str, reason: str) -> None:
-    _warnings.warn(topic, "the topic %r gets no copy of an AMQP message: %s", topic, reason)
 
 
 def _with_optional_alias(reached: ReachedQueue) -> ReachedQueue:

@@ -15,6 +15,7 @@ from odradek.node.amqp.routing import ReachedQueue
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord, AmqpQueueRecord
 from odradek.node.queues.options import queue_options
+from odradek.node.queues.publishing.batch import QueuePartition
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.partitioner import partition_for
 from odradek.proto.kafka.record_batch import Record
@@ -66,13 +67,18 @@ def _destination(
     noted = ""
     if queue.has_dead_letters and ports.access.is_enabled:
         noted = f"{publisher.client_host} {publisher.principal}"
-    return Destination(
+    config = ports.log_config(topic.name)
+    partition = QueuePartition(
         topic=topic.name,
         partition=partition_for(routing_key, len(topic.partitions)) if queue.target_topic else 0,
-        options=queue_options(queue.arguments),
-        config=ports.log_config(topic.name),
+        max_message_bytes=config.max_message_bytes,
         is_alias=bool(queue.target_topic),
-        is_delayed=reached.is_delayed,
         is_optional=reached.is_optional,
+    )
+    return Destination(
+        queue=partition,
+        options=queue_options(queue.arguments),
+        config=config,
+        is_delayed=reached.is_delayed,
         publisher=noted.encode(errors="replace"),
     )

@@ -9,6 +9,7 @@ from typing import Protocol
 
 from odradek.common import slices
 from odradek.common.slices import Steps
+from odradek.node.amqp.copies import MessageCopier
 from odradek.node.amqp.dead_lettering import publish_dead
 from odradek.node.amqp.earlier_rule import keep_earlier_rule, note_declarers
 from odradek.node.amqp.revocations.held_tasks import HeldTaskPorts
@@ -45,6 +46,7 @@ class AmqpService:
         self.spawn = queues.spawn
         self.quotas = quotas
         self.router = ExchangeRouter()
+        self.copier = MessageCopier(ports)
         revoked = RevocationMemory()
         upkeep = queues.upkeep.declared
         self.upkeep = upkeep

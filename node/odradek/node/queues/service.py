@@ -22,6 +22,7 @@ from odradek.node.queues.consuming.watches import Watches
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.watch import WatchSessions
+from odradek.node.queues.publishing.local import LocalAppender
 from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.node.queues.upkeep.service import Upkeep
 from odradek.node.requests.context import RequestContext
@@ -46,6 +47,7 @@ class QueueService:
         log_schedule: LogSchedule,
         broker_epoch: Callable[[], int],
         data_format: DataFormatUpgrade,
+        appender: LocalAppender,
     ) -> None:
         self.ports = ports
         shares = ShareService(share_ports, ports.access, memory, ports.config().fetch_max_bytes)
@@ -53,7 +55,7 @@ class QueueService:
         self.catalog = QueueCatalog(ports, controller.node_id, data_format)
         self.upkeep = Upkeep(ports, shares, self.catalog, log_schedule)
         producer_name = f"amqp-{controller.node_id}-{shares.ports.random.getrandbits(64):x}"
-        self.writer = MessageWriter(ports, producer_name)
+        self.writer = MessageWriter(ports, controller.node_id, appender, producer_name)
         self.subscriptions: dict[tuple[str, ...], QueueSubscription] = {}
         self.watches = Watches(controller.node_id, shares)
         self.watch_sessions = WatchSessions(shares)

@@ -63,12 +63,16 @@ class Traffic:
         started_ns = perf_counter_ns()
 
         def count(outcome: T) -> T:
-            elapsed_ns = perf_counter_ns() - started_ns
-            self.produce_durations[elapsed_ns.bit_length()] += 1
-            self.produce_durations[SUM] += elapsed_ns
+            self.count_produce(started_ns)
             return outcome
 
         return answer.map(count)
+
+    def count_produce(self, started_ns: int) -> None:
+        """Count the time of a write that has just been answered. `started_ns` is of `perf_counter_ns`."""
+        elapsed_ns = perf_counter_ns() - started_ns
+        self.produce_durations[elapsed_ns.bit_length()] += 1
+        self.produce_durations[SUM] += elapsed_ns
 
     def of(self, topic: str) -> TopicTraffic:
         """Return the topic's counters, which the caller may keep and increment."""

@@ -184,10 +184,16 @@ class ProducerState:
             entry = self._entries.get(producer_id)
             if entry is None or entry.epoch != epoch or not entry.batches:
                 return False
-            first = expected.get(producer_id) or entry.batches[-1].last_sequence + 1
-            if sequence != first or entry.txn_first_offset != NO_OFFSET:
+            last = entry.batches[-1]
+            first = expected.get(producer_id) or last.last_sequence + 1
+            if sequence != first:
+                # A sparse producer skips numbers. After a batch that wraps around, a higher one may be a retry.
+                has_wrapped = last.last_sequence < last.offset_delta
+                if producer_id < FIRST_SPARSE_PRODUCER_ID or sequence < first or has_wrapped:
+                    return False
+            if entry.txn_first_offset != NO_OFFSET:
                 return False
-            expected[producer_id] = first + count
+            expected[producer_id] = sequence + count
         return True
 
     def check_marker(

@@ -328,6 +328,16 @@ def test_a_sparse_producer_may_leave_gaps_and_not_go_back():
     assert state_of(batch(0, 0)).check(batch(-1, 2)) is OUT_OF_ORDER
 
 
+def test_the_fast_path_takes_the_gaps_of_a_sparse_producer_and_no_retry():
+    state = state_of(sparse(0, 100, 2))
+    assert state.are_next([sparse(-1, 200, 2), sparse(-1, 300)])
+    assert not state.are_next([sparse(-1, 200, 2), sparse(-1, 201)])
+    assert not state.are_next([sparse(-1, 100, 2)])
+    assert not state_of(batch(0, 0)).are_next([batch(-1, 2)])
+    wrapping = sparse(0, MAX_SEQUENCE - 1, 4)
+    assert not state_of(wrapping).are_next([wrapping])
+
+
 def test_the_last_batches_of_a_sparse_producer_are_recognised():
     headers = [sparse(10 * at, 100 * at, 3) for at in range(7)]
     state = state_of(*headers)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+from bisect import bisect_left
 from collections import OrderedDict
-from typing import Final
+from typing import Final, NamedTuple
 
 from pamqp import commands
 
@@ -26,14 +27,24 @@ from odradek.node.api.amqp.deliveries import Deliveries
 from odradek.node.api.amqp.frames import BODY, CONTENT_HEAD, HEADER, METHOD, TAG_AND_BIT, method_frame
 from odradek.node.api.amqp.link import ClientLink
 from odradek.node.api.amqp.topology_methods import REPLY_TO
-from odradek.node.queues.publishing.writer import RecordCopy
+from odradek.node.queues.publishing.batch import RecordCopy
 from odradek.proto.amqp.tables import MalformedError
 
-_MANDATORY, _IMMEDIATE = 1, 2
+_MANDATORY: Final = 1
+_IMMEDIATE: Final = 2
+_COPIED_PER_TURN: Final = 256
 _ROUTES_MAX: Final = 64
 _NACK: Final = commands.Basic.Nack.index.to_bytes(4)
 _REPLY_TO: Final = REPLY_TO.encode()
 _UNROUTED_BYTES: Final = 512
+
+
+class _Uncommitted(NamedTuple):
+    """A message that waits for the commit of its transaction."""
+
+    message: AmqpMessage
+    destinations: list[Destination]
+    is_mandatory: bool
 
 
 class ChannelPublisher:
@@ -44,18 +55,21 @@ class ChannelPublisher:
         self._service = link.service
         self._number = number
         self._deliveries = deliveries
-        self.is_receiving = self.has_confirms = False
-        self.transaction: list[tuple[AmqpMessage, list[Destination], int]] | None = None
-        """In a transaction, the messages that wait for the commit, with the bits of their `basic.publish`."""
+        self.is_receiving = False
+        self.has_confirms = False
+        self.transaction: list[_Uncommitted] | None = None
+        """None unless the channel is transactional."""
         self._transaction_bytes = 0
         self._method = b"", b"", 0
         self._properties: bytes | None = None
         self._pieces: list[bytes] = []
-        self._missing_bytes = self._partial_bytes = 0
+        self._missing_bytes = 0
+        self._partial_bytes = 0
         self._routes: dict[tuple[bytes, bytes], list[Destination]] = {}
         self._routed_at = -1
         """The `applied_index` of the image that `_routes` are of. An idle channel must not keep that image."""
-        self._last_number = self._confirms_from = 0
+        self._last_number = 0
+        self._confirms_from = 0
         self._unstored: OrderedDict[int, int] = OrderedDict()
         """By the number of a message, how many of its copies are being written."""
         self._failed: set[int] = set()
@@ -63,12 +77,14 @@ class ChannelPublisher:
 
     def begin_confirms(self) -> None:
         if not self.has_confirms:
-            self.has_confirms, self._confirms_from = True, self._last_number
+            self.has_confirms = True
+            self._confirms_from = self._last_number
 
     # -- the frames of a message
 
     def on_publish(self, payload: bytes) -> None:
-        self._method, self.is_receiving = frames.read_publish(payload), True
+        self._method = frames.read_publish(payload)
+        self.is_receiving = True
         if self._link.node.memory.is_tight:
             self._link.block_if_full()
 
@@ -86,7 +102,8 @@ class ChannelPublisher:
                 raise precondition_failed(
                     f"message size {size} is larger than configured max size {BODY_BYTES_MAX}"
                 )
-            self._properties, self._missing_bytes = payload[12:], size
+            self._properties = payload[12:]
+            self._missing_bytes = size
             if size + len(payload) > frames.FRAME_BYTES_MIN:
                 self._link.hold_partial(size + len(payload))
                 self._partial_bytes = size + len(payload)
@@ -96,12 +113,15 @@ class ChannelPublisher:
                 code, f"a frame of type {kind} and {len(payload)} bytes does not continue a message"
             )
         if not self._missing_bytes:
-            properties, body = self._properties, b"".join(self._pieces)
+            properties = self._properties
+            body = b"".join(self._pieces)
             self._forget_message()
             self._on_message(properties, body)
 
     def _forget_message(self) -> None:
-        self.is_receiving, self._properties, self._pieces = False, None, []
+        self.is_receiving = False
+        self._properties = None
+        self._pieces = []
         if self._partial_bytes:
             self._link.hold_partial(-self._partial_bytes)
             self._partial_bytes = 0
@@ -124,13 +144,14 @@ class ChannelPublisher:
             destinations = self._route(exchange, routing_key, content)
         message = AmqpMessage(exchange, routing_key, content, body)
         self._link.published_bytes += len(body) + len(properties)
+        is_mandatory = bool(bits & _MANDATORY)
         if self.transaction is not None:
             size = len(body) + len(properties) + _UNROUTED_BYTES * (1 + len(destinations))
             self._link.hold_partial(size)
             self._transaction_bytes += size
-            self.transaction.append((message, destinations, bits))
+            self.transaction.append(_Uncommitted(message, destinations, is_mandatory))
             return
-        copies = self._copies(message, destinations, bits)
+        copies = self._copies(message, destinations, is_mandatory)
         self._last_number += 1
         self._unstored[self._last_number] = len(copies) or 1
         if exchange.endswith(CONTROL_SUFFIX):
@@ -149,7 +170,8 @@ class ChannelPublisher:
         revoking.add_done_callback(lambda _: self._on_written([number], size, ""))
 
     async def _revoke(self, message: AmqpMessage) -> None:
-        vhost, context = self._link.topology.vhost, self._link.topology.context
+        vhost = self._link.topology.vhost
+        context = self._link.topology.context
         revoker = Revoker(vhost, context.principal, context.client_host, is_local=True)
         await self._service.revocations.on_control_message(revoker, message)
 
@@ -165,8 +187,10 @@ class ChannelPublisher:
         return changed(content, content.properties | {"reply_to": reply_queue.encode()}, content.headers)
 
     def _route(self, exchange: bytes, routing_key: bytes, content: MessageContent) -> list[Destination]:
-        topology, image = self._link.topology, self._link.node.image
-        name, key = (one.decode(errors="surrogateescape") for one in (exchange, routing_key))
+        topology = self._link.topology
+        image = self._link.node.image
+        name = exchange.decode(errors="surrogateescape")
+        key = routing_key.decode(errors="surrogateescape")
         if (found := find_exchange(image, topology.vhost, name)) is None:
             raise not_found("exchange", name, topology.vhost)
         if found.is_internal:
@@ -183,15 +207,18 @@ class ChannelPublisher:
             self._routes[exchange, routing_key] = destinations
         return destinations
 
-    def _copies(self, message: AmqpMessage, destinations: list[Destination], bits: int) -> list[RecordCopy]:
+    def _copies(
+        self, message: AmqpMessage, destinations: list[Destination], is_mandatory: bool
+    ) -> list[RecordCopy]:
         """Return the records of a message. One that reaches no queue is returned if it is mandatory."""
         self._service.counts["published"] += 1
-        copies = self._service.queues.writer.copies_of(message, destinations)
+        copies = self._service.copier.copies_of(message, destinations)
         if not copies:
             self._service.counts["unroutable"] += 1
-        if not copies and bits & _MANDATORY:
+        if not copies and is_mandatory:
             exchange, routing_key, content, body = message
-            code, most = ReplyCode.NO_ROUTE, self._link.frame_bytes_max
+            code = ReplyCode.NO_ROUTE
+            most = self._link.frame_bytes_max
             method = method_frame(self._number, commands.Basic.Return, code, code.name, exchange, routing_key)
             self._link.send(
                 b"".join([method, *frames.content_frames(self._number, content.encoded, body, most)])
@@ -201,7 +228,8 @@ class ChannelPublisher:
     # -- confirms
 
     def _on_written(self, numbers: list[int], size: int, failure: str) -> None:
-        unstored, done = self._unstored, []
+        unstored = self._unstored
+        done = []
         for number in numbers:
             if (left := unstored[number] - 1) > 0:
                 unstored[number] = left
@@ -222,38 +250,49 @@ class ChannelPublisher:
         self._link.hold(-size)
 
     def _confirm(self, done: list[int]) -> None:
-        """Send the nacks, and then one ack for all messages below the first that is still being written."""
-        answers = [(_NACK, one, False) for one in done if one in self._failed]
-        stored = [one for one in done if one not in self._failed] if answers else done
+        """Send the nacks, and then one ack for all messages below the first that is still being written.
+
+        `done` is in ascending order."""
+        stored = done
+        if self._failed:
+            stored = [one for one in done if one not in self._failed]
+            for number in done:
+                if number in self._failed:
+                    self._answer(_NACK, number, is_multiple=False)
         first_open = next(iter(self._unstored), self._last_number + 1)
-        if below := [one for one in stored if one < first_open]:
-            answers.append((frames.ACK, below[-1], len(below) > 1))
-        answers += ((frames.ACK, one, False) for one in stored[len(below) :])
-        for index, number, is_multiple in answers:
-            payload = index + TAG_AND_BIT.pack(number - self._confirms_from, is_multiple)
-            self._link.send(frames.frame(METHOD, self._number, payload))
+        below = bisect_left(stored, first_open)
+        if below:
+            self._answer(frames.ACK, stored[below - 1], is_multiple=below > 1)
+        for number in stored[below:]:
+            self._answer(frames.ACK, number, is_multiple=False)
+
+    def _answer(self, method: bytes, number: int, *, is_multiple: bool) -> None:
+        payload = method + TAG_AND_BIT.pack(number - self._confirms_from, is_multiple)
+        self._link.send(frames.frame(METHOD, self._number, payload))
 
     # -- transactions, and the end
 
-    def take_transaction(self) -> list[tuple[AmqpMessage, list[Destination], int]]:
+    def take_transaction(self) -> list[_Uncommitted]:
         if (taken := self.transaction) is None:
             raise precondition_failed("channel is not transactional")
         self._link.hold_partial(-self._transaction_bytes)
-        self.transaction, self._transaction_bytes = [], 0
+        self.transaction = []
+        self._transaction_bytes = 0
         return taken
 
     async def commit(self) -> None:
-        size, copies = self._transaction_bytes, []
+        size = self._transaction_bytes
+        copies = []
         messages = self.take_transaction()
         for number, one in enumerate(messages, 1):
-            copies += self._copies(*one)
-            if not number % 256:
+            copies += self._copies(one.message, one.destinations, one.is_mandatory)
+            if not number % _COPIED_PER_TURN:
                 await asyncio.sleep(0)
         self._link.hold(size)
         try:
             if failure := await self._service.queues.writer.write_all(copies):
                 raise precondition_failed(f"partial tx completion: {failure}")
-            commands_sent = [one for one, _, _ in messages if one.exchange.endswith(CONTROL_SUFFIX)]
+            commands_sent = [one.message for one in messages if one.message.exchange.endswith(CONTROL_SUFFIX)]
             await asyncio.gather(*map(self._revoke, commands_sent))
         finally:
             self._link.hold(-size)

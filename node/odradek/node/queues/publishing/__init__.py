@@ -1,4 +1,11 @@
-"""Stores published messages in their queues.
+"""Stores published messages in their queues, and reports when they are on disk.
 
-Start at `writer`.
+A protocol makes a `RecordCopy` for each queue that a message reaches, and gives the copies to `writer`. That collects
+them in a `batch` for each partition, and repeats a batch until it is stored or has failed. Each attempt takes one of
+two ways to the partition's leader, and both end in the checks of `dataplane/produce`:
+
+* `local` appends to a log that this process leads.
+* `remote` sends Produce requests, which the batches for one leader share.
+
+`budget` limits the memory of a large message that is copied to many queues.
 """
