@@ -18,7 +18,6 @@ from enum import IntEnum
 from struct import Struct
 from typing import Any, Final, cast
 
-from odradek.common.slices import Limiter
 from odradek.node.net.connection import ConnectionOwner
 from odradek.node.net.liveness import break_when_silent
 from odradek.proto.kafka.frames import FrameError, FrameReader
@@ -79,7 +78,8 @@ class Link(asyncio.BufferedProtocol):
         """How many more bytes of streams the next write takes. None are taken while the socket is full."""
         self._is_retired = False
         self._abort_timer: asyncio.TimerHandle | None = None
-        self._closes = Limiter(_CLOSES_PER_TURN)
+        self._untold: deque[Callable[[], None]] = deque()
+        """Each tells a protocol that its stream has ended. Thousands may end at once."""
         self._pings: list[asyncio.Future[None]] = []
         self.transport: asyncio.Transport | None = None
         self.streams: dict[int, LinkStream] = {}
@@ -182,7 +182,15 @@ class Link(asyncio.BufferedProtocol):
         del self.streams[stream.number]
         self._senders.pop(stream, None)
         self._signal(_LinkFrame.CLOSE, stream.number)
-        self._closes.call_soon(on_removed)
+        self._untold.append(on_removed)
+        if len(self._untold) == 1:
+            self._loop.call_soon(self._tell_some)
+
+    def _tell_some(self) -> None:
+        for _ in range(min(len(self._untold), _CLOSES_PER_TURN)):
+            self._loop.call_soon(self._untold.popleft())
+        if self._untold:
+            self._loop.call_soon(self._tell_some)
 
     # -- receiving
 
@@ -457,7 +465,7 @@ class LinkStream(asyncio.Transport):
         while piece and self._is_reading and not self._is_closing:
             protocol = self._protocol
             assert protocol is not None
-            buffer = cast(memoryview, protocol.get_buffer(-1))
+            buffer: Any = protocol.get_buffer(-1)
             size = min(len(buffer), len(piece))
             buffer[:size] = piece[:size]
             piece = piece[size:]
