@@ -300,6 +300,18 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
         {"name": "IsUnordered", "type": "bool", "versions": "2+", "taggedVersions": "2+", "tag": 10_000},
         {"name": "StreamNumber", "type": "int64", "versions": "2+", "taggedVersions": "2+", "tag": 10_001},
         {"name": "Caution", "type": "int8", "versions": "2+", "taggedVersions": "2+", "tag": 10_002},
+        # Asks for the response's ReadyCount, and for no wait unless a message is ready.
+        {"name": "IsCounted", "type": "bool", "versions": "2+", "taggedVersions": "2+", "tag": 10_003},
+    ],
+    "ShareFetchResponse": [
+        {
+            "name": "ReadyCount",
+            "type": "int64",
+            "versions": "2+",
+            "taggedVersions": "2+",
+            "tag": 10_000,
+            "default": "-1",
+        },
     ],
     "ShareFetchResponse.PartitionData": [
         {"name": "HasRecords", "type": "bool", "versions": "2+", "taggedVersions": "2+", "tag": 10_000},

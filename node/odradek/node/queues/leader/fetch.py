@@ -29,6 +29,8 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.share import ShareAcknowledgeRequest, ShareFetchRequest
 
 BATCH_OPTIMIZED: Final = 0
+FOREVER_MS: Final = 2**40
+"""The wait of a fetch that the node makes for itself, and that has no deadline. No request on a socket can name it."""
 _MEMBER_ID_LENGTH_MAX: Final = 255
 _FEW_PARTITIONS: Final = 64
 """A request with no more partitions, also in its session, needs no time slices."""
@@ -370,8 +372,9 @@ class ShareRequest:
             for partition in self._sources:
                 waiters = partition.fetches if request.max_records > 0 else partition.watchers
                 waiters[self] = None
-        shares.deadlines.add(self._fetch, deadline_ms)
-        shares.timer.schedule(deadline_ms)
+        if request.max_wait_ms != FOREVER_MS:
+            shares.deadlines.add(self._fetch, deadline_ms)
+            shares.timer.schedule(deadline_ms)
 
     def _delays_failure(self, failure: ShareError) -> bool:
         """Whether an error waits for the deadline. Kafka clients that get no session try again without a pause."""

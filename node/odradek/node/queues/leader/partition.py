@@ -17,6 +17,7 @@ Nothing polls, and a waiter needs no deadline. Whatever keeps a record from a wa
 | the index or the page cache is behind             | `log`, or its reader                                |
 | a setting excludes the records                    | `configure`, or for the topic's `on_change`         |
 | an earlier waiter has the turn                    | `wake`, when that one is served or has left         |
+| a sleeping member has the turn (`keep_turn`)      | that member's acquisition, or else the timer        |
 | the state was reset                               | `close`, which `management/resets` asks for         |
 
 `close` gives each waiter a last attempt, which raises the error.
@@ -28,7 +29,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from odradek.common.slices import Steps
 from odradek.node.controller.features import DATA_VERSION, HORIZON_LEVEL
@@ -71,6 +72,8 @@ _WRITE_WITHIN_MS: Final = 10_000
 """A change that no member waits for, such as an expiry, is stored after so long."""
 _UNCONFIRMED_MS: Final = 10_000
 """A consumer that finds nothing has the coordinator asked for a reset, unless that was done within this time."""
+_TURN_MS: Final = 250
+"""How long the other waiters wait for a sleeping member that was woken. Its node may be dead."""
 _UNLOCK_SLACK_MS: Final = 20
 """Locks expire up to this much late, so that one look at all of them serves many."""
 _KEPT_MS: Final = 1_000
@@ -96,6 +99,15 @@ class ParkedFetch(Protocol):
         """Try to get records from this partition. True if the wait is over."""
 
 
+class _KeptTurn(NamedTuple):
+    """The turn of a member that is on its way to acquire."""
+
+    member_id: str
+    until_ms: int
+    waiters: int
+    """How many stood in line with it, itself included."""
+
+
 class SharePartition:
     """One share group's view of a partition that this broker leads, during one leader epoch.
 
@@ -112,6 +124,7 @@ class SharePartition:
         "_request_store",
         "_restore_id",
         "_timer",
+        "_turn",
         "_used_ms",
         "_will_serve",
         "dead_letters",
@@ -170,9 +183,10 @@ class SharePartition:
         self.sweeper = Sweeper(partition)
 
         self.fetches: dict[ParkedFetch, None] = {}
-        """The waiters that acquire records, in the order of their turns."""
+        """The waiters that take turns at acquiring, in the order of their turns."""
         self.watchers: dict[ParkedFetch, None] = {}
         """The waiters that acquire nothing, and only wait until there is something to acquire."""
+        self._turn: _KeptTurn | None = None
         self.while_storing: list[Callable[[int], None]] = []
         """Each is called once with the time, when the next update is on its way to the disk."""
         self.pauses = 0
@@ -419,8 +433,9 @@ class SharePartition:
             if self.has_records(member_id, now_ms, risk_max):
                 self._request_store(self)
             return None
-        if self.settings.splits_bursts and len(self.fetches) > 1:
-            most = self._fair_share(most)
+        waiters = len(self.fetches) if self._turn is None else self._turn.waiters
+        if waiters > 1 and self.settings.splits_bursts:
+            most = self._fair_share(most, waiters)
         for attempt in _ATTEMPTS:
             spans = self._choose(member_id, max(most, _AFTER_VOID) if attempt else most, risk_max, now_ms)
             if not spans:
@@ -440,6 +455,7 @@ class SharePartition:
             except DiskError as error:
                 raise self._on_disk_error(error) from None
             if acquired.count:
+                self._turn = None
                 self.partition.traffic.bytes_out += room - acquired.room
                 if member_id in self.streams.members:
                     self._lock_timer.schedule(self.log.last.monotonic_ms + claims.STORE_AFTER_MS)
@@ -453,10 +469,10 @@ class SharePartition:
         self._timer.schedule(now_ms)  # go on after other requests have had their turn
         return None
 
-    def _fair_share(self, most: int) -> int:
+    def _fair_share(self, most: int, waiters: int) -> int:
         if self.queue is None:
             return most
-        return min(most, self.queue.fair_share(self.partition.log.high_watermark, len(self.fetches)))
+        return min(most, self.queue.fair_share(self.partition.log.high_watermark, waiters))
 
     def has_records(self, member_id: str, now_ms: int, risk_max: int = FURTHER_RETRIAL) -> bool:
         """Whether a member would find something to acquire. Raises ShareError."""
@@ -472,6 +488,8 @@ class SharePartition:
             raise ShareError(self.error or ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if queue is None or self.pauses:
             return []
+        if self._turn is not None and self._is_turn_of_another(self._turn, member_id, now_ms):
+            return []
         if not self.ports.lease.is_held():
             self.ports.wakeups.with_lease(self.serve_soon)
             return []
@@ -485,7 +503,7 @@ class SharePartition:
             self._timer.schedule(now_ms)
             return []
         if self.settings.spares_awaited:
-            queue.is_awaited = bool(self.fetches)
+            queue.is_awaited = bool(self.fetches or self._turn)
         unlock_ms = queue.next_unlock_ms
         try:
             spans = queue.acquire(member_id, most, view, risk_max)
@@ -503,6 +521,7 @@ class SharePartition:
 
     def _on_nothing_found(self, queue: ShareQueue, now_ms: int) -> None:
         """Wait for the next record that is due, if there is one. Raises ShareError."""
+        self._turn = None
         due_ms = queue.next_ms
         if queue.open.backing_off:
             due_ms = min(due_ms, queue.open.backing_off[0].due_ms)
@@ -528,6 +547,21 @@ class SharePartition:
         self.verify()
 
     # -- waiters
+
+    def keep_turn(self, member_id: str, now_ms: int) -> None:
+        """Let no other member acquire until this one has, because its watch has reached the head of `fetches`.
+
+        Otherwise those who wait with a fetch would take every record before a sleeping member arrives."""
+        self._turn = _KeptTurn(member_id, now_ms + _TURN_MS, len(self.fetches))
+
+    def _is_turn_of_another(self, turn: _KeptTurn, member_id: str, now_ms: int) -> bool:
+        if now_ms >= turn.until_ms:
+            self._turn = None
+            return False
+        if member_id == turn.member_id:
+            return False
+        self._timer.schedule(turn.until_ms)
+        return True
 
     def leave(self, waiter: ParkedFetch) -> None:
         """End a wait, if there is one."""
@@ -578,7 +612,7 @@ class SharePartition:
             if self._will_serve or self.empty_until_ms or self.queue is None:
                 return  # the next turn is arranged, or nothing is left
             has_left = is_over or fetch not in self.fetches
-            if not (has_left or self.queue.is_refusing):
+            if not (has_left or self.queue.is_refusing or self._turn):
                 return
         if self.watchers:
             self._wake_watchers()

@@ -32,7 +32,9 @@ _UNPAUSED_STEPS: Final = 32
 
 
 class PartitionsWatch:
-    """Calls `on_wake` once, when one of some share partitions may have a record for a member, or has failed."""
+    """Calls `on_wake` once, when one of some share partitions may have a record for a member, or has failed.
+
+    Where bursts are split among the consumers, it stands in line with the fetches, and keeps the member's turn."""
 
     __slots__ = ("_member_id", "_on_wake", "_risk_max", "_shares", "_watched")
 
@@ -56,7 +58,8 @@ class PartitionsWatch:
             if partition is None:
                 self.wake()
                 return
-            partition.watchers[self] = None
+            line = partition.fetches if partition.settings.splits_bursts else partition.watchers
+            line[self] = None
             self._watched.append(partition)
             self.attempt(partition)
             yield
@@ -65,8 +68,11 @@ class PartitionsWatch:
         """Wake if this partition has a record for the member. True if the watch is over."""
         if self._on_wake is None:
             return True
+        now_ms = self._shares.timer.monotonic_ms()
         try:
-            if woken_by.has_records(self._member_id, self._shares.timer.monotonic_ms(), self._risk_max):
+            if woken_by.has_records(self._member_id, now_ms, self._risk_max):
+                if self in woken_by.fetches:
+                    woken_by.keep_turn(self._member_id, now_ms)
                 self.wake()
         except ShareError as failure:
             self.wake(failure.error)

@@ -107,6 +107,7 @@ class ShareFetchRequest(Message, key=78, versions="1-2", flexible="0+"):
     is_unordered: bool = boolean("2+", tag=10000)
     stream_number: int = int64("2+", tag=10001)
     caution: int = int8("2+", tag=10002)
+    is_counted: bool = boolean("2+", tag=10003)
 
     class FetchTopic(Struct):
         topic_id: bytes = uuid("0+")
@@ -138,6 +139,7 @@ class ShareFetchResponse(Message, key=78, versions="1-2", flexible="0+"):
         "ShareFetchableTopicResponse", "0+"
     )
     node_endpoints: list[ShareFetchResponse.NodeEndpoint] = array("NodeEndpoint", "0+")
+    ready_count: int = int64("2+", default=-1, tag=10000)
 
     class ShareFetchableTopicResponse(Struct):
         topic_id: bytes = uuid("0+")
