@@ -28,6 +28,7 @@ from odradek.node.controller.effective_configs import EffectiveConfigs
 from odradek.node.controller.features import DATA_VERSION, DERIVED_EPOCHS_LEVEL, GROUPS_LEVEL, QUEUES_LEVEL
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.coordinator.config import CoordinatorConfig
+from odradek.node.coordinator.machine import Machine
 from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.dataplane.fetch import FetchService
 from odradek.node.dataplane.internal_topics import InternalTopics
@@ -191,7 +192,7 @@ class Node:
         self.controller = self.controller_class(
             config.node_id, self._effective, ports.random, new_timer, settings, probe
         )
-        limits = self.coordinator_config = CoordinatorConfig(config, self.image)
+        self.coordinator_config = CoordinatorConfig(config, self.image)
         self.group_ports = GroupPorts(
             lambda name: self.internal_topics.topic(name) if name in INTERNAL_TOPIC_IDS else None,
             self.access.may_describe,
@@ -201,11 +202,7 @@ class Node:
         self.coordinators = CoordinatorRuntime(
             config.node_id,
             config.coordinator_shards,
-            lambda: [
-                GroupShard(limits, member_ids(ports.random), self.group_ports),
-                TransactionShard(limits, self._send_markers),
-                ShareStates(),
-            ],
+            self._new_machines,
             self._loop,
             ports.wall_ms,
         )
@@ -510,6 +507,11 @@ class Node:
         broker = image.brokers.get(self.node_id)
         is_registered = broker is not None and broker.incarnation_id == self.incarnation_id
         return is_registered and image.features.get(DATA_VERSION, 0) >= QUEUES_LEVEL
+
+    def _new_machines(self) -> list[Machine]:
+        limits = self.coordinator_config
+        groups = GroupShard(limits, member_ids(self.random), self.group_ports)
+        return [groups, TransactionShard(limits, self._send_markers), ShareStates(groups.on_share_topics)]
 
     def _on_leadership(self) -> None:
         self.feed.wake()

@@ -5,14 +5,14 @@ from tests.sim.amqp.client import Closed
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
-from odradek.node.queues.catalog import catalog as queues
+from odradek.node.queues.members import admission
 
 
 def test_a_consumer_whose_node_counts_as_fenced_is_sent_away_and_not_refused(monkeypatch):
     with listening(Stage()) as stage:
         client = StagedClient(stage)
         client.declare("work")
-        monkeypatch.setattr(queues, "is_gone", lambda image, member_id: True)
+        monkeypatch.setattr(admission, "is_gone", lambda image, member_id: True)
         with pytest.raises(Closed, match="CONNECTION_FORCED"):
             client.consume("work")
 

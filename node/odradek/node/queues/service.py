@@ -22,6 +22,7 @@ from odradek.node.queues.consuming.watches import Watches
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.watch import WatchSessions
+from odradek.node.queues.members.roster import Rosters
 from odradek.node.queues.publishing.local import LocalAppender
 from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.node.queues.upkeep.service import Upkeep
@@ -59,6 +60,7 @@ class QueueService:
         self.subscriptions: dict[tuple[str, ...], QueueSubscription] = {}
         self.watches = Watches(controller.node_id, shares)
         self.watch_sessions = WatchSessions(shares)
+        self.rosters = Rosters(ports, f"{controller.node_id}-{shares.ports.random.getrandbits(64):x}")
         self._controller = controller
         self._memory = shares.memory
         self._broker_epoch = broker_epoch
@@ -70,7 +72,7 @@ class QueueService:
         return client_id_of(self._controller.node_id, self._broker_epoch(), next(self._numbers))
 
     def new_member(self, context: RequestContext, group_id: str, topics: list[str]) -> ShareMember:
-        return ShareMember(self.ports.router, context, group_id, self.new_id(), 1, topics, lambda: None)
+        return ShareMember(self.ports.router, context, group_id, self.new_id(), 1, topics)
 
     def subscription(self, queue: AmqpQueueRecord, topics: list[str]) -> QueueSubscription:
         """Return this node's subscription of a queue. Add a consumer to it before the next pause."""
@@ -113,6 +115,7 @@ class QueueService:
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self.shares.on_image(delta)
         self.upkeep.on_image(delta)
+        self.rosters.on_image(delta, image)
         self.watches.on_image(delta)
         self.watch_sessions.on_image(delta)
         if delta.changed_brokers or delta.changed_topics or image.amqp_queues is not delta.before.amqp_queues:
@@ -146,6 +149,7 @@ class QueueService:
         for task in self._tasks:
             task.cancel()
         self.writer.stop()
+        self.rosters.stop()
         self.watches.stop()
         self.watch_sessions.stop()
         self.shares.stop()

@@ -29,12 +29,12 @@ from odradek.node.api.amqp.frames import (
 from odradek.node.api.amqp.link import CONSUMERS_MAX, ClientLink
 from odradek.node.api.amqp.topology_methods import REPLY_TO, TopologyMethods
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
-from odradek.node.queues.consuming.admission import QueueMembership
 from odradek.node.queues.consuming.consumer import AmqpConsumer, Credit, Delivery
 from odradek.node.queues.consuming.settlements import Verdict
 from odradek.node.queues.consuming.single_message import get_one
 from odradek.node.queues.consuming.subscription import ACCEPT, REJECT, REQUEUE, RETURN, QueueSubscription
 from odradek.node.queues.errors import QueueError
+from odradek.node.queues.members.admission import QueueMembership
 from odradek.node.queues.options import queue_options
 from odradek.node.requests.api import Operation
 from odradek.proto.amqp.tables import field_of, short
@@ -119,11 +119,14 @@ class Deliveries:
         except QueueError:
             await membership.leave()
             raise
+        except asyncio.CancelledError:
+            self._link.service.spawn(membership.leave())
+            raise
         own, shared = (Credit(), Credit()) if method.no_ack else (Credit(self._prefetch), self._shared)
         deliver, on_cancelled = partial(self._deliver, consuming), partial(self._on_cancelled, consuming)
         is_open = partial(self._takes_deliveries, membership)
         consuming.consumer = AmqpConsumer(own, shared, is_open, deliver, on_cancelled, self)
-        membership.stay(self.wake, on_cancelled)
+        membership.stay(partial(self._wake_one, consuming), on_cancelled)
         self._consumers[tag] = consuming
         self._link.consumer_count += 1
         consuming.subscription.add(consuming.consumer)
@@ -151,13 +154,17 @@ class Deliveries:
         return queue
 
     def _takes_deliveries(self, membership: QueueMembership) -> bool:
-        return membership.is_admitted and self._link.takes_deliveries() and not self._is_stopped
+        return membership.is_admitted() and self._link.takes_deliveries() and not self._is_stopped
 
     def wake(self) -> None:
         if self._writable is not None:
             self._writable.set()
         for one in self._consumers.values():
             one.consumer.wake(one.consumer)
+
+    def _wake_one(self, consuming: _Consuming) -> None:
+        if self._consumers.get(consuming.tag) is consuming:
+            consuming.consumer.wake(consuming.consumer)
 
     def check_permissions(self) -> None:
         for one in self._consumers.values():

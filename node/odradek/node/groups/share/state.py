@@ -55,7 +55,9 @@ class ShareStates(Machine):
     RECORD_TYPES = (ShareStateRecord, ShareStateTombstone)
     next_deadline_ms = None
 
-    def __init__(self) -> None:
+    def __init__(self, on_topics: Callable[[str], None] = lambda group_id: None) -> None:
+        self._on_topics = on_topics
+        """Called with a group that gets state in another topic, or loses some."""
         self.groups: dict[str, TopicStates] = {}
         self.ends: dict[str, dict[bytes, QueueEnd]] = {}
         """Where deleted queues ended, by group id and topic id. The next group of that name begins there."""
@@ -68,6 +70,7 @@ class ShareStates(Machine):
                 self._apply(record.group_id, update)
             return
         assert isinstance(record, ShareStateTombstone), record
+        self._on_topics(record.group_id)
         topics = self.groups.get(record.group_id, {})
         for topic_id in record.topic_ids or ():
             topics.pop(topic_id, None)
@@ -103,6 +106,8 @@ class ShareStates(Machine):
         else:
             return
         new.partition_count = first_count
+        if not partitions:
+            self._on_topics(group_id)
         self.groups.setdefault(group_id, {}).setdefault(update.topic_id, partitions)[update.partition] = new
 
     def snapshot(self) -> Iterator[bytes]:

@@ -37,6 +37,8 @@ from odradek.node.queues.consuming.settler import Pipelining, Settler
 from odradek.node.queues.consuming.trials import PATIENCE_S, Trials, spread
 from odradek.node.queues.consuming.watches import Watches
 from odradek.node.queues.leader.service import ShareService
+from odradek.node.queues.members.member import QueueMember
+from odradek.node.queues.members.roster import Rosters
 from odradek.node.queues.state.acknowledgements import Answer
 from odradek.node.queues.state.suspects import RETRIAL
 from odradek.node.requests.api import Operation, Resource
@@ -108,6 +110,7 @@ class StreamWorker:
         self,
         shares: ShareService,
         watches: Watches,
+        rosters: Rosters,
         controller: Controller,
         context: RequestContext,
         settings: WorkerSettings,
@@ -131,10 +134,9 @@ class StreamWorker:
             settings.member_id,
             settings.stream_number or 1,
             settings.topics,
-            lambda: None,
         )
-        self._member.wants_partitions = settings.credit > 0
-        self._heartbeats: asyncio.Task[None] | None = None
+        roster = rosters.of(settings.queue)
+        self._membership = QueueMember(roster, context, settings.queue, settings.member_id, settings.topics)
         self._terms = settings.terms_of(settings.topics)
         self._told_terms = self._terms
         self._seen_topics = set(settings.topics)
@@ -188,8 +190,8 @@ class StreamWorker:
             self._accepted_ids.append(held.first_id)
 
     def set_credit(self, credit: int) -> None:
-        self._member.wants_partitions = credit > 0
         self._credit = credit
+        self._subscribe()
         self._must_repeat_credit = True
         self._wake()
 
@@ -238,13 +240,15 @@ class StreamWorker:
             raise self._failure
         lost_ids = await self._resume() if self.settings.stream_number else None
         try:
-            await self._member.join(only_existing=self.settings.follows_topics)
+            await self._membership.join(only_existing=self.settings.follows_topics)
+            self._membership.stay(self._on_heartbeat, follows_topics=self.settings.follows_topics)
+            self._on_heartbeat()
             if self.settings.stream_number == 1:  # once it has its terms, a new worker says that it runs
                 await self._fetcher.open_sessions(await run_if_long(self._by_leader()))
         except ConsumeError as failure:
             self.fail(ConsumeError(failure.error, failure.message))
             raise
-        self._heartbeats = asyncio.create_task(self._stay())
+        self._told_terms = self._terms
         await self._outlet.send_terms(self._terms, lost_ids)
 
     async def _resume(self) -> list[int]:
@@ -260,16 +264,20 @@ class StreamWorker:
             self._held.remove(one)
         return [one.first_id for one in lost]
 
-    async def _stay(self) -> None:
-        try:
-            await self._member.stay(self._follow_queue)
-        except ConsumeError as failure:
-            self.fail(ConsumeError(failure.error, failure.message))  # a traceback would be a cycle
+    def _on_heartbeat(self) -> None:
+        if (failure := self._membership.failure) is not None:
+            self.fail(ConsumeError(failure.error, failure.message))
+            return
+        self._follow_queue()
+        self._subscribe()
+
+    def _subscribe(self) -> None:
+        self._membership.subscribe(self._member.topics, wants_partitions=self._credit > 0)
 
     def _follow_queue(self) -> None:
         """Subscribe to the queue's new topics, and note changed terms for the client."""
         if self.settings.follows_topics:
-            for topic_id in self._member.group_topic_ids:
+            for topic_id in self._membership.group_topic_ids:
                 self._follow_topic(topic_id)
         terms = self.settings.terms_of(self._member.topics)
         if terms != self._terms:
@@ -424,9 +432,7 @@ class StreamWorker:
 
     async def close(self, reason: str, *, leaves: bool) -> bool:
         """Release what the worker holds and leave the group, unless another stream takes over."""
-        if self._heartbeats is not None:
-            self._heartbeats.cancel()
-            self._heartbeats = None
+        self._membership.withdraw()
         if self._is_handing_over or self._member.is_replaced:
             return True
         if self._is_broken:
@@ -437,8 +443,12 @@ class StreamWorker:
             await self._abandon_after_grace()
         await self.settler.flush(_CLAIMS_S)
         await self._fetcher.close()
-        await self._member.leave()
+        await self._leave()
         return True
+
+    async def _leave(self) -> None:
+        if not self._member.is_replaced:
+            await self._membership.leave()
 
     async def _abandon_after_grace(self) -> None:
         """Release the messages of a worker that has not said which ones it has seen."""
@@ -449,7 +459,7 @@ class StreamWorker:
         self.settler.stop_claiming()
         until_s = after(self._grace_s())
         if self._is_broken and not self.is_login_over:
-            await self._member.leave()  # a member keeps partitions, and its queue from being deleted
+            await self._leave()  # a member keeps partitions, and its queue from being deleted
         await asyncio.sleep(until_s - after(0))
         delays = spread(self._held, self._terms.max_deliveries) if self._is_broken else ()
         self.settler.abandon(self._held.next_id, is_crash=self._is_broken, delays=delays)
@@ -464,6 +474,7 @@ class StreamWorker:
         return max(RESUME_GRACE_S, most_s)
 
     def clear(self) -> Steps[None]:
+        self._membership.withdraw()
         self.settler.cancel()
         self._fetcher.cancel()
         if self._trial_check is not None:

@@ -190,7 +190,7 @@ async def test_a_stream_outlasts_failed_fetches_and_heartbeats(node):
     node.errors["ShareFetch"] = [E.NOT_LEADER_OR_FOLLOWER, ConnectionError(), PeerNotReachedError()]
     worker = await queue.worker()
     await worker.message(1)
-    node.errors["ShareGroupHeartbeat"] = [E.NOT_COORDINATOR] * 1000
+    node.errors["ShareRoster"] = [E.NOT_COORDINATOR] * 1000
     await asyncio.sleep(50)
     assert not (await queue.ask("describe")).queue.workers
     node.errors.clear()

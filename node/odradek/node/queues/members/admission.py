@@ -1,0 +1,179 @@
+"""Begins and ends the membership of an AMQP consumer.
+
+A consumer is a member of its queue's share group, although its node holds the locks. So `odradek queue` shows it as a
+worker, and any node can count a queue's consumers. The group's coordinator refuses a consumer that would run beside
+an exclusive one (`groups/share/protocol`). A consumer gets no messages while the coordinator may have timed it out.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import cast
+
+from odradek.node.config.group_configs import CoordinatorSettings
+from odradek.node.gateway.consume.subscription import ConsumeError
+from odradek.node.metadata.amqp_clients import EXCLUSIVE, is_gone, rivals_of
+from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+from odradek.node.metadata.image import ResourceType
+from odradek.node.queues.catalog.catalog import QueueCatalog
+from odradek.node.queues.consuming.subscription import QueueSubscription
+from odradek.node.queues.errors import ErrorKind, QueueError, named, not_found, refused, unavailable
+from odradek.node.queues.members.member import QueueMember
+from odradek.node.queues.members.roster import RETRY_PAUSE_S, Leave
+from odradek.node.queues.options import queue_options
+from odradek.node.queues.service import QueueService
+from odradek.node.requests.context import RequestContext
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import AmqpChange
+
+
+class QueueMembership:
+    """The time from a `basic.consume` to its end. Call `join`, then `stay`, and `leave` also after an error."""
+
+    __slots__ = (
+        "_is_held_back",
+        "_member",
+        "_service",
+        "_session_s",
+        "_topic_id",
+        "_was_admitted",
+        "queue",
+        "topics",
+    )
+
+    def __init__(
+        self,
+        service: QueueService,
+        context: RequestContext,
+        queue: AmqpQueueRecord,
+        topics: list[str],
+        *,
+        is_exclusive: bool,
+    ) -> None:
+        self.queue = queue
+        self.topics = topics
+        self._service = service
+        self._topic_id = service.catalog.topic_id(queue)
+        self._session_s = self._configured_session_s()
+        self._was_admitted = False
+        self._is_held_back = False
+        """Whether `is_admitted` has said no since the consumer was last woken."""
+        member_id = service.new_id() + (EXCLUSIVE if is_exclusive else "")
+        roster = service.rosters.of(queue.group)
+        check_join = (
+            None if roster.is_in_use else partial(_look_for_rivals, service.catalog, queue, member_id)
+        )
+        # In the node's name, or a consumer that has lost its permission could not leave.
+        as_node = replace(context, is_node=True)
+        self._member = QueueMember(roster, as_node, queue.group, member_id, topics, check_join)
+
+    # -- the beginning
+
+    async def join(self) -> QueueSubscription:
+        """Return the subscription to which to add the consumer at once. Raises QueueError."""
+        queue = self.queue
+        catalog = self._service.catalog
+        await self._join_group()
+        self._was_admitted = True
+        if queue.is_auto_delete or queue_options(queue.arguments).expires_ms:
+            # Its leader may have looked before the join, and be deleting it.
+            await catalog.count(queue, is_use=True)
+        if queue.is_auto_delete and not queue.was_consumed:
+            await catalog.change(AmqpChange.MARK_CONSUMED, queue)
+        if not self._queue_exists():
+            raise not_found(queue)
+        if self._member.failure is not None:
+            raise self._error_of(self._member.failure)
+        return self._service.subscription(queue, self.topics)
+
+    async def _join_group(self) -> None:
+        what = named(self.queue)
+        try:
+            await self._member.join(only_existing=bool(self.queue.target_group))
+        except ConsumeError as failure:
+            raise self._error_of(failure) from None
+        if self._member.is_group_full:
+            count = len(await self._service.catalog.consumers(self.queue))
+            limit = "group.share.max.size, or else group.share.max.share.sessions"
+            raise refused(f"{what} has {count} consumers, which is the limit of {limit}")
+        if is_gone(self._service.ports.image(), self._member.member_id):
+            raise unavailable(f"{what} has lost the new consumer in a change of the cluster")
+
+    def _error_of(self, failure: ConsumeError) -> QueueError:
+        if failure.error is ErrorCode.UNRELEASED_INSTANCE_ID:
+            return QueueError(ErrorKind.IN_USE, f"{named(self.queue)} in exclusive use")
+        if failure.error.retriable:
+            return unavailable(str(failure))
+        return QueueError(ErrorKind.NOT_FOUND, str(failure))
+
+    # -- while the consumer runs
+
+    def stay(self, on_admitted: Callable[[], None], on_refused: Callable[[], None]) -> None:
+        """Call `on_admitted` when a consumer that was held back may go on, or `on_refused` if it must end."""
+        self._member.stay(partial(self._on_heartbeat, on_admitted, on_refused))
+
+    def is_admitted(self) -> bool:
+        """Whether the consumer may get messages now. If not, a rival may run, and the member asks the coordinator."""
+        if self._member.is_in_session(self._session_s):
+            return True
+        self._is_held_back = True
+        self._member.heartbeat_within(RETRY_PAUSE_S)
+        return False
+
+    def _on_heartbeat(self, on_admitted: Callable[[], None], on_refused: Callable[[], None]) -> None:
+        self._session_s = self._configured_session_s()
+        if self._member.failure is not None or self._member.is_group_full:
+            on_refused()
+        elif self._is_held_back and self.is_admitted():
+            self._is_held_back = False
+            on_admitted()
+
+    def _configured_session_s(self) -> float:
+        ports = self._service.ports
+        own = ports.image().config(ResourceType.GROUP, self.queue.group)
+        timeout_ms = CoordinatorSettings(ports.config(), {}).of_group(own, "share.session.timeout.ms")
+        return cast(int, timeout_ms) / 1000
+
+    # -- the end
+
+    async def leave(self, *, is_sent_away: bool = False) -> None:
+        """Leave the group. It never raises.
+
+        An auto-delete queue goes with its last consumer, but waits a while for one that its node has sent away."""
+        self._member.withdraw()
+        catalog = self._service.catalog
+        if self._was_admitted and queue_options(self.queue.arguments).expires_ms and self._queue_exists():
+            with suppress(QueueError):  # the queue then expires that much earlier
+                await catalog.count(self.queue, is_use=True)
+        unfinished = await self._member.leave()
+        if not (self._was_admitted and self.queue.is_auto_delete):
+            return
+        if unfinished or not await catalog.report_leave(self.queue, self._topic_id, is_sent_away):
+            self._service.spawn(self._report_leave_later(unfinished, is_sent_away))
+
+    async def _report_leave_later(self, unfinished: Leave | None, is_sent_away: bool) -> None:
+        """Have the queue's leader look for consumers once this one has left, or the queue would stay."""
+        if unfinished is not None:
+            await unfinished.done.wait()
+        is_reported = False
+        while not is_reported:
+            await asyncio.sleep(RETRY_PAUSE_S)
+            is_reported = await self._service.catalog.report_leave(self.queue, self._topic_id, is_sent_away)
+
+    def _queue_exists(self) -> bool:
+        return self._service.catalog.exists(self.queue, self._topic_id)
+
+
+async def _look_for_rivals(catalog: QueueCatalog, queue: AmqpQueueRecord, member_id: str) -> ErrorCode:
+    """Refuse a member that has joined beside a rival, as a coordinator of 0.4.0 admits everyone.
+
+    Each joins before it looks, so at least one of two sees the other."""
+    try:
+        members = await catalog.consumers(queue)
+    except QueueError:
+        return ErrorCode.COORDINATOR_NOT_AVAILABLE
+    return ErrorCode.UNRELEASED_INSTANCE_ID if rivals_of(member_id, members) else ErrorCode.NONE
