@@ -41,6 +41,7 @@ from odradek.node.groups.ports import GroupPorts
 from odradek.node.groups.shard import GroupShard, member_ids
 from odradek.node.groups.share.state import ShareStates
 from odradek.node.history.recorder import HistoryRecorder
+from odradek.node.log_dirs.cleaner import LogCleaner
 from odradek.node.log_dirs.identity import random_uuid
 from odradek.node.log_dirs.moves import LogDirsService
 from odradek.node.metadata.delta import MetadataDelta
@@ -293,6 +294,14 @@ class Node:
             config.max_incremental_fetch_session_cache_slots,
             self.memory.limit_bytes // 2,
             lambda: ports.random.randrange(1, 2**31),
+            new_timer,
+        )
+        self.cleaner = LogCleaner(
+            log_dirs,
+            self.replicas,
+            lambda: self.node_config,
+            self.data_format.require,
+            ports.wall_ms,
             new_timer,
         )
         self.log_moves = LogDirsService(

@@ -23,7 +23,6 @@ from odradek.node.api.kafka.table import TABLE
 from odradek.node.config import ConfigError, ListenerConfig, NodeConfig
 from odradek.node.config.listeners import cannot_listen
 from odradek.node.controller.features import DATA_VERSION, JOURNAL_LEVEL
-from odradek.node.log_dirs.cleaner import LogCleaner
 from odradek.node.log_dirs.identity import (
     META_PROPERTIES,
     NodeIdentity,
@@ -144,14 +143,7 @@ class Server:
         )
         self._node.retire = self._retire
         self._log_dirs.find = self._node.replicas.find_log
-        self._cleaner = LogCleaner(
-            self._log_dirs,
-            self._node.replicas,
-            lambda: self._node.node_config,
-            self._node.data_format.require,
-            self._ports.wall_ms,
-            self._new_timer,
-        )
+        self._cleaner = self._node.cleaner
         self._dynamic_quorum: DynamicQuorum | None = None
         self._controller_listeners: ControllerListeners | None = None
         self._limited_by = config
