@@ -206,6 +206,8 @@ class LogConfig:
     unclean_leader_election_enable: bool = False
     awaits_arrival_format: bool = False
     """No topic config: the log would store arrivals, but a node may run a release that does not read them."""
+    is_trimmed_by_queue: bool = False
+    """No topic config: the log belongs to one queue, which deletes a message soon after it is finished."""
     clock_ahead_ms: int = 0
     """No topic config: how far a test has advanced the node's clock. A batch of the real time gets the node's."""
 

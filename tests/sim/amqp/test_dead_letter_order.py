@@ -16,7 +16,7 @@ from tests.sim.amqp.letters import (
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
-from odradek.node.queues.management import actions as management
+from odradek.node.queues.management import counting
 
 
 @pytest.fixture
@@ -123,7 +123,7 @@ def test_a_steady_stream_expires_in_order_beside_a_slow_consumer(stage, seed):
 
 
 def test_messages_that_a_fetch_has_taken_ahead_expire_before_later_ones(stage, monkeypatch):
-    monkeypatch.setattr(management, "sweep_open", lambda *_: iter(()))  # as if the fetch came just after it
+    monkeypatch.setattr(counting, "sweep_open", lambda *_: iter(()))  # as if the fetch came just after it
     client = StagedClient(stage)
     inbox = Inbox(stage, "dead")
     client.declare("wait", letters_to("dead") | {"x-message-ttl": 500})

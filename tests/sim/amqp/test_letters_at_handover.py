@@ -8,7 +8,7 @@ from tests.sim.amqp.staged import StagedClient, hanging_disk, listening
 from tests.sim.health.checks import CheckedStage
 from tests.sim.settings.stage import Stage
 
-from odradek.node.queues.letters import dead_letters
+from odradek.node.queues.letters import topic_letters
 from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.proto import queue_headers
 
@@ -55,7 +55,7 @@ def test_the_restart_of_a_single_node(monkeypatch, count):
 
 
 def test_the_dead_letter_topic_of_a_native_queue(monkeypatch):
-    stored = slow_answers(monkeypatch, dead_letters, "publish")
+    stored = slow_answers(monkeypatch, topic_letters, "publish")
     with CheckedStage() as stage:
         stage.admin("create_queue", "jobs", partition_count=1, start="earliest")
         stage.write("jobs", b"task", headers=[(queue_headers.TTL_MS, b"100")])

@@ -31,7 +31,6 @@ from odradek.node.metadata.image import (
     ResourceType,
 )
 from odradek.node.metadata.topic_names import AMQP_SEGMENT_BYTES
-from odradek.proto.amqp.names import PREFIXES as AMQP_PREFIXES
 from odradek.proto.kafka.config_types import ConfigDefinition, split_list
 from odradek.storage.log_config import LogConfig, topic_definitions
 
@@ -100,9 +99,8 @@ class EffectiveConfigs:
         overrides = image.configs.get((ResourceType.TOPIC, topic))
         if overrides is None:
             return node.topic_defaults
-        # The node gives an AMQP queue its `segment.bytes`, so that value is not the user's choice.
-        is_preset = overrides.get("segment.bytes") == AMQP_SEGMENT_BYTES and bool(image.amqp_queue_of(topic))
-        key = is_preset, tuple(sorted(overrides.items()))
+        is_of_queue = image.amqp_queue_of(topic) is not None
+        key = is_of_queue, tuple(sorted(overrides.items()))
         config = self._current.log_configs.get(key)
         if config is None:
             try:
@@ -116,8 +114,8 @@ class EffectiveConfigs:
                     error,
                 )
                 config = node.topic_defaults
-            if is_preset:
-                config = replace(config, segment_bytes=None)
+            if is_of_queue:
+                config = _of_queue(config, overrides)
             if len(self._current.log_configs) >= _CACHED_MAX:
                 self._current.log_configs.clear()
             self._current.log_configs[key] = config
@@ -129,8 +127,9 @@ class EffectiveConfigs:
 
     def topic_rules(self, image: MetadataImage, topic: str) -> TopicRules:
         config = self.log_config(image, topic)
-        is_amqp = topic.startswith(AMQP_PREFIXES)
-        return TopicRules(config.min_insync_replicas, config.unclean_leader_election_enable, is_amqp)
+        return TopicRules(
+            config.min_insync_replicas, config.unclean_leader_election_enable, config.is_trimmed_by_queue
+        )
 
     def check_topic_configs(self, overrides: Mapping[str, str], image: MetadataImage) -> str | None:
         try:
@@ -216,6 +215,14 @@ class EffectiveConfigs:
             self._static.with_dynamic(configs, own)
         elif name == str(self._static.node_id):
             self._static.with_dynamic(everyone, configs)
+
+
+def _of_queue(config: LogConfig, overrides: Mapping[str, str]) -> LogConfig:
+    """Return the config of a topic that the node has made for one queue."""
+    is_preset = overrides.get("segment.bytes") == AMQP_SEGMENT_BYTES  # and so not the user's choice
+    return replace(
+        config, is_trimmed_by_queue=True, segment_bytes=None if is_preset else config.segment_bytes
+    )
 
 
 def _check_data_format(image: MetadataImage, names: Iterable[str]) -> None:

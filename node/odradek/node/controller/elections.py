@@ -64,11 +64,11 @@ class TopicRules(NamedTuple):
 
     min_insync_replicas: int = 1
     unclean: bool = False
-    is_amqp: bool = False
+    is_trimmed_by_queue: bool = False
 
     def needs_full_followers(self, partition: PartitionImage, writers: Ids) -> bool:
         """Whether a queue could take no dead letter without its followers on full disks, which only a letter frees."""
-        return self.is_amqp and len(writers) < partition.needed_in_sync(self.min_insync_replicas)
+        return self.is_trimmed_by_queue and len(writers) < partition.needed_in_sync(self.min_insync_replicas)
 
 
 RulesOf = Callable[[str], TopicRules]

@@ -13,10 +13,9 @@ from typing import Final
 from odradek.node.coordinator.runtime import Shard
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.offsets_view.readers import READ_BYTES_MAX, ViewOffset, ViewRead, ViewWaiters
+from odradek.node.requests import one_partition
 from odradek.node.requests.router import Router, after
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.fetch import FetchRequest
-from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
 
 _WAIT_MS: Final = 500
 _TIMEOUT_S: Final = 5.0
@@ -54,11 +53,7 @@ class RemoteView:
         return read
 
     async def _fetch(self, offset: int, wait_ms: int) -> None:
-        asked = FetchRequest.FetchPartition(
-            partition=self._shard.index, fetch_offset=offset, partition_max_bytes=READ_BYTES_MAX
-        )
-        topics = [FetchRequest.FetchTopic(topic=CONSUMER_OFFSETS, partitions=[asked])]
-        request = FetchRequest(max_wait_ms=wait_ms, min_bytes=1, topics=topics)
+        request = one_partition.fetch(CONSUMER_OFFSETS, self._shard.index, offset, READ_BYTES_MAX, wait_ms)
         read = ViewRead(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         try:
             if (leader := self._shard.leader_id) is not None:
@@ -78,12 +73,8 @@ class RemoteView:
             kept[1].cancel()
 
     async def look_up(self, timestamp: int) -> ViewOffset:
-        asked = ListOffsetsRequest.ListOffsetsPartition(
-            partition_index=self._shard.index, timestamp=timestamp
-        )
-        topics = [ListOffsetsRequest.ListOffsetsTopic(name=CONSUMER_OFFSETS, partitions=[asked])]
         if (leader := self._shard.leader_id) is not None:
-            request = ListOffsetsRequest(replica_id=-1, topics=topics)
+            request = one_partition.list_offset(CONSUMER_OFFSETS, self._shard.index, timestamp)
             response = await self._router.send(
                 self._router.own, request, after(_LOOK_UP_TIMEOUT_S), to=leader
             )

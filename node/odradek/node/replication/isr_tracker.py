@@ -15,7 +15,6 @@ from odradek.node.partition.replicas import Replicas
 from odradek.node.replication.isr_publisher import IsrPublisher
 from odradek.node.runtime.deadlines import Deadlines
 from odradek.node.runtime.running_timer import RunningTimer
-from odradek.proto.amqp.names import PREFIXES as AMQP_PREFIXES
 
 log = logging.getLogger(__name__)
 
@@ -169,7 +168,7 @@ class IsrTracker:
         may_join = (
             self._can_write(replica, follower.broker_id)
             or not self._can_write(replica, replica.node_id)
-            or (not replica.has_enough_replicas and partition.topic.startswith(AMQP_PREFIXES))
+            or (not replica.has_enough_replicas and partition.log.config.is_trimmed_by_queue)
         )
         return may_join and follower.broker_epoch in (-1, broker.epoch)
 

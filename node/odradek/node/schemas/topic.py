@@ -20,15 +20,13 @@ from odradek.node.controller.features import SCHEMAS_LEVEL
 from odradek.node.controller.operations import ControllerError
 from odradek.node.gateway.call import CallError, CallPorts, check
 from odradek.node.metadata.topic_names import SCHEMAS_CONFIGS
+from odradek.node.requests import one_partition
 from odradek.node.requests.context import REGISTRY_CLIENT_ID
 from odradek.node.requests.router import after
 from odradek.node.schemas.errors import RegistryCode as Code
 from odradek.node.schemas.errors import RegistryError
 from odradek.node.schemas.state import FORMAT, Change, RegistryState
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.fetch import FetchRequest
-from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
-from odradek.proto.kafka.messages.produce import ProduceRequest
 from odradek.proto.kafka.messages.topics import CreateTopicsRequest
 from odradek.proto.kafka.record_batch import build_batch, iter_headers, iter_records
 from odradek.proto.kafka.records import Record
@@ -107,9 +105,7 @@ class SchemaTopic:
             )
             raise RegistryError(Code.STORE_FAILED, f"The topic {topic.name} {why}")
         # Unlike Fetch, ListOffsets waits until a new leader knows the high watermark.
-        asked = ListOffsetsRequest(replica_id=-1)
-        latest = asked.ListOffsetsPartition(partition_index=0, timestamp=-1)
-        asked.topics = [asked.ListOffsetsTopic(name=topic.name, partitions=[latest])]
+        asked = one_partition.list_offset(topic.name, 0, one_partition.LATEST)
         end = (await self._send(asked)).topics[0].partitions[0]
         check(end.error_code)
         async with self._reading:
@@ -123,10 +119,7 @@ class SchemaTopic:
         return self.state
 
     async def _fetch(self) -> Buffer:
-        asked = FetchRequest(replica_id=-1, max_wait_ms=500, min_bytes=1, max_bytes=_FETCH_BYTES)
-        part = asked.FetchPartition(partition=0, fetch_offset=self._offset, partition_max_bytes=_FETCH_BYTES)
-        asked.topics = [asked.FetchTopic(topic=SCHEMAS_TOPIC, partitions=[part])]
-        response = await self._send(asked)
+        response = await self._send(one_partition.fetch(SCHEMAS_TOPIC, 0, self._offset, _FETCH_BYTES))
         check(response.error_code or response.responses[0].partitions[0].error_code)
         return response.responses[0].partitions[0].records or b""
 
@@ -138,10 +131,8 @@ class SchemaTopic:
             yield
 
     async def _append(self, value: bytes) -> None:
-        asked = ProduceRequest(acks=-1, timeout_ms=_ATTEMPT_MS)
         batch = build_batch([Record(0, self._ports.wall_ms(), None, value)])
-        data = asked.PartitionProduceData(index=0, records=batch)
-        asked.topic_data = [asked.TopicProduceData(name=SCHEMAS_TOPIC, partition_data=[data])]
+        asked = one_partition.produce(SCHEMAS_TOPIC, 0, batch, _ATTEMPT_MS)
         answer = (await self._send(asked)).responses[0].partition_responses[0]
         check(answer.error_code, answer.error_message)
 

@@ -9,7 +9,7 @@ A round reads a stuck message again only if the attempt could end differently.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Final
 
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
@@ -20,7 +20,6 @@ from odradek.node.queues.letters.letter_sending import LetterSending
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.open_records import ARCHIVING
 from odradek.node.queues.state.queue import ShareQueue
-from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.queue.run import ranges_of
 
@@ -35,35 +34,30 @@ _Dead = tuple[int, str]
 
 
 class ExchangeLetters:
-    """Finishes the archiving records of one AMQP queue. `stored` is `SharePartition.stored`."""
+    """The `LetterDestination` of a queue with a `letter_exchange`."""
 
-    def __init__(
-        self,
-        ports: SharePorts,
-        partition: LocalPartition,
-        stored: Callable[[], Deferred[ErrorCode]],
-        sending: LetterSending,
-    ) -> None:
+    lets_letters_pass = True
+
+    def __init__(self, ports: SharePorts, partition: LocalPartition, sending: LetterSending) -> None:
         self.stuck: dict[int, LetterState] = {}
         """By offset. Until the next round, it may have records that were purged."""
         self.rest_s = 0.0
-        """How long the next round should wait, for the work that the last one has done in vain."""
         self._ports = ports
         self._partition = partition
-        self._stored = stored
         self._sending = sending
         self._writes: dict[asyncio.Task[None], dict[str, str]] = {}
         self._tried_at: int | None = None
         """The `applied_index` of the last round's metadata, if that round has come to its end."""
 
     def reset(self) -> None:
-        """Forget the stuck letters, and stop waiting for their writes."""
         self.stuck.clear()
         for write in self._writes:
             write.cancel()
 
-    async def write(self, queue: ShareQueue, amqp: AmqpQueueRecord) -> None:
+    async def write(self, queue: ShareQueue) -> None:
         """Run one round, for the records that are dead now. Raises ShareError if any is left."""
+        amqp = queue.settings.letter_exchange
+        assert amqp is not None
         unanswered = {key: why for queues in self._writes.values() for key, why in queues.items()}
         this_round = LetterRound(self._ports.image(), unanswered, self._writes)
         is_unchanged = this_round.image.applied_index == self._tried_at
@@ -103,9 +97,7 @@ class ExchangeLetters:
         this_round: LetterRound,
     ) -> None:
         while due:
-            # Or a new leader could deliver a record that has a letter.
-            if error := await self._stored().wait():
-                raise ShareError(error, f"the group's coordinator answers {error.name}")
+            await self._sending.deaths_stored()
             states, dead = await self._read(queue, reader, due)
             await self._sending.run(self._send(queue, amqp, states, dead, this_round))
             due = due[len(states) :]
@@ -129,7 +121,8 @@ class ExchangeLetters:
         dead = []
         room = _BYTES_AT_ONCE_MAX
         for offset, reason in due:
-            state = states[offset] = LetterState(reason)
+            state = LetterState(reason)
+            states[offset] = state
             if (earlier := self.stuck.get(offset)) is not None:
                 state.written_to = earlier.written_to
             if offset < self._partition.replica.offsets.log_start or not is_dead(queue, offset):

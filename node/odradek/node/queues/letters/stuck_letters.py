@@ -11,8 +11,8 @@ from itertools import islice
 from odradek.common.slices import Steps
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.ports import LetterState
-from odradek.node.queues.letters.dead_letters import PREFIX
 from odradek.node.queues.letters.exchange_letters import is_dead
+from odradek.node.queues.letters.topic_letters import PREFIX
 from odradek.node.queues.state.open_records import Span
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.proto.kafka.messages.between_nodes import ManageSharePartitionResponse
@@ -65,4 +65,4 @@ def remove_stuck(share: SharePartition, queue: ShareQueue, offset: int, *, redri
 
 
 def _stuck_of(share: SharePartition, queue: ShareQueue) -> dict[int, LetterState]:
-    return share.dead_letters.to_exchange.stuck if share.queue is queue else {}
+    return share.dead_letters.stuck if share.queue is queue else {}

@@ -63,12 +63,14 @@ async def end_delays(share: SharePartition, offsets: Iterable[int]) -> list[int]
     """Make untaken records ready now, and store that. Raises ShareError and DiskError.
 
     Returns the offsets that are not delayed any more. For the others the queue has no room yet."""
-    ended = None
-    if not (error := await share.stored().wait()) and (queue := share.queue) is not None:
-        steps = _open_untaken(share, queue, offsets)
-        ended = await slices.run(slices.as_long_as(lambda: share.queue is queue, steps))
-        share.serve_soon()
-        error = await share.stored().wait()
+    error = await share.stored().wait()
+    queue = share.queue
+    if error or queue is None:
+        raise ShareError(error or ErrorCode.NOT_LEADER_OR_FOLLOWER)
+    steps = _open_untaken(share, queue, offsets)
+    ended = await slices.run(slices.as_long_as(lambda: share.queue is queue, steps))
+    share.serve_soon()
+    error = await share.stored().wait()
     if error or ended is None or share.queue is not queue:
         raise ShareError(error or ErrorCode.NOT_LEADER_OR_FOLLOWER)
     return ended

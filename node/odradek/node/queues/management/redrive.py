@@ -12,15 +12,16 @@ import asyncio
 from bisect import bisect_left, insort
 from collections.abc import AsyncIterator
 from copy import copy
-from typing import Final
+from typing import Final, NamedTuple
 
 from odradek.common import slices
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.reader import decode_batches
-from odradek.node.queues.letters.dead_letters import PREFIX, publish
+from odradek.node.queues.letters.topic_letters import PREFIX, publish
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.progress import REMOVED_MAX, DeadLetterPlace
 from odradek.node.queues.state.queue import ShareQueue
+from odradek.node.requests import one_partition
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.proto.kafka.compression import ZSTD
 from odradek.proto.kafka.errors import ErrorCode
@@ -28,8 +29,6 @@ from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
     ManageSharePartitionResponse,
 )
-from odradek.proto.kafka.messages.fetch import FetchRequest
-from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
 from odradek.proto.kafka.record_batch import CODEC_MASK, Entry, Record, iter_headers
 from odradek.proto.queue_headers import DEFAULT_LANE
 
@@ -40,19 +39,26 @@ _REDRIVE_MS: Final = 10_000
 _LETTERS_AT_ONCE: Final = 500
 """Also the most copies that the death of a leader can double."""
 _FETCH_BYTES: Final = 256 * 1024
-_EARLIEST: Final = -2
+_OFFSET_DIGITS_MAX: Final = 18
 _REFUSALS: Final = (ErrorCode.INVALID_RECORD, ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
+
+
+class OwnLetter(NamedTuple):
+    """A dead letter of this share partition."""
+
+    died_at: int
+    """The offset of its record."""
+    letter: Record
 
 
 async def drop_deleted_letters(share: SharePartition, queue: ShareQueue) -> None:
     """Count the letters that their topic no longer has as lost. If others write there too, that may come late."""
     ports = share.ports
     for place in list(queue.progress.letters):
-        topic, start = ports.image().topics_by_id.get(place.topic_id), place.end
+        topic = ports.image().topics_by_id.get(place.topic_id)
+        start = place.end
         if topic is not None:
-            request = ListOffsetsRequest(replica_id=-1)
-            asked = request.ListOffsetsPartition(partition_index=place.partition, timestamp=_EARLIEST)
-            request.topics = [request.ListOffsetsTopic(name=topic.name, partitions=[asked])]
+            request = one_partition.list_offset(topic.name, place.partition, one_partition.EARLIEST)
             try:
                 response = await ports.router.attempt(ports.router.own, request, after(_GLANCE_S))
             except NoAnswerError:
@@ -65,45 +71,63 @@ def _advance(
     share: SharePartition, queue: ShareQueue, place: DeadLetterPlace, first: int, count: int
 ) -> None:
     """Note that `count` letters below `first` have left a place. Those that the rest of it cannot hold are lost."""
-    if first > place.first:
-        left, place.removed = place.count - count, place.removed[bisect_left(place.removed, first) :]
-        place.first, place.count = first, max(min(left, place.end - first - len(place.removed)), 0)
-        if (lost := left - place.count) > 0:
-            queue.progress.lost_open += lost
-            share.report_loss(lost, "dead letters")
-        queue.progress.letters = [one for one in queue.progress.letters if one.first < one.end]
-        queue.has_progressed = True
+    if first <= place.first:
+        return
+    left = place.count - count
+    place.first = first
+    place.removed = place.removed[bisect_left(place.removed, first) :]
+    room = place.end - first - len(place.removed)
+    place.count = max(min(left, room), 0)
+    if left > place.count:
+        queue.progress.lost_open += left - place.count
+        share.report_loss(left - place.count, "dead letters")
+    queue.progress.letters = [one for one in queue.progress.letters if one.first < one.end]
+    queue.has_progressed = True
 
 
 async def read_letters(
     share: SharePartition, place: DeadLetterPlace, end: int
-) -> AsyncIterator[tuple[list[tuple[int, Record]], int]]:
-    """Yield the partition's letters in a place below `end`, each after its record's offset, and how far they reach."""
-    ports, offset, series = share.ports, place.first, b"%d" % place.series
+) -> AsyncIterator[tuple[list[OwnLetter], int]]:
+    """Yield the partition's letters in a place below `end`, some at a time, and the offset that they reach."""
+    offset = place.first
     removed = set(place.removed)
-    while offset < end and (topic := ports.image().topics_by_id.get(place.topic_id)) is not None:
-        request = FetchRequest(replica_id=-1, max_wait_ms=500, min_bytes=1, max_bytes=_FETCH_BYTES)
-        asked = request.FetchPartition(
-            partition=place.partition, fetch_offset=offset, partition_max_bytes=_FETCH_BYTES
-        )
-        request.topics = [request.FetchTopic(topic=topic.name, partitions=[asked])]
-        response = await ports.router.send(ports.router.own, request, after(_TIMEOUT_S))
-        answer = response.responses[0].partitions[0]
-        batches = list(iter_headers(answer.records or b""))
-        if answer.error_code or not batches:
-            error = ErrorCode(answer.error_code or ErrorCode.OFFSET_NOT_AVAILABLE)
-            raise ShareError(error, f"{topic.name}-{place.partition} answers {error.name} at offset {offset}")
-        # A compressed letter can be a thousand times its size, so one is decoded at a time.
-        at, last = next((one for one in batches if one[1].attributes & CODEC_MASK == ZSTD), batches[-1])
+    while offset < end:
+        topic = share.ports.image().topics_by_id.get(place.topic_id)
+        if topic is None:
+            return
+        records, reached = await _fetch(share, topic.name, place.partition, offset)
         letters = []
-        for letter in await slices.run(decode_batches(answer.records[: at + last.size])):
-            facts = dict(letter.headers)
-            number = facts.get(f"{PREFIX}offset") or b""
-            is_own = offset <= letter.offset < end and facts.get(f"{PREFIX}series") == series
-            if is_own and letter.offset not in removed and number.isdigit() and len(number) < 19:
-                letters.append((int(number), letter))
-        offset = min(last.last_offset + 1, end)
+        for letter in records:
+            died_at = _death_offset(letter, place.series)
+            if died_at is not None and offset <= letter.offset < end and letter.offset not in removed:
+                letters.append(OwnLetter(died_at, letter))
+        offset = min(reached, end)
         yield letters, offset
+
+
+async def _fetch(share: SharePartition, topic: str, index: int, offset: int) -> tuple[list[Record], int]:
+    """Return the records of some batches from `offset` on, and the offset after them. Raises ShareError."""
+    router = share.ports.router
+    request = one_partition.fetch(topic, index, offset, _FETCH_BYTES)
+    response = await router.send(router.own, request, after(_TIMEOUT_S))
+    answer = response.responses[0].partitions[0]
+    batches = list(iter_headers(answer.records or b""))
+    if answer.error_code or not batches:
+        error = ErrorCode(answer.error_code or ErrorCode.OFFSET_NOT_AVAILABLE)
+        raise ShareError(error, f"{topic}-{index} answers {error.name} at offset {offset}")
+    # A compressed letter can be a thousand times its size, so one is decoded at a time.
+    compressed = ((at, header) for at, header in batches if header.attributes & CODEC_MASK == ZSTD)
+    at, last = next(compressed, batches[-1])
+    records = await slices.run(decode_batches(answer.records[: at + last.size]))
+    return records, last.last_offset + 1
+
+
+def _death_offset(letter: Record, series: int) -> int | None:
+    """Return the offset of a letter's record, or None if it is no letter of this series."""
+    facts = dict(letter.headers)
+    digits = facts.get(f"{PREFIX}offset") or b""
+    is_own = facts.get(f"{PREFIX}series") == b"%d" % series
+    return int(digits) if is_own and digits.isdigit() and len(digits) <= _OFFSET_DIGITS_MAX else None
 
 
 class Redrive:
@@ -112,20 +136,25 @@ class Redrive:
     def __init__(
         self, share: SharePartition, queue: ShareQueue, request: ManageSharePartitionRequest
     ) -> None:
-        self._share, self._queue, self._request = share, queue, request
+        self._share = share
+        self._queue = queue
+        self._request = request
         self._response = ManageSharePartitionResponse()
         self._deadline = after((request.time_ms or _REDRIVE_MS) / 1000)
         self._stays: DeadLetterPlace | None = None
+        """The place of the last letter, if that stays dead."""
 
     async def run(self) -> ManageSharePartitionResponse:
         """Return how many letters were sent back, stay dead, and were not reached. Raises ShareError."""
-        response, known = self._response, self._queue.progress.letters
+        response = self._response
+        known = self._queue.progress.letters
         # Records may die again meanwhile, and their new letters are left for the next redrive.
         places = [(one, one.end) for one in known if self._request.copies or not one.is_passed]
         response.remaining = sum(place.count for place, _ in places)
         response.gone = sum(place.count for place in known) - response.remaining
         for place, end in places:
-            self._stays, holes = None, place.removed
+            self._stays = None
+            holes = place.removed
             async for letters, reached in read_letters(self._share, place, end):
                 while letters:
                     if not (most := self._room()):
@@ -144,15 +173,20 @@ class Redrive:
 
     def _room(self) -> int:
         """Return how many letters the next step may take."""
-        queue, limit, changed = self._queue, self._request.limit, self._response.changed
+        queue = self._queue
+        limit = self._request.limit
         is_full = len(queue.open.spans) + len(queue.progress.letters) >= queue.settings.max_open
         if is_full or self._share.queue is not queue or after(0) > self._deadline:
             return 0
-        return min(limit - changed, _LETTERS_AT_ONCE) if limit > 0 else _LETTERS_AT_ONCE
+        return min(limit - self._response.changed, _LETTERS_AT_ONCE) if limit > 0 else _LETTERS_AT_ONCE
 
-    async def _step(self, place: DeadLetterPlace, letters: list[tuple[int, Record]], holes: list[int]) -> int:
+    async def _step(self, place: DeadLetterPlace, letters: list[OwnLetter], holes: list[int]) -> int:
         """Redrive the first letters of a place, and store that. Returns how many of them have left the place."""
-        share, queue, response, count, copied = self._share, self._queue, self._response, 0, 0
+        share = self._share
+        queue = self._queue
+        response = self._response
+        count = 0
+        copied = 0  # how many of the next letters are published again already
         for offset, letter in letters:
             if _is_lane_unknown(share, offset):
                 break
@@ -160,12 +194,15 @@ class Redrive:
                 copied = await _copy(share, letters[count:])
             if copied or _reopen(share, queue, offset):
                 response.changed += 1
-                self._stays, copied = None, max(copied - 1, 0)
+                copied = max(copied - 1, 0)
+                self._stays = None
             else:
                 response.gone += 1
-                self._stays = stays = _keep(queue, place, letter.offset, self._stays)
+                stays = _keep(queue, place, letter.offset, self._stays)
                 stays.removed = holes[bisect_left(holes, stays.first) : bisect_left(holes, stays.end)]
-            response.remaining, count = max(response.remaining - 1, 0), count + 1
+                self._stays = stays
+            response.remaining = max(response.remaining - 1, 0)
+            count += 1
             _advance(share, queue, place, letter.offset + 1, 1)
         share.serve_soon()
         if error := await share.stored().wait():
@@ -183,22 +220,28 @@ async def remove_letter(
             f"{REMOVED_MAX} dead letters of its partition have left out of order: redrive or drop the oldest"
         )
         raise ShareError(ErrorCode.POLICY_VIOLATION, message)
-    if redrives and _is_lane_unknown(share, offset):
-        raise ShareError(ErrorCode.LEADER_NOT_AVAILABLE, "the new leader is catching up")
-    if redrives and len(queue.open.spans) >= queue.settings.max_open:
-        message = "the queue is at odradek.share.max.open.records: repeat this when workers have caught up"
-        raise ShareError(ErrorCode.POLICY_VIOLATION, message)
-    if redrives and not (
-        _reopen(share, queue, offset) or (copies and await _copy(share, [(offset, letter)]))
-    ):
-        advice = "its dead letter cannot replace it" if copies else "the option `copy` publishes it again"
-        raise ShareError(ErrorCode.OFFSET_OUT_OF_RANGE, f"the topic no longer has it, and {advice}")
+    if redrives:
+        await _redrive_one(share, queue, OwnLetter(offset, letter), copies=copies)
     if is_first:
         _advance(share, queue, place, place.end if place.count == 1 else letter.offset + 1, 1)
     else:
         insort(place.removed, letter.offset)
-        place.count, queue.has_progressed = place.count - 1, True
+        place.count -= 1
+        queue.has_progressed = True
     share.serve_soon()
+
+
+async def _redrive_one(share: SharePartition, queue: ShareQueue, own: OwnLetter, *, copies: bool) -> None:
+    if _is_lane_unknown(share, own.died_at):
+        raise ShareError(ErrorCode.LEADER_NOT_AVAILABLE, "the new leader is catching up")
+    if len(queue.open.spans) >= queue.settings.max_open:
+        message = "the queue is at odradek.share.max.open.records: repeat this when workers have caught up"
+        raise ShareError(ErrorCode.POLICY_VIOLATION, message)
+    if _reopen(share, queue, own.died_at):
+        return
+    if not (copies and await _copy(share, [own])):
+        advice = "its dead letter cannot replace it" if copies else "the option `copy` publishes it again"
+        raise ShareError(ErrorCode.OFFSET_OUT_OF_RANGE, f"the topic no longer has it, and {advice}")
 
 
 async def _find_letter(
@@ -224,21 +267,27 @@ def _keep(
     """Note a letter that stays behind a redrive. `last` is the place of the letter before, if that stays too."""
     if last is None:
         last = copy(place)
-        last.first, last.count, last.is_passed, last.deaths = offset, 0, True, []
+        last.first = offset
+        last.count = 0
+        last.is_passed = True
+        last.deaths = []
         queue.progress.letters.append(last)
-    last.end, last.count = offset + 1, last.count + 1
+    last.end = offset + 1
+    last.count += 1
     return last
 
 
 def _is_lane_unknown(share: SharePartition, offset: int) -> bool:
     """Whether the log has a record that its index has not reached, as on a new leader."""
-    offsets, index = share.partition.replica.offsets, share.partition.log.queue
+    offsets = share.partition.replica.offsets
+    index = share.partition.log.queue
     return index is not None and max(index.end_offset, offsets.log_start) <= offset < offsets.log_end
 
 
 def _reopen(share: SharePartition, queue: ShareQueue, offset: int) -> bool:
     """Make a record ready again, unless it is open or, after a reset, not taken. False if the log no longer has it."""
-    offsets, index = share.partition.replica.offsets, share.partition.log.queue
+    offsets = share.partition.replica.offsets
+    index = share.partition.log.queue
     if offset < offsets.log_start:
         return False
     lane = DEFAULT_LANE if index is None else index.lane_at(offset)
@@ -250,7 +299,7 @@ def _reopen(share: SharePartition, queue: ShareQueue, offset: int) -> bool:
     return True
 
 
-async def _copy(share: SharePartition, letters: list[tuple[int, Record]]) -> int:
+async def _copy(share: SharePartition, letters: list[OwnLetter]) -> int:
     """Publish the records of the first letters again, in one batch, and return how many. Raises ShareError.
 
     It stops at a record that the log still has, that its letter lacks, or that the topic refuses."""

@@ -21,7 +21,8 @@ def count_changes(queue: ShareQueue, log: LogMoment, bindings: Bindings) -> Step
     now = selection_of(queue)._replace(cursors=dict(queue.cursors))
     taken = len((yield from _taken_ahead(queue, log, bindings)))
     # What only one set of bindings matches is what either matches, less what the other matches.
-    either, counts = now.bindings and Bindings(now.bindings.patterns | bindings.patterns), {}
+    either = None if now.bindings is None else Bindings(now.bindings.patterns | bindings.patterns)
+    counts = {}
     for matching in dict.fromkeys((either, bindings, now.bindings)):
         backlog = yield from log.queue_index.backlog(
             now._replace(bindings=matching), log.end_offset, log.wall_ms
@@ -47,13 +48,13 @@ def _is_undelivered(span: Span) -> bool:
 def _taken_ahead(queue: ShareQueue, log: LogMoment, bindings: Bindings) -> Steps[list[int]]:
     """Return the offsets of the open, undelivered records that do not match."""
     unmatched: list[int] = []
-    index, matching = (
-        log.queue_index,
-        selection_of(queue)._replace(cursors={}, first_offset=0, bindings=bindings),
-    )
+    index = log.queue_index
+    if index is None:
+        return unmatched
+    matching = selection_of(queue)._replace(cursors={}, first_offset=0, bindings=bindings)
     every = matching._replace(bindings=None)
     for first, end in [(span.first, span.end) for span in queue.open.spans if _is_undelivered(span)]:
-        while index is not None and first < end:
+        while first < end:
             found = yield from index.untaken(lambda: every, first, end, log.wall_ms, LIVE)
             kept = yield from index.untaken(lambda: matching, first, end, log.wall_ms, LIVE)
             if found is None or kept is None or found[0] != kept[0]:  # the index is being rebuilt

@@ -19,7 +19,6 @@ from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replicas import Replicas
 from odradek.node.partition.waiters import START_MOVED
 from odradek.node.replication.follower.truncation import truncation_offset
-from odradek.proto.amqp.names import PREFIXES as AMQP_PREFIXES
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import HEADER_SIZE, LOG_OVERHEAD, InvalidBatchError, parse_header
 from odradek.proto.kafka.schema import Buffer
@@ -200,7 +199,7 @@ class CatchUp:
         """Empty the log and restart it at `offset`, the leader's log start, which is beyond the local log end."""
         if (yield from start_over(partition.log, offset, partial(self._on_cut, partition))):
             return self._failure(partition)
-        is_usual = partition.topic.startswith(AMQP_PREFIXES)  # finished messages are deleted within seconds
+        is_usual = partition.log.config.is_trimmed_by_queue
         level = logging.DEBUG if is_usual else logging.WARNING
         log.log(level, "%s: restarts at offset %d, where the leader's log begins", partition, offset)
         return ApplyResult.MOVED

@@ -113,7 +113,7 @@ def test_starting_over_where_the_leader_begins():
 def test_starting_over_is_no_warning_for_an_amqp_queue(caplog):
     _, partition, catch_up = follower()
     finish(catch_up.start_at(partition, 10))
-    partition.topic = "amqp.t"
+    partition.log.update_config(replace(partition.log.config, is_trimmed_by_queue=True))
     finish(catch_up.start_at(partition, 20))
     assert "offset 10" in caplog.text and "offset 20" not in caplog.text
 

@@ -22,7 +22,7 @@ from odradek.node.controller.operations import ControllerError
 from odradek.node.queues.catalog import lookup
 from odradek.node.queues.catalog.native import NativeCatalog
 from odradek.node.queues.catalog.spec import BindingChange, QueueSpec, StartEdge
-from odradek.node.queues.letters.dead_letters import PREFIX
+from odradek.node.queues.letters.topic_letters import PREFIX
 from odradek.node.requests.api import Operation
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (

@@ -20,7 +20,7 @@ from tests.support.in_process.share_members import (
 )
 from tests.support.waiting import until
 
-from odradek.node.queues.letters import dead_letters
+from odradek.node.queues.letters import topic_letters
 from odradek.node.queues.management import redrive
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.open_records import REDRIVEN
@@ -143,7 +143,7 @@ async def test_a_letter_waits_until_the_high_watermark_is_past_its_record(indexe
 
 @pytest.mark.parametrize("is_reloaded", [False, True])
 async def test_a_letter_that_was_written_twice_is_redriven_once(indexed, monkeypatch, is_reloaded):
-    kafka, publish_letters = indexed, dead_letters.publish
+    kafka, publish_letters = indexed, topic_letters.publish
     await kafka.create("dlq.q", configs=FOR_LETTERS)
     await make_queue(kafka, LETTERS)
     await publish(kafka, {}, {})
@@ -160,11 +160,11 @@ async def test_a_letter_that_was_written_twice_is_redriven_once(indexed, monkeyp
             await asyncio.sleep(0)
         raise ShareError(ErrorCode.REQUEST_TIMED_OUT)
 
-    monkeypatch.setattr(dead_letters, "publish", without_an_answer)
+    monkeypatch.setattr(topic_letters, "publish", without_an_answer)
     await member.acknowledge((1, 1, REJECT))
     await kafka.until(
         lambda: (
-            dead_letters.publish is publish_letters
+            topic_letters.publish is publish_letters
             and kafka.node.replicas.get("dlq.q", 0).log.high_watermark == 2
         )
     )
@@ -300,7 +300,7 @@ async def test_copies_go_in_batches_and_once_also_if_a_redrive_is_cut_short(inde
     sizes, published = [], asyncio.Event()
 
     async def slowly(ports, topic, index, entries):
-        await dead_letters.publish(ports, topic, index, entries)
+        await topic_letters.publish(ports, topic, index, entries)
         sizes.append(len(entries))
         published.set()
         await asyncio.sleep(0.2 if len(sizes) < 3 else 0)
@@ -324,7 +324,7 @@ async def test_a_copy_that_is_refused_holds_up_no_other(indexed, monkeypatch):
     async def refusing(ports, topic, index, entries):
         if any(headers for *_, headers in entries):
             raise ShareError(ErrorCode.INVALID_RECORD)
-        await dead_letters.publish(ports, topic, index, entries)
+        await topic_letters.publish(ports, topic, index, entries)
 
     monkeypatch.setattr(redrive, "publish", refusing)
     done = await manage(indexed, "REDRIVE", copies=True)
