@@ -7,6 +7,7 @@ from tests.sim.settings.of_groups import Worker
 from tests.sim.settings.stage import Stage
 
 from odradek.node.queues.consuming import watches
+from odradek.node.queues.consuming.membership import ShareMember
 from odradek.node.queues.leader.watch import WatchSessions
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -56,7 +57,8 @@ class Sleepers:
         stage.wait(0.1)
 
     def _watch(self, queues, queue):
-        member = queues.new_member(queues.ports.router.own, queue, [queue])
+        router = queues.ports.router
+        member = ShareMember(router, router.own, queue, queues.new_id(), stream_number=1)
         partitions = [(self._stage.topic_ids[queue], 0)]
         self._watches.append(queues.watches.watch(member, 1, partitions, self.woken.append))
 

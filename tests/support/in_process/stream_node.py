@@ -6,6 +6,7 @@ import functools
 from collections import defaultdict
 from dataclasses import replace
 from inspect import signature
+from unittest.mock import patch
 
 from tests.support.in_process.virtual_loop import VirtualLoop
 
@@ -13,6 +14,8 @@ from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.records import record_service
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.config import load_config
+from odradek.node.queues.consuming import leaders
+from odradek.node.queues.consuming.remote_leader import RemoteLeader
 from odradek.node.requests.api import settled
 from odradek.node.requests.router import after
 from odradek.node.server.server import Server
@@ -48,6 +51,18 @@ def on_node(test):
             runner.run(main(**arguments))
 
     run.__signature__ = signature(functools.partial(test, None))
+    return run
+
+
+def with_remote_leader(test):
+    """Let queue workers send their node requests, as to a leader elsewhere. A test can then hold them or fail them."""
+
+    @functools.wraps(test)
+    async def run(node, **arguments):
+        node_id = node.services.controller.node_id
+        with patch.object(leaders, "LocalLeader", lambda member, _: RemoteLeader(member, node_id)):
+            await test(node, **arguments)
+
     return run
 
 

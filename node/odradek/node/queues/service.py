@@ -16,8 +16,10 @@ from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.queues.catalog.catalog import QueueCatalog
+from odradek.node.queues.consuming.leaders import Leaders
 from odradek.node.queues.consuming.membership import ShareMember
 from odradek.node.queues.consuming.subscription import QueueSubscription
+from odradek.node.queues.consuming.subscriptions import Subscriptions
 from odradek.node.queues.consuming.watches import Watches
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.service import ShareService
@@ -26,7 +28,6 @@ from odradek.node.queues.members.roster import Rosters
 from odradek.node.queues.publishing.local import LocalAppender
 from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.node.queues.upkeep.service import Upkeep
-from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
 from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.storage.manager.log_schedule import LogSchedule
@@ -57,12 +58,11 @@ class QueueService:
         self.upkeep = Upkeep(ports, shares, self.catalog, log_schedule)
         producer_name = f"amqp-{controller.node_id}-{shares.ports.random.getrandbits(64):x}"
         self.writer = MessageWriter(ports, controller.node_id, appender, producer_name)
-        self.subscriptions: dict[tuple[str, ...], QueueSubscription] = {}
+        self.subscriptions = Subscriptions()
         self.watches = Watches(controller.node_id, shares)
         self.watch_sessions = WatchSessions(shares)
         self.rosters = Rosters(ports, f"{controller.node_id}-{shares.ports.random.getrandbits(64):x}")
         self._controller = controller
-        self._memory = shares.memory
         self._broker_epoch = broker_epoch
         self._numbers = count(1)
         self._tasks: set[asyncio.Task[None]] = set()
@@ -71,32 +71,28 @@ class QueueService:
     def new_id(self) -> str:
         return client_id_of(self._controller.node_id, self._broker_epoch(), next(self._numbers))
 
-    def new_member(self, context: RequestContext, group_id: str, topics: list[str]) -> ShareMember:
-        return ShareMember(self.ports.router, context, group_id, self.new_id(), 1, topics)
-
     def subscription(self, queue: AmqpQueueRecord, topics: list[str]) -> QueueSubscription:
         """Return this node's subscription of a queue. Add a consumer to it before the next pause."""
-        if (found := self.subscriptions.get(key := (queue.key, *topics))) is None:
-            member = self.new_member(self.ports.router.own, queue.group, topics)
-            found = self.subscriptions[key] = QueueSubscription(
-                queue, self.catalog.topic_id(queue), member, self._controller, self._memory, self._end
-            )
-        return found
+        for found in self.subscriptions.of(queue):
+            if found.topics == topics:
+                return found
+        router = self.ports.router
+        member = ShareMember(router, router.own, queue.group, self.new_id(), stream_number=1)
+        leaders = Leaders(member, self.shares, self._controller.node_id)
+        topic_id = self.catalog.topic_id(queue)
+        created = QueueSubscription(queue, topic_id, topics, leaders, self.shares, self.watches, self._end)
+        self.subscriptions.add(created)
+        return created
 
     def _end(self, subscription: QueueSubscription) -> None:
-        del self.subscriptions[subscription.queue.key, *subscription.member.topics]
+        self.subscriptions.remove(subscription)
         subscription.end()
         self.spawn(subscription.close_sessions())
 
     async def caught_up(self, queue: AmqpQueueRecord) -> None:
         """Wait until a queue has what this node's clients have published and requeued so far."""
         await self.writer.drained(queue.topic)
-        keys = (
-            [key for key in self.subscriptions if key[0] == queue.key]
-            if queue.target_group
-            else [(queue.key,) * 2]
-        )
-        for subscription in filter(None, map(self.subscriptions.get, keys)):
+        for subscription in self.subscriptions.of(queue):
             await subscription.settled(with_accepts=False)
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
@@ -122,14 +118,12 @@ class QueueService:
             self._follow_queues(delta, image)
 
     def _follow_queues(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        changed = {one.name for one in (*delta.changed_topics.values(), *delta.deleted_topics.values())}
-        for one in list(self.subscriptions.values()):
-            queue, is_changed = one.queue, not changed.isdisjoint(one.member.topics)
-            if not (is_changed or queue.target_group or delta.changed_brokers):
-                continue
-            if not self.catalog.exists(queue, one.topic_id) or is_gone(image, one.member.member_id):
+        may_be_fenced = self._controller.node_id in delta.changed_brokers
+        touched = list(self.subscriptions) if may_be_fenced else self.subscriptions.touched_by(delta)
+        for one in touched:
+            if not self.catalog.exists(one.queue, one.topic_id) or is_gone(image, one.member.member_id):
                 self._end(one)
-            elif is_changed:
+            elif delta.changed_topics or delta.deleted_topics:
                 one.follow_leaders()
 
     async def drain(self) -> None:
@@ -138,13 +132,13 @@ class QueueService:
         while (self._tasks or self.subscriptions) and (left_s := deadline - after(0)) > 0:
             if self._tasks:
                 await asyncio.wait(self._tasks, timeout=left_s)
-            for one in list(self.subscriptions.values()):
+            for one in self.subscriptions:
                 self._end(one)
 
     def stop(self) -> None:
         self._is_stopped = True
         self.upkeep.stop()
-        for one in list(self.subscriptions.values()):
+        for one in self.subscriptions:
             self._end(one)
         for task in self._tasks:
             task.cancel()

@@ -10,31 +10,38 @@ from odradek.proto.kafka.record_batch import Record
 UNLIMITED: Final = 2**62
 
 Delivery = tuple[int, Record, int, bool]
-"""The id by which the subscription holds a record, the record, its delivery count, and whether it may be a repeat."""
+"""The id by which the subscription holds a record, the record, its delivery count, and whether it may be a repeat.
+
+It is a plain tuple because `zip` builds those without a Python call for each message."""
 
 
 class Credit:
-    """How many further messages a consumer, or all consumers of a channel together, may hold."""
+    """How many further messages a consumer, or several consumers together, may hold."""
 
     __slots__ = ("free", "limit", "waiting")
 
     def __init__(self, prefetch: int = 0) -> None:
-        self.limit = self.free = prefetch or UNLIMITED
-        self.waiting: dict[AmqpConsumer, None] = {}
+        self.limit = prefetch or UNLIMITED
+        self.free = self.limit
+        self.waiting: dict[Consumer, None] = {}
         """The consumers that share it and have found none left, in the order of their turns."""
 
     def set_prefetch(self, prefetch: int) -> None:
-        self.free += (prefetch or UNLIMITED) - self.limit
-        self.limit = prefetch or UNLIMITED
+        limit = prefetch or UNLIMITED
+        self.free += limit - self.limit
+        self.limit = limit
         self.wake()
 
     def wake(self) -> None:
-        for consumer in self.waiting if self.free > 0 else ():
-            consumer.wake(consumer)
+        if self.free > 0:
+            for consumer in self.waiting:
+                consumer.wake(consumer)
 
 
-class AmqpConsumer:
-    """One `basic.consume` or `basic.get`. `is_open` says whether its connection takes messages now."""
+class Consumer:
+    """One client's claim to the messages of a queue. `is_open` says whether its connection takes messages now.
+
+    Consumers with the same `channel` get a queue's messages in the order of the queue."""
 
     __slots__ = ("channel", "deliver", "is_open", "on_cancelled", "own", "shared", "wake")
 
@@ -54,12 +61,13 @@ class AmqpConsumer:
         self.deliver = deliver
         self.on_cancelled = on_cancelled
         """Called if the queue is deleted, or cannot be read."""
-        self.wake: Callable[[AmqpConsumer], None] = lambda consumer: None
+        self.wake: Callable[[Consumer], None] = unsubscribed
         """Tells its subscription that it may have credit again."""
 
     def take_credit(self, most: int) -> int:
         """Use up to `most` of the credit, and return how much."""
-        if (count := min(most, self.own.free, self.shared.free)) <= 0 or not self.is_open():
+        count = min(most, self.own.free, self.shared.free)
+        if count <= 0 or not self.is_open():
             if self.shared.free <= 0:
                 self.shared.waiting[self] = None
             return 0
@@ -74,3 +82,7 @@ class AmqpConsumer:
         if self.shared.waiting:
             self.shared.wake()
         self.wake(self)
+
+
+def unsubscribed(consumer: Consumer) -> None:
+    """The `wake` of a consumer that no subscription serves."""

@@ -104,10 +104,7 @@ class Handout:
     def _hold(self, run: HeldRun, encoded: EncodedRun, part: AcquiredPart, topic: TopicImage) -> DeliveredRun:
         holdings = self._holdings
         topic_id, index = part.partition
-        holdings.held.add(run)
+        holdings.settler.hold(run)
         holdings.trials.add(run.ids, part.risk, after(0))
-        holdings.settler.keep_locked(run)
-        if topic.partitions[index].leader_epoch > run.epoch:
-            holdings.settler.keep(run)
         receipt = Receipt(topic_id, index, run.epoch, run.delivery_count, part.risk)
         return DeliveredRun(topic.name, run.first_id, receipt, self._lock_ms, encoded.pieces)

@@ -3,7 +3,7 @@
 `local_leader` calls the share partitions of this process, and `remote_leader` sends requests to another node. Both end
 in the same rules (`queues/leader`). `leaders` picks between them.
 
-Each call returns a Deferred that always resolves, also to an error, and perhaps at once. Its `abandon` gives up the
+Most calls return a Deferred that always resolves, also to an error, and perhaps at once. Its `abandon` gives up the
 answer. The leader may have acted all the same.
 """
 
@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.state.acknowledgements import Acknowledgement
@@ -28,7 +28,7 @@ class Result(NamedTuple):
     message: str | None = None
 
 
-DONE = Result(ErrorCode.NONE)
+DONE: Final = Result(ErrorCode.NONE)
 
 
 class Demand(NamedTuple):
@@ -38,7 +38,7 @@ class Demand(NamedTuple):
     most: int
     max_bytes: int
     wait_ms: int = 0
-    """How long to wait for messages."""
+    """How long to wait for messages. The leader of this node also takes `FOREVER_MS`."""
     caution: int = TAKES_ALL
 
 
@@ -72,6 +72,8 @@ class Acquired:
     lock_ms: int = 0
     has_ready: bool = False
     """The answer to a demand for no messages."""
+    ready_count: int = -1
+    """How many messages `take` has left. -1 if the leader cannot say."""
     result: Result = DONE
 
     def fail(self, error: ErrorCode, message: str | None = None) -> None:
@@ -93,6 +95,11 @@ class Leader(Protocol):
 
     def acquire(self, demand: Demand) -> Deferred[Acquired]:
         """Lock messages. A member has one acquisition at a leader: the next one ends the wait of the one before."""
+
+    async def take(self, demand: Demand) -> Acquired:
+        """Acquire what is ready, and count the rest. No messages and a count of 0 mean that none is ready.
+
+        It waits while a partition loads or reads, but not for new messages. It counts as a use of the queue."""
 
     def settle(self, acknowledgements: dict[PartitionId, list[Acknowledgement]]) -> Deferred[Settled]:
         """Apply acknowledgements, and answer for each partition when they are stored.

@@ -2,28 +2,38 @@
 
 from __future__ import annotations
 
-from odradek.node.controller.controller import Controller
+from typing import Final
+
 from odradek.node.metadata.image import PartitionImage
 from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.leader import Leader
+from odradek.node.queues.consuming.local_leader import LocalLeader
 from odradek.node.queues.consuming.membership import ShareMember
 from odradek.node.queues.consuming.remote_leader import RemoteLeader
+from odradek.node.queues.leader.service import ShareService
+
+NO_LEADER: Final = -1
 
 
 class Leaders:
     """The leaders of one member."""
 
-    __slots__ = ("_by_node", "_controller", "_member")
+    __slots__ = ("_by_node", "_shares", "member", "own_id")
 
-    def __init__(self, member: ShareMember, controller: Controller) -> None:
-        self._member = member
-        self._controller = controller
+    def __init__(self, member: ShareMember, shares: ShareService, own_id: int) -> None:
+        self.member = member
+        self.own_id = own_id
+        """The id of this node."""
+        self._shares = shares
         self._by_node: dict[int, Leader] = {}
 
     def at(self, node_id: int) -> Leader:
         leader = self._by_node.get(node_id)
         if leader is None:
-            leader = RemoteLeader(self._member, node_id)
+            is_local = node_id == self.own_id
+            leader = (
+                LocalLeader(self.member, self._shares) if is_local else RemoteLeader(self.member, node_id)
+            )
             self._by_node[node_id] = leader
         return leader
 
@@ -34,7 +44,7 @@ class Leaders:
     def partition(self, partition: PartitionId) -> PartitionImage | None:
         """Return what the metadata says of a partition and its leader. None if it was deleted."""
         topic_id, index = partition
-        topic = self._controller.image.topics_by_id.get(topic_id)
+        topic = self._shares.ports.image().topics_by_id.get(topic_id)
         if topic is None or index >= len(topic.partitions):
             return None
         return topic.partitions[index]

@@ -1,8 +1,7 @@
-"""Sends requests to the leaders of a queue's partitions, in the name of the member that holds the locks."""
+"""Defines a member as the leaders of its partitions see it: in whose name it locks messages."""
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Any
 
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S
@@ -18,25 +17,31 @@ from odradek.proto.kafka.messages.share import (
 class ShareMember:
     """One member of a share group, as the leaders see it. Its side towards the coordinator is `queues/members`."""
 
+    __slots__ = ("_router", "_stream_number", "context", "group_id", "is_replaced", "member_id")
+
     def __init__(
-        self,
-        router: Router,
-        context: RequestContext,
-        group_id: str,
-        member_id: str,
-        stream_number: int,
-        topics: list[str],
+        self, router: Router, context: RequestContext, group_id: str, member_id: str, stream_number: int
     ) -> None:
         self._router = router
-        self._context = context
+        self.context = context
+        """The client whose permissions count."""
         self.group_id = group_id
         self.member_id = member_id
         self._stream_number = stream_number
-        self.asked: set[int] = set()
-        """The leaders at which the member may have a session."""
         self.is_replaced = False
         """Whether a leader has said that the worker has a later stream."""
-        self.topics = topics
+
+    def sign(self, request: ShareFetchRequest | ShareAcknowledgeRequest) -> None:
+        """Make a request this member's."""
+        request.group_id = self.group_id
+        request.member_id = self.member_id
+        request.is_unordered = True
+        request.stream_number = self._stream_number
+
+    def note_error(self, error: int) -> None:
+        """Take the error with which a leader has refused a whole request."""
+        if error == ErrorCode.FENCED_INSTANCE_ID:
+            self.is_replaced = True
 
     async def ask(
         self,
@@ -44,22 +49,14 @@ class ShareMember:
         request: ShareFetchRequest | ShareAcknowledgeRequest,
         timeout_s: float = REQUEST_TIMEOUT_S,
     ) -> Any:
-        """Send a request to a partition leader once, in the client's name. Raises NoAnswerError."""
-        request.group_id = self.group_id
-        request.member_id = self.member_id
-        request.is_unordered = True
-        request.stream_number = self._stream_number
-        self.asked.add(leader)
+        """Send a request to another node once, in the client's name. Raises NoAnswerError."""
+        self.sign(request)
         try:
-            response = await self._router.attempt(self._context, request, after(timeout_s), to=leader)
+            response = await self._router.attempt(self.context, request, after(timeout_s), to=leader)
         except NoAnswerError as failure:
             if failure.error is not ErrorCode.BROKER_NOT_AVAILABLE:
                 raise
             raise NoAnswerError(ErrorCode.LEADER_NOT_AVAILABLE, str(failure)) from None  # which is retriable
-        self.is_replaced |= response.error_code == ErrorCode.FENCED_INSTANCE_ID
+        if response.error_code:
+            self.note_error(response.error_code)
         return response
-
-    async def touch(self, leader: int, epoch: int) -> None:
-        """Open or close the session at a leader, if that can be reached. Its locks otherwise expire."""
-        with suppress(NoAnswerError):
-            await self.ask(leader, ShareAcknowledgeRequest(share_session_epoch=epoch))

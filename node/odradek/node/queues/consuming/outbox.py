@@ -21,13 +21,12 @@ from odradek.common.slices import Steps, begin
 from odradek.node.gateway.consume.subscription import RETRY_PAUSE_S
 from odradek.node.queues.consuming.held import HeldMessages, HeldRun, PartitionId
 from odradek.node.queues.consuming.leader import Result, Settled
-from odradek.node.queues.consuming.leaders import Leaders
+from odradek.node.queues.consuming.leaders import NO_LEADER, Leaders
 from odradek.node.queues.consuming.settlements import Settlement, as_acknowledgements
 from odradek.node.queues.state.acknowledgements import KEEPING, Answer
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.errors import ErrorCode
 
-_NO_LEADER: Final = -1
 _RETRY_FOR_S: Final = 60.0
 _UNPAUSED_STEPS: Final = 32
 _EXPIRED: Final = Result(
@@ -104,7 +103,7 @@ class Outbox:
         if self._on_result is None:
             return
         partition = self._leaders.partition(settlement.run.partition)
-        node_id = _NO_LEADER if partition is None else partition.leader
+        node_id = NO_LEADER if partition is None else partition.leader
         line = self._lines.get(node_id)
         if line is None:
             line = _Line(node_id)
@@ -199,7 +198,7 @@ class Outbox:
                 )
             if not sent or self._on_result is None:
                 continue
-            if line.node_id == _NO_LEADER:
+            if line.node_id == NO_LEADER:
                 answer = Deferred.resolved(Settled(dict.fromkeys(sent, _LEADERLESS)))
             else:
                 answer = self._leaders.at(line.node_id).settle(acknowledgements)

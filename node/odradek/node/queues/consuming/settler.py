@@ -68,9 +68,9 @@ class Settler:
         "_outbox",
         "_pending_max",
         "_renewal",
-        "_results",
         "_wake",
         "backlog",
+        "results",
     )
 
     def __init__(
@@ -84,7 +84,8 @@ class Settler:
         self._outbox = Outbox(leaders, held, pipelining.linger_s, self._on_result)
         self._accepting = 0
         """How many of the held messages the consumer has accepted."""
-        self._results: Results = defaultdict(list)
+        self.results: Results = defaultdict(list)
+        """Those that have not been taken."""
         self.backlog = 0
         """How many ids the consumer has named without having taken their results."""
         self._renewal: asyncio.TimerHandle | None = None
@@ -136,12 +137,22 @@ class Settler:
 
     def take_results(self) -> Results:
         """Return the results that have come, and forget them."""
-        results = self._results
-        self._results = defaultdict(list)
+        results = self.results
+        self.results = defaultdict(list)
         self.backlog -= sum(map(len, results.values()))
         return results
 
     # -- what the node decides
+
+    def hold(self, run: HeldRun) -> None:
+        """Hold messages that were just acquired, and keep them locked."""
+        self._held.add(run)
+        self.keep_locked(run)
+        partition = self._leaders.partition(run.partition)
+        if (
+            partition is not None and partition.leader_epoch > run.epoch
+        ):  # the answer has outlasted its leader
+            self.keep(run)
 
     def skip(self, gap: HeldRun) -> None:
         """Finish acquired offsets that have no records."""
@@ -182,6 +193,7 @@ class Settler:
     def cancel(self) -> None:
         """Send no more."""
         self._outbox.close()
+        self._wake = _ignore  # its owner refers to this object
         for greeting in self._greetings:
             greeting.abandon()
         self._greetings.clear()
@@ -272,8 +284,12 @@ class Settler:
                 self._report(run.ids, Answer.RENEW, result)
 
     def _report(self, ids: range, answer: Answer, result: Result) -> None:
-        self._results[answer, result] += ids
+        self.results[answer, result] += ids
         self._wake()
+
+
+def _ignore() -> None:
+    pass
 
 
 def _renewal_pause_s(run: HeldRun) -> float:

@@ -1,59 +1,115 @@
-"""Takes one message from a queue, for a client that has no subscription."""
+"""Takes one message from a queue, for a client that is no consumer of it."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from contextlib import suppress
+from enum import Enum, auto
 from typing import Final
 
+from odradek.common.slices import run_if_long
+from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
-from odradek.node.queues.consuming.consumer import AmqpConsumer, Credit, Delivery
-from odradek.node.queues.consuming.subscription import QueueSubscription
+from odradek.node.queues.consuming.consumer import Delivery
+from odradek.node.queues.consuming.held import PartitionId
+from odradek.node.queues.consuming.leader import Demand
+from odradek.node.queues.consuming.leaders import NO_LEADER
+from odradek.node.queues.consuming.subscription import PUT_BACK, QueueSubscription
 from odradek.node.queues.errors import not_found, unavailable
 from odradek.node.queues.service import QueueService
 from odradek.node.requests.router import after
 
-_GET_S: Final = 0.1
-"""How long a `basic.get` first waits for a message that was counted as ready, before it counts again."""
-_GET_TIMEOUT_S: Final = 30.0
+_TIMEOUT_S: Final = 30.0
+_PAUSE_MIN_S: Final = 0.01
+_PAUSE_MAX_S: Final = 0.5
+_UNPAUSED_STEPS: Final = 64
+
+Deliver = Callable[[QueueSubscription, Delivery, int], None]
+"""Takes the subscription that holds a message, the message, and the number of those that are left."""
 
 
-async def get_one(
-    service: QueueService,
-    queue: AmqpQueueRecord,
-    topics: list[str],
-    deliver: Callable[[QueueSubscription, Delivery, int], None],
-) -> bool:
-    """Call `deliver` with the next message and the number of those that are left. False if the queue is empty.
+class _Outcome(Enum):
+    DELIVERED = auto()
+    EMPTY = auto()
+    UNKNOWN = auto()
 
-    An empty fetch does not say that: its leader may be new, or be reading from its disk."""
+
+async def get_one(service: QueueService, queue: AmqpQueueRecord, topics: list[str], deliver: Deliver) -> bool:
+    """Call `deliver` with the next message, or return False if the queue is empty. Raises QueueError.
+
+    That takes one call to each leader. Only after a failure does the catalog count the queue, because it waits for a
+    leader and names the error. It also does below `QUEUES_LEVEL`, where a leader may not count."""
     await service.caught_up(queue)
-    deadline, found, wait_s = after(_GET_TIMEOUT_S), asyncio.Event(), _GET_S
-
-    def on_message(deliveries: list[Delivery]) -> None:
-        deliver(subscription, deliveries[0], counts.ready - 1)
-        found.set()
-
-    while not found.is_set():
-        counts = await service.catalog.count(queue, is_use=True)
-        if counts.ready == counts.backing_off:
-            break
-        if after(0) >= deadline:
-            raise unavailable(f"the queue '{queue.name}' has messages, but none could be delivered")
+    getting = _Getting(deliver)
+    give_up_s = after(_TIMEOUT_S)
+    pause_s = _PAUSE_MIN_S
+    must_count = service.ports.image().features.get(DATA_VERSION, 0) < QUEUES_LEVEL
+    while True:
+        if must_count:
+            counts = await service.catalog.count(queue, is_use=True)
+            if counts.ready == counts.backing_off:
+                return False
+            getting.counted = counts.ready
         if queue.key not in service.ports.image().amqp_queues:
             raise not_found(queue)
-        subscription = service.subscription(queue, topics)
-        subscription.add(
-            consumer := AmqpConsumer(Credit(1), Credit(), lambda: True, on_message, lambda: None)
-        )
+        outcome = await getting.attempt(service, service.subscription(queue, topics))
+        if outcome is not _Outcome.UNKNOWN:
+            return outcome is _Outcome.DELIVERED
+        if after(0) >= give_up_s:
+            raise unavailable(f"the queue '{queue.name}' has messages, but none could be delivered")
+        await asyncio.sleep(pause_s)
+        pause_s = min(2 * pause_s, _PAUSE_MAX_S)
+        must_count = True
+
+
+class _Getting:
+    """One client's wait for a message."""
+
+    def __init__(self, deliver: Deliver) -> None:
+        self.counted = 0
+        """The catalog's last count of the queue, with the message that is to be delivered."""
+        self._deliver: Deliver | None = deliver
+        self._outcome = _Outcome.UNKNOWN
+
+    async def attempt(self, service: QueueService, subscription: QueueSubscription) -> _Outcome:
+        """Ask the leaders in a task that outlasts a cancellation, and then puts its message back."""
+        subscription.begin_taking()
+        asking = service.spawn(self._ask_leaders(subscription, subscription.takes))
         try:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(wait_s):
-                    await found.wait()
+            await asyncio.shield(asking)
+        except asyncio.CancelledError:
+            self._deliver = None
+            raise
+        return self._outcome
+
+    async def _ask_leaders(self, subscription: QueueSubscription, turn: int) -> None:
+        """Take a message from the first leader that has one. The others only count."""
+        by_leader = subscription.partitions_by_leader()
+        is_counted = bool(by_leader) and by_leader.pop(NO_LEADER, None) is None
+        found: list[Delivery] = []
+        left = 0
+        try:
+            for node_id, partitions in _rotated(by_leader, turn):
+                demand = Demand(partitions, most=0 if found else 1, max_bytes=1)
+                acquired = await subscription.leaders.at(node_id).take(demand)
+                if subscription.is_ended:
+                    return
+                found += await run_if_long(subscription.hold(acquired), _UNPAUSED_STEPS)
+                is_counted &= acquired.ready_count >= 0
+                left += max(acquired.ready_count, 0)
+            if not found:
+                self._outcome = _Outcome.EMPTY if is_counted and not left else _Outcome.UNKNOWN
+            elif self._deliver is not None and not subscription.is_ended:
+                self._deliver(subscription, found.pop(0), left if is_counted else max(left, self.counted - 1))
+                self._outcome = _Outcome.DELIVERED
         finally:
-            subscription.remove(consumer)
-        if not found.is_set():
-            await subscription.settled(with_accepts=False)
-            wait_s = min(2 * wait_s, _GET_TIMEOUT_S / 8)
-    return found.is_set()
+            if found:
+                subscription.settle([held_id for held_id, *_ in found], PUT_BACK)
+            subscription.end_taking()
+
+
+def _rotated(by_leader: dict[int, list[PartitionId]], turn: int) -> list[tuple[int, list[PartitionId]]]:
+    """Let the leaders take turns at being first, or one with a steady flow would starve the others."""
+    leaders = [*by_leader.items()]
+    first = turn % max(len(leaders), 1)
+    return leaders[first:] + leaders[:first]

@@ -1,372 +1,322 @@
-"""Acquires the messages of one queue for all its consumers at this node, and deals them out in turns.
+"""Serves all consumers of one queue at this node: subscribe with credit, settle, close.
 
-To the leaders it is one Receive stream, so its locks are renewed and outlast a leader (`queues/consuming/settler`). One
-ShareFetch asks for the credit of all consumers, and one ShareAcknowledge carries the answers of all.
-
-A fetch that waits for messages reserves no credit, because another queue or leader may have some first. What then finds
-no consumer is put back, which is no delivery. While a leader has a backlog, fetches reserve credit and do not wait, so
-that all who share a credit get their turn.
+To the leaders a subscription is one member, whose locks are renewed and outlast a leader (`settler`). One acquisition
+asks a leader for the credit of all consumers (`feed`), `dealer` hands the messages out, and one call carries the
+verdicts of all (`pending_verdicts`). An idle subscription has no task, timer or request.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections import OrderedDict
-from collections.abc import Callable, Iterable
-from contextlib import suppress
-from functools import partial
+from collections.abc import Callable
 from itertools import groupby, repeat
 from math import inf
 from typing import Final
 
-from odradek.common.slices import finish, run_if_long
-from odradek.node.amqp.messages import lane_of_record
-from odradek.node.controller.controller import Controller
-from odradek.node.gateway.consume.fetcher import RECORD_COPIES, TIMEOUT_S, WAIT_MS
+from odradek.common.slices import Steps, finish
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
-from odradek.node.queues.consuming.consumer import UNLIMITED, AmqpConsumer, Delivery
+from odradek.node.queues.consuming.consumer import Consumer, Delivery, unsubscribed
+from odradek.node.queues.consuming.dealer import Dealer
+from odradek.node.queues.consuming.feed import Feed
 from odradek.node.queues.consuming.held import HeldMessages, HeldRun, PartitionId
-from odradek.node.queues.consuming.leaders import Leaders
-from odradek.node.queues.consuming.membership import ShareMember
-from odradek.node.queues.consuming.ordered_answers import OrderedAnswers
-from odradek.node.queues.consuming.remote_leader import _ANY_EPOCH as ANY_EPOCH
-from odradek.node.queues.consuming.remote_leader import _RECORD_LIMIT as RECORD_LIMIT
-from odradek.node.queues.consuming.remote_leader import _fetch_topics as fetch_topics
+from odradek.node.queues.consuming.leader import Acquired, AcquiredPart, AcquiredRange
+from odradek.node.queues.consuming.leaders import NO_LEADER, Leaders
+from odradek.node.queues.consuming.pending_verdicts import PendingVerdicts
 from odradek.node.queues.consuming.settlements import Verdict
 from odradek.node.queues.consuming.settler import Pipelining, Settler
+from odradek.node.queues.consuming.watches import Watches
 from odradek.node.queues.leader.reader import decode_batches
-from odradek.node.queues.leader.sessions import CLOSING as CLOSE
+from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.options import queue_options
 from odradek.node.queues.state.acknowledgements import Answer, ShareError
-from odradek.node.requests.router import NoAnswerError, after
-from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.share import ShareFetchRequest, ShareFetchResponse
 from odradek.proto.kafka.record_batch import Record
+from odradek.proto.queue_headers import lane_of, valid_queue_headers
 
 ACCEPT: Final = Verdict(Answer.ACCEPT)
 REJECT: Final = Verdict(Answer.REJECT)
 REQUEUE: Final = Verdict(Answer.RELEASE)
 """With the queue's back-off, which only a queue of `odradek queue create` has."""
 RETURN: Final = Verdict(Answer.RELEASE, 0)
-_PUT_BACK: Final = Verdict(Answer.PUT_BACK)
+PUT_BACK: Final = Verdict(Answer.PUT_BACK)
+"""For a message that no consumer has seen."""
 _ACCEPTS: Final = Pipelining(10_000, 0.005)
-"""AMQP confirms no acknowledgement, so those of 5 ms can share one write."""
-_FETCH_MAX: Final = 500
-_FEW: Final = 16
-_FETCH_BYTES_MAX: Final = 1024 * 1024
-_PAUSE_S: Final = 0.05
-_ORDER_S: Final = 1.0
-"""How long a fetch waits for requeued messages to be back, so that it does not overtake them."""
+"""No consumer waits for the result of an accept, so those of 5 ms can share one write."""
 _LAST_ANSWER_S: Final = 1.0
-"""How long a fetch goes on at a leader that was replaced. Its answer may be on its way, with locks that outlast it."""
+"""How long a feed goes on at a leader that was replaced. Its answer may be on its way, with locks that outlast it."""
+_RECALL_S: Final = 0.05
 _IDLE_S: Final = 1.0
-_UNPAUSED_STEPS: Final = 64
 
 log = logging.getLogger(__name__)
 
 
 class QueueSubscription:
-    """It ends when it has been without users and messages for a moment, and then calls `on_idle`."""
+    """It calls `on_idle` when it has been without consumers and messages for a moment. `end` must end it."""
+
+    __slots__ = (
+        "_has_priorities",
+        "_held",
+        "_idle_timer",
+        "_on_idle",
+        "_settler",
+        "_shares",
+        "_takers",
+        "consumers",
+        "dealer",
+        "feeds",
+        "is_ended",
+        "leaders",
+        "loop",
+        "member",
+        "memory",
+        "queue",
+        "takes",
+        "topic_id",
+        "topics",
+        "verdicts",
+        "watches",
+    )
 
     def __init__(
         self,
         queue: AmqpQueueRecord,
         topic_id: bytes,
-        member: ShareMember,
-        controller: Controller,
-        memory: MemoryLimit,
+        topics: list[str],
+        leaders: Leaders,
+        shares: ShareService,
+        watches: Watches,
         on_idle: Callable[[QueueSubscription], None],
     ) -> None:
         self.queue = queue
         self.topic_id = topic_id
-        self.member = member
-        self.consumers: dict[AmqpConsumer, None] = {}
-        self._controller = controller
-        self._memory = memory
+        self.topics = topics
+        self.member = leaders.member
+        self.leaders = leaders
+        self.watches = watches
+        self.memory = shares.memory
+        self.loop = asyncio.get_running_loop()
+        self._shares = shares
         self._on_idle = on_idle
-        self._loop = asyncio.get_running_loop()
         options = queue_options(queue.arguments)
         self._has_priorities = bool(queue.target_group or options.max_priority or options.is_quorum)
-        self._hungry: OrderedDict[AmqpConsumer, None] = OrderedDict()
-        """The consumers that may have credit, in the order of their turns."""
-        self._has_credit = asyncio.Event()
-        self._changed = asyncio.Event()
+
+        self.consumers: dict[Consumer, None] = {}
+        self.dealer = Dealer()
+        self.feeds: dict[int, Feed] = {}
+        """By the node id of their leader."""
         self._held = HeldMessages()
-        self._settler = Settler(Leaders(member, controller), self._held, _ACCEPTS, self._on_results)
-        self._answers: dict[Verdict, list[int]] = {}
-        self._ordered = OrderedAnswers(self._settler)
-        self._unsettled: set[int] = set()
-        self._returning: set[int] = set()
-        """Those of `_unsettled` that are not accepted."""
-        self._partitions: dict[int, list[ShareFetchRequest.FetchTopic]] = {}
-        self._fetchers: dict[int, asyncio.Task[None]] = {}
-        self._asking: set[int] = set()
-        self._metadata_changes = 0
+        self._settler = Settler(leaders, self._held, _ACCEPTS, self._on_results)
+        self.verdicts = PendingVerdicts(self._settler, keeps_order=queue.has_dead_letters)
+        self._takers = 0
+        self.takes = 0
+        """Counts the calls of `begin_taking`."""
         self._idle_timer: asyncio.TimerHandle | None = None
-        self._is_ended = False
+        self.is_ended = False
         self.follow_leaders()
 
     # -- consumers
 
-    def add(self, consumer: AmqpConsumer) -> None:
-        self.consumers[consumer], consumer.wake = None, self._on_credit
+    def add(self, consumer: Consumer) -> None:
+        """Deliver to a consumer from the next turn on, as far as it has credit."""
+        self.consumers[consumer] = None
+        consumer.wake = self._on_credit
         self._on_credit(consumer)
-        if self._is_ended:
-            self._loop.call_soon(consumer.on_cancelled)
+        if self.is_ended:
+            self.loop.call_soon(consumer.on_cancelled)
 
-    def remove(self, consumer: AmqpConsumer) -> None:
+    def remove(self, consumer: Consumer) -> None:
         """Deliver no more to a consumer. It still settles what it holds."""
-        self.consumers.pop(consumer, None)
-        self._hungry.pop(consumer, None)
+        consumer.wake = unsubscribed
         consumer.shared.waiting.pop(consumer, None)
-        self._check_idle()
+        self.consumers.pop(consumer, None)
+        self.dealer.hungry.pop(consumer, None)
+        if not self.consumers:
+            self._stop_waiting()
+        self._end_when_idle()
 
-    def _on_credit(self, consumer: AmqpConsumer) -> None:
-        if consumer in self.consumers:
-            self._hungry[consumer] = None
-            self._has_credit.set()
+    def _on_credit(self, consumer: Consumer) -> None:
+        if consumer not in self.dealer.hungry:  # while one is hungry, no feed waits for credit
+            self.dealer.hungry[consumer] = None
+            for feed in self.feeds.values():
+                feed.on_credit()
+
+    def cancel_consumers(self, error: ErrorCode) -> None:
+        if self.consumers:
+            log.warning("the consumers of %r are cancelled: it answers %s", self.queue.key, error.name)
+        for consumer in [*self.consumers]:
+            consumer.on_cancelled()
+
+    # -- messages
+
+    def hold(self, acquired: Acquired) -> Steps[list[Delivery]]:
+        """Take over the locks of an acquisition, and return its messages in the order of their delivery."""
+        decoded: list[list[Record]] = []
+        try:
+            for part in acquired.parts:
+                records = yield from decode_batches(part.records)
+                decoded.append(records)
+        except ShareError as failure:  # the other locks run out
+            log.error("the topic of the queue %r is damaged: %s", self.queue.key, failure)
+            acquired.fail(ErrorCode.UNKNOWN_SERVER_ERROR)
+        # No pause from here on: a message that is held is renewed until somebody settles it.
+        deliveries: list[Delivery] = []
+        for part, records in zip(acquired.parts, decoded, strict=False):
+            by_offset = {record.offset: record for record in records}
+            for locked in part.ranges:
+                deliveries += self._hold_range(part, locked, by_offset, acquired.lock_ms / 1000)
+        if self._has_priorities and len(deliveries) > 1:  # a leader sends them by offset
+            deliveries.sort(key=_lane, reverse=True)
+        return deliveries
+
+    def _hold_range(
+        self, part: AcquiredPart, locked: AcquiredRange, by_offset: dict[int, Record], lock_s: float
+    ) -> list[Delivery]:
+        deliveries: list[Delivery] = []
+        now_s = self.loop.time()
+        for has_records, neighbours in groupby(range(locked.first, locked.end), by_offset.__contains__):
+            offsets = list(neighbours)
+            run = HeldRun(
+                first_id=self._held.next_id,
+                count=len(offsets),
+                partition=part.partition,
+                first_offset=offsets[0],
+                delivery_count=locked.delivery_count,
+                epoch=part.lock_epoch,
+                size=0,
+                lock_s=lock_s,
+                expires_s=now_s + lock_s,
+                renew_until_s=inf,
+                known_epoch=part.lock_epoch,
+                known_s=now_s,
+                delivered_s=now_s,
+            )
+            if not has_records:
+                self._settler.skip(run)
+                continue
+            self._settler.hold(run)
+            records = map(by_offset.__getitem__, offsets)
+            are_repeats = repeat(True) if run.delivery_count > 1 else map(part.unsure_end.__gt__, offsets)
+            deliveries += zip(run.ids, records, repeat(run.delivery_count), are_repeats)
+        return deliveries
+
+    def deal(self, deliveries: list[Delivery]) -> None:
+        left = self.dealer.deal(deliveries)
+        if left:
+            self.settle([held_id for held_id, *_ in left], PUT_BACK)
 
     def settle(self, ids: list[int], verdict: Verdict) -> None:
-        if self._is_ended:
-            return
-        if self.queue.has_dead_letters and verdict.answer in (Answer.REJECT, Answer.RELEASE):
-            self._ordered.add(ids, verdict)
-        else:
-            if not self._answers:
-                self._loop.call_soon(self._send_answers)
-            self._answers.setdefault(verdict, []).extend(ids)
-        self._unsettled.update(ids)
-        if verdict is not ACCEPT:
-            self._returning.update(ids)
+        if not self.is_ended:
+            self.verdicts.add(ids, verdict)
 
     @property
     def is_settling(self) -> bool:
-        return bool(self._unsettled)
+        return bool(self.verdicts.unsettled)
 
     async def settled(self, *, with_accepts: bool) -> None:
         """Wait until the leaders count what the consumers have done so far. It gives up on one that is silent."""
-        deadline = after(REQUEST_TIMEOUT_S)
-        while self._asking and not self.consumers and after(0) < deadline:
-            # A member's next fetch displaces the one that waits, which would take messages from other nodes.
-            await asyncio.gather(*(self._ask(leader, 0, 0) for leader in self._asking))
-            await self._until(lambda: not self._asking, _PAUSE_S)
-        pending = self._unsettled if with_accepts else self._returning
-        await self._until(partial(pending.copy().isdisjoint, pending), deadline - after(0))
+        until_s = self.loop.time() + REQUEST_TIMEOUT_S
+        pause_s = _RECALL_S / 64
+        # An acquisition that outlasts the last consumer would take messages from other nodes.
+        while not self.consumers and self._is_acquiring and self.loop.time() < until_s:
+            await asyncio.sleep(pause_s)
+            pause_s *= 2
+            if pause_s > _RECALL_S:  # the recall may have overtaken the acquisition
+                pause_s = _RECALL_S
+                self._stop_waiting()
+        await self.verdicts.settled(until_s - self.loop.time(), with_accepts=with_accepts).wait()
 
-    async def _until(self, is_reached: Callable[[], bool], timeout_s: float) -> None:
-        if not is_reached():
-            with suppress(TimeoutError):
-                async with asyncio.timeout(timeout_s):
-                    while not is_reached():
-                        self._changed.clear()
-                        await self._changed.wait()
+    @property
+    def _is_acquiring(self) -> bool:
+        return any(feed.is_acquiring for feed in self.feeds.values())
 
-    def _send_answers(self) -> None:
-        answers, self._answers = self._answers, {}
-        for verdict, ids in answers.items():
-            finish(self._settler.settle(ids, verdict))
+    def _stop_waiting(self) -> None:
+        for feed in [*self.feeds.values()]:
+            feed.stop_waiting()
 
     def _on_results(self) -> None:
-        """An answer for a lock that is lost needs no care: its message comes again."""
-        for (answer, _), ids in self._settler.take_results().items():
-            if answer not in (Answer.RENEW, Answer.HOLD):
-                self._unsettled.difference_update(ids)
-                self._returning.difference_update(ids)
-                if answer is not Answer.ACCEPT:
-                    self._ordered.on_ended(ids)
-                self._changed.set()
-                self._check_idle()
+        if self._settler.results:
+            self.verdicts.take_results()
+            self._end_when_idle()
 
-    # -- life
+    # -- leaders
 
     def follow_leaders(self) -> None:
-        by_leader: dict[int, list[PartitionId]] = {}
-        for topic in filter(None, map(self._controller.image.topic, self.member.topics)):
-            for index, partition in enumerate(topic.partitions):
-                by_leader.setdefault(partition.leader, []).append((topic.topic_id, index))
-        self._partitions = {leader: fetch_topics(led) for leader, led in by_leader.items() if leader >= 0}
-        for leader in self._fetchers.keys() - self._partitions.keys():
-            if leader in self._asking:
-                self._loop.call_later(_LAST_ANSWER_S, self._stop_fetching, leader)
-            else:
-                self._stop_fetching(leader)
-        for leader in self._partitions.keys() - self._fetchers.keys():
-            self._fetchers[leader] = self._loop.create_task(self._fetch_from(leader))
-        self._metadata_changes += 1
+        """Have a feed at each leader of the queue's partitions, and claim the locks at new ones."""
+        by_leader = self.partitions_by_leader()
+        by_leader.pop(NO_LEADER, None)
+        for node_id, feed in [*self.feeds.items()]:
+            if node_id in by_leader:
+                feed.follow(by_leader[node_id])
+            elif not feed.is_acquiring:
+                self.drop_feed(node_id)
+            elif feed.partitions:
+                feed.partitions = []
+                self.loop.call_later(_LAST_ANSWER_S, self._drop_if_unused, node_id)
+        for node_id in by_leader.keys() - self.feeds.keys():
+            self.feeds[node_id] = Feed(self, node_id, by_leader[node_id])
+            self.feeds[node_id].on_credit()
         finish(self._settler.renew())
 
-    def _stop_fetching(self, leader: int) -> None:
-        if leader in self._fetchers and leader not in self._partitions:
-            self._fetchers.pop(leader).cancel()
+    def partitions_by_leader(self) -> dict[int, list[PartitionId]]:
+        """Return the queue's partitions by the node id of their leader, which may be `NO_LEADER`."""
+        by_leader: dict[int, list[PartitionId]] = {}
+        for topic in filter(None, map(self._shares.ports.image().topic, self.topics)):
+            for index, partition in enumerate(topic.partitions):
+                by_leader.setdefault(partition.leader, []).append((topic.topic_id, index))
+        return by_leader
 
-    def _check_idle(self, is_due: bool = False) -> None:
-        if is_due:
-            self._idle_timer = None
-        if self.consumers or self._held.count or self._is_ended:
-            return
-        if is_due:
+    def _drop_if_unused(self, node_id: int) -> None:
+        if node_id in self.feeds and not self.feeds[node_id].partitions:
+            self.drop_feed(node_id)
+
+    def drop_feed(self, node_id: int) -> None:
+        self.feeds.pop(node_id).stop()
+
+    # -- the end
+
+    def begin_taking(self) -> None:
+        """Keep the subscription from ending as idle, for a client that takes a message without being a consumer."""
+        self._takers += 1
+        self.takes += 1
+
+    def end_taking(self) -> None:
+        self._takers -= 1
+        self._end_when_idle()
+
+    @property
+    def _is_idle(self) -> bool:
+        return not (self.consumers or self._takers or self._held.count or self.is_ended)
+
+    def _end_when_idle(self) -> None:
+        if self._idle_timer is None and self._is_idle:
+            self._idle_timer = self.loop.call_later(_IDLE_S, self._on_idle_timer)
+
+    def _on_idle_timer(self) -> None:
+        self._idle_timer = None
+        if self._is_idle:
             self._on_idle(self)
-        elif self._idle_timer is None:
-            self._idle_timer = self._loop.call_later(_IDLE_S, self._check_idle, True)
 
     def end(self) -> None:
         """Stop for good, and cancel the consumers. `close_sessions` then returns what they hold."""
-        self._is_ended = True
+        self.is_ended = True
+        for node_id in [*self.feeds]:
+            self.drop_feed(node_id)
         self._settler.cancel()
-        self._ordered.cancel()
-        del self._settler, self._ordered  # they refer to this object
-        for waiting in *self._fetchers.values(), self._idle_timer:
-            if waiting is not None:
-                waiting.cancel()
-        for pending in self._fetchers, self._answers, self._unsettled, self._returning, self._asking:
-            pending.clear()
-        self._changed.set()
-        for consumer in list(self.consumers):
+        self.verdicts.cancel()
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
+            self._idle_timer = None
+        for consumer in [*self.consumers]:
             consumer.on_cancelled()
 
     async def close_sessions(self) -> None:
-        await asyncio.gather(*(self.member.touch(leader, CLOSE) for leader in self.member.asked))
-
-    # -- fetching
-
-    async def _fetch_from(self, leader: int) -> None:
-        has_backlog, claim = False, MemoryClaim(self._memory)
-        while True:
-            if self._returning:
-                await self._until(partial(self._returning.copy().isdisjoint, self._returning), _ORDER_S)
-            if not (grants := self._take_credit()):
-                self._has_credit.clear()
-                await self._has_credit.wait()
-                continue
-            most = sum(count for _, count in grants)
-            is_shared = len(self._partitions) > 1 or any(one.shared.limit < UNLIMITED for one, _ in grants)
-            if not (reserves := has_backlog and is_shared):
-                _return_credit(grants)
-            self._asking.add(leader)
-            metadata_changes = self._metadata_changes
-            try:
-                response = await self._ask(leader, most, 0 if reserves else WAIT_MS)
-                claim.hold(RECORD_COPIES * sum(len(one.records or b"") for _, one in _parts(response)))
-                deliveries, error = await self._hold(response)
-                _return_credit(grants)
-                self._deal(deliveries)
-            except Exception:  # no caller awaits this task
-                log.exception("bug: the messages of the AMQP queue %r could not be delivered", self.queue.key)
-                response, deliveries, error = ShareFetchResponse(), [], ErrorCode.UNKNOWN_SERVER_ERROR
-            finally:
-                _return_credit(grants)
-                self._asking.discard(leader)
-                self._changed.set()
-                claim.release()
-            has_backlog = len(deliveries) >= most
-            del response, deliveries  # an idle queue holds no records
-            if metadata_changes != self._metadata_changes:  # the locks may have to be claimed at a new leader
-                finish(self._settler.renew())
-            if leader not in self._partitions:
-                del self._fetchers[leader]
-                return
-            if error:
-                await self._on_error(error)
-            elif most > _FEW:
-                await asyncio.sleep(0)  # a leader on this node answers without a pause
-
-    def _take_credit(self) -> list[tuple[AmqpConsumer, int]]:
-        grants, left, full = [], _FETCH_MAX, []
-        for consumer in self._hungry:
-            if count := consumer.take_credit(left):
-                grants.append((consumer, count))
-                if not (left := left - count):
-                    break
-            else:
-                full.append(consumer)
-        for consumer in full:
-            del self._hungry[consumer]
-        return grants
-
-    async def _ask(self, leader: int, most: int, wait_ms: int) -> ShareFetchResponse:
-        request = ShareFetchRequest(
-            share_session_epoch=ANY_EPOCH,
-            max_wait_ms=wait_ms,
-            min_bytes=1,
-            max_bytes=SMALL_BYTES if self._memory.is_tight else _FETCH_BYTES_MAX,
-            max_records=most,
-            batch_size=most,
-            share_acquire_mode=RECORD_LIMIT,
-            topics=self._partitions.get(leader, []),
-        )
-        try:
-            timeout_s = TIMEOUT_S if wait_ms else REQUEST_TIMEOUT_S
-            response: ShareFetchResponse = await self.member.ask(leader, request, timeout_s)
-        except NoAnswerError as failure:
-            return ShareFetchResponse(error_code=failure.error)
-        return response
-
-    async def _on_error(self, error: ErrorCode) -> None:
-        if not error.retriable and self.consumers:
-            log.warning("the AMQP consumers of %r are cancelled: it answers %s", self.queue.key, error.name)
-            for consumer in list(self.consumers):
-                consumer.on_cancelled()
-        await asyncio.sleep(_PAUSE_S)
-
-    async def _hold(self, response: ShareFetchResponse) -> tuple[list[Delivery], ErrorCode]:
-        """Take over the locks of a response. Returns its messages, and its error if it has none."""
-        deliveries: list[Delivery] = []
-        error, lock_s = response.error_code, response.acquisition_lock_timeout_ms / 1000
-        for topic_id, part in _parts(response):
-            error = error or part.error_code
-            try:
-                records = await run_if_long(decode_batches(part.records or b""), _UNPAUSED_STEPS)
-            except ShareError as failure:  # their locks run out
-                log.error("the topic of the AMQP queue %r is damaged: %s", self.queue.key, failure)
-                return deliveries, ErrorCode.UNKNOWN_SERVER_ERROR
-            by_offset = {record.offset: record for record in records}
-            for acquired in part.acquired_records:
-                offsets = range(acquired.first_offset, acquired.last_offset + 1)
-                for has_records, group in groupby(offsets, by_offset.__contains__):
-                    run, count = list(group), acquired.delivery_count
-                    where = (topic_id, part.partition_index), run[0], count, part.lock_epoch
-                    held = HeldRun(self._held.next_id, len(run), *where, 0, lock_s, after(lock_s), inf)
-                    held.known_epoch = part.lock_epoch
-                    held.known_s = held.delivered_s = after(0)
-                    if not has_records:
-                        self._settler.skip(held)
-                        continue
-                    self._held.add(held)
-                    self._settler.keep_locked(held)
-                    found: Iterable[Record] = map(by_offset.__getitem__, run)
-                    repeats = repeat(True) if count > 1 else map(part.unsure_end.__gt__, run)
-                    deliveries += zip(held.ids, found, repeat(count), repeats)
-        if self._has_priorities and len(deliveries) > 1:  # a response has them by offset
-            deliveries.sort(key=lambda one: -lane_of_record(one[1]))
-        return deliveries, ErrorCode(0 if deliveries else error)
-
-    def _deal(self, deliveries: list[Delivery]) -> None:
-        """Give the consumers one message each in turns, and then send each all of its own at once."""
-        hungry, at = self._hungry, 0
-        unsent: dict[object, tuple[AmqpConsumer, list[Delivery]]] = {}
-        while at < len(deliveries) and hungry:
-            consumer = hungry.popitem(last=False)[0]
-            if count := consumer.take_credit(1 if hungry else len(deliveries) - at):
-                hungry[consumer] = None
-                last, share = unsent.setdefault(consumer.channel, (consumer, []))
-                if last is not consumer:  # one channel gets a queue's messages in order
-                    last.deliver(share)
-                    unsent[consumer.channel] = consumer, (share := [])
-                share += deliveries[at : (at := at + count)]
-        for consumer, share in unsent.values():
-            consumer.deliver(share)
-        if at < len(deliveries):
-            self.settle([one[0] for one in deliveries[at:]], _PUT_BACK)
+        for closing in [leader.close() for leader in self.leaders.used()]:
+            await closing.wait()
 
 
-def _return_credit(grants: list[tuple[AmqpConsumer, int]]) -> None:
-    for consumer, count in grants:
-        consumer.return_credit(count)
-    grants.clear()
-
-
-def _parts(response: ShareFetchResponse) -> list[tuple[bytes, ShareFetchResponse.PartitionData]]:
-    return [(topic.topic_id, one) for topic in response.responses for one in topic.partitions]
+def _lane(delivery: Delivery) -> int:
+    _, record, _, _ = delivery
+    headers = valid_queue_headers(record.headers)
+    return lane_of(headers.priority, headers.tenant)

@@ -133,8 +133,8 @@ class StreamWorker:
             settings.queue,
             settings.member_id,
             settings.stream_number or 1,
-            settings.topics,
         )
+        self._topics = settings.topics
         roster = rosters.of(settings.queue)
         self._membership = QueueMember(roster, context, settings.queue, settings.member_id, settings.topics)
         self._terms = settings.terms_of(settings.topics)
@@ -146,7 +146,7 @@ class StreamWorker:
 
         self._held = HeldMessages()
         self._trials = Trials(self._held)
-        leaders = Leaders(self._member, controller)
+        leaders = Leaders(self._member, shares, controller.node_id)
         self.settler = Settler(leaders, self._held, settings.pipelining, self._wake)
         self._fetcher = ShareFetcher(self._member, leaders, watches, shares.memory, self._wake)
         self._holdings = Holdings(self._held, self.settler, self._trials, settings.auto_renew_s)
@@ -215,7 +215,7 @@ class StreamWorker:
         self._is_broken = True
 
     def on_image(self, changed: Set[str]) -> Steps[None]:
-        if not changed.isdisjoint(self._member.topics):
+        if not changed.isdisjoint(self._topics):
             self._must_follow = True
             self._wake()
             yield from self.settler.renew()
@@ -223,10 +223,10 @@ class StreamWorker:
 
     def on_acls(self) -> Steps[None]:
         """End the stream if it lacks a permission. It might otherwise send no request for a long time."""
-        self._seen_topics = set(self._member.topics)  # it may be allowed the others now
+        self._seen_topics = set(self._topics)  # it may be allowed the others now
         if refusal := self._refusal(Resource.GROUP, self.settings.queue):
             self.fail(ConsumeError(refusal.error, f"queue {self.settings.queue}: {refusal.message}"))
-        for topic in self._member.topics:
+        for topic in self._topics:
             if self._failure is None and (refusal := self._refusal(Resource.TOPIC, topic)):
                 self.fail(ConsumeError(refusal.error, f"topic {topic}: {refusal.message}"))
             yield
@@ -272,14 +272,14 @@ class StreamWorker:
         self._subscribe()
 
     def _subscribe(self) -> None:
-        self._membership.subscribe(self._member.topics, wants_partitions=self._credit > 0)
+        self._membership.subscribe(self._topics, wants_partitions=self._credit > 0)
 
     def _follow_queue(self) -> None:
         """Subscribe to the queue's new topics, and note changed terms for the client."""
         if self.settings.follows_topics:
             for topic_id in self._membership.group_topic_ids:
                 self._follow_topic(topic_id)
-        terms = self.settings.terms_of(self._member.topics)
+        terms = self.settings.terms_of(self._topics)
         if terms != self._terms:
             self._terms = terms
             self._must_follow = True
@@ -291,13 +291,13 @@ class StreamWorker:
             return
         self._seen_topics.add(topic.name)
         if not self._refusal(Resource.TOPIC, topic.name):
-            self._member.topics = sorted([*self._member.topics, topic.name])
+            self._topics = sorted([*self._topics, topic.name])
 
     def _by_leader(self) -> Steps[dict[int, list[PartitionId]]]:
         """Return all partitions of the worker's topics. With only its assigned ones, a message could wait for a busy
         worker while this one is idle."""
         by_leader: dict[int, list[PartitionId]] = {}
-        for topic in filter(None, map(self._image().topic, self._member.topics)):
+        for topic in filter(None, map(self._image().topic, self._topics)):
             for index, partition in enumerate(topic.partitions):
                 if partition.leader >= 0:
                     by_leader.setdefault(partition.leader, []).append((topic.topic_id, index))

@@ -69,3 +69,5 @@ class SharePorts(NamedTuple):
     dead_letter_exchange: Callable[[AmqpQueueRecord, list[DeadMessage], LetterRound], Awaitable[None]]
     on_state_written: Callable[[str], None]
     """Takes the id of a group when a change of its state is on its way to the coordinator."""
+    on_use: Callable[[str], Awaitable[None]]
+    """Takes the id of a group when a client that is no member has asked for a record."""

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from tests.support.in_process.queue_worker import ACCEPT, REJECT, RELEASE, RENEW, Queue
-from tests.support.in_process.stream_node import on_node, settle
+from tests.support.in_process.stream_node import on_node, settle, with_remote_leader
 
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.queues.consuming import worker as worker_module
@@ -30,6 +30,7 @@ async def accept_up_to(worker, last):
 
 @pytest.mark.parametrize(("pending_max", "credit_max"), [(3, 10_000), (100, 4)])
 @on_node
+@with_remote_leader
 async def test_pending_accepts_are_bounded_and_unconfirmed(node, monkeypatch, pending_max, credit_max):
     monkeypatch.setattr(worker_module, "CREDIT_MAX", credit_max)
     worker = await (await full_queue(node)).worker(credit=1, max_pending_accepts=pending_max)
@@ -40,6 +41,7 @@ async def test_pending_accepts_are_bounded_and_unconfirmed(node, monkeypatch, pe
 
 
 @on_node
+@with_remote_leader
 async def test_only_the_first_accept_of_a_held_message_frees_credit(node):
     worker = await (await full_queue(node)).worker(credit=4, max_pending_accepts=10)
     await worker.message(4)
@@ -55,6 +57,7 @@ async def test_only_the_first_accept_of_a_held_message_frees_credit(node):
 
 
 @on_node
+@with_remote_leader
 async def test_accepts_after_the_first_linger_and_are_stored_together(node):
     worker = await (await full_queue(node)).worker(**LINGERING)
     node.sent.clear()

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 from tests.support.in_process.queue_worker import ACCEPT, REJECT, Queue
-from tests.support.in_process.stream_node import on_node
+from tests.support.in_process.stream_node import on_node, with_remote_leader
 
 from odradek.node.api.grpc.admin.group_service import delete_group
 from odradek.node.api.grpc.queues.queue_service import cancel_message
@@ -137,6 +137,7 @@ async def test_another_key_or_principal_takes_nothing_over(node):
 
 
 @on_node
+@with_remote_leader
 async def test_a_message_that_was_acquired_and_not_sent_was_not_delivered(node):
     queue = await Queue(node.services).create(max_deliveries=1)
     worker = await queue.worker()
@@ -248,6 +249,7 @@ async def test_a_receipt_neither_reopens_its_message_nor_takes_another(node, cha
 
 
 @on_node
+@with_remote_leader
 async def test_the_wait_for_a_worker_ends_before_the_lock_of_a_message_that_was_not_sent(node):
     queue, first = await holding(node, max_deliveries=1, lock_duration_ms=15_000)
     await asyncio.sleep(100)

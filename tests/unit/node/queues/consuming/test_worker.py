@@ -6,7 +6,7 @@ from unittest.mock import patch
 import pytest
 from tests.support.in_process import stream_node
 from tests.support.in_process.queue_worker import ACCEPT, REJECT, RELEASE, RENEW, Queue, Worker
-from tests.support.in_process.stream_node import on_node, settle
+from tests.support.in_process.stream_node import on_node, settle, with_remote_leader
 
 from odradek.node.api.grpc.admin import group_service
 from odradek.node.api.grpc.queues import queue_stream
@@ -35,6 +35,7 @@ def numbered(count):
 
 
 @on_node
+@with_remote_leader
 async def test_a_settled_message_frees_its_credit_when_it_is_stored(node):
     queue = await queue_with(node, *numbered(5), max_deliveries=7, backoff_ms=9)
     worker = await queue.worker(credit=2)
@@ -77,6 +78,7 @@ async def test_each_outcome_in_one_request(node):
 
 
 @on_node
+@with_remote_leader
 async def test_many_messages_cost_one_range(node):
     worker = await (await queue_with(node, *numbered(1000))).worker(credit=1000)
     await worker.message(1000)
@@ -110,6 +112,7 @@ async def test_an_id_that_is_not_held_fails_alone(node):
 
 
 @on_node
+@with_remote_leader
 async def test_a_lock_that_the_leader_has_ended_fails_alone(node):
     queue = await queue_with(node)
     worker = await queue.worker(credit=3, auto_renew_ms=0)
@@ -123,6 +126,7 @@ async def test_a_lock_that_the_leader_has_ended_fails_alone(node):
 
 
 @on_node
+@with_remote_leader
 async def test_the_node_renews_a_lock_for_as_long_as_it_was_asked_to(node):
     queue = await queue_with(node, b"a", b"b")
     worker = await queue.worker(credit=2, auto_renew_ms=50_000)
@@ -172,6 +176,7 @@ async def test_a_worker_hears_once_that_the_node_cannot_renew(node):
     ],
 )
 @on_node
+@with_remote_leader
 async def test_a_settlement_is_repeated_for_the_same_delivery(node, outcome, errors, reason, attempts):
     worker = await (await queue_with(node, b"a", b"b")).worker(credit=1)
     await worker.message(1)
@@ -185,6 +190,7 @@ async def test_a_settlement_is_repeated_for_the_same_delivery(node, outcome, err
 
 
 @on_node
+@with_remote_leader
 async def test_a_stream_outlasts_failed_fetches_and_heartbeats(node):
     queue = await queue_with(node, b"a")
     node.errors["ShareFetch"] = [E.NOT_LEADER_OR_FOLLOWER, ConnectionError(), PeerNotReachedError()]
@@ -201,6 +207,7 @@ async def test_a_stream_outlasts_failed_fetches_and_heartbeats(node):
 
 
 @on_node
+@with_remote_leader
 async def test_credit_0_is_confirmed_when_no_acquisition_is_left(node):
     queue = await queue_with(node)
     worker = await queue.worker()
@@ -222,6 +229,7 @@ async def test_credit_0_is_confirmed_when_no_acquisition_is_left(node):
 
 @pytest.mark.parametrize("end", ["half-close", "disconnect", "bad request"])
 @on_node
+@with_remote_leader
 async def test_the_end_of_a_stream_stores_its_settlements_and_releases_the_rest(node, end):
     queue = await queue_with(node, b"a", b"b", backoff_ms=60_000)
     worker = await queue.worker()
@@ -257,6 +265,7 @@ async def test_bytes_limit_a_response_and_what_a_worker_holds(node):
 
 
 @on_node
+@with_remote_leader
 async def test_a_client_that_does_not_read_gets_no_message_whose_lock_has_ended(node):
     queue = await queue_with(node)
     worker = await queue.worker()

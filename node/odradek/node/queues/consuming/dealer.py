@@ -1,0 +1,85 @@
+"""Deals the messages of a subscription out to its consumers, in turns and within their credit. Pure."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from typing import NamedTuple
+
+from odradek.node.queues.consuming.consumer import UNLIMITED, Consumer, Delivery
+
+
+class Grant:
+    """Credit that an acquisition has taken from consumers. `is_shared` if other queues can use some of it too."""
+
+    __slots__ = ("count", "is_shared", "parts")
+
+    def __init__(self) -> None:
+        self.parts: dict[Consumer, int] = {}
+        self.count = 0
+        self.is_shared = False
+
+    def give_back(self) -> None:
+        """Return the credit, unless that is done."""
+        parts = self.parts
+        self.parts = {}
+        for consumer, count in parts.items():
+            consumer.return_credit(count)
+
+
+class _Hand(NamedTuple):
+    """The messages that are dealt to a consumer, and not yet sent."""
+
+    consumer: Consumer
+    deliveries: list[Delivery]
+
+
+class Dealer:
+    """Knows whose turn it is."""
+
+    __slots__ = ("hungry",)
+
+    def __init__(self) -> None:
+        self.hungry: OrderedDict[Consumer, None] = OrderedDict()
+        """The consumers that may have credit, in the order of their turns."""
+
+    def grant(self, most: int) -> Grant:
+        """Take up to `most` of the consumers' credit, and forget the consumers that have none."""
+        grant = Grant()
+        sated = []
+        for consumer in self.hungry:
+            count = consumer.take_credit(most - grant.count)
+            if not count:
+                sated.append(consumer)
+                continue
+            grant.parts[consumer] = count
+            grant.count += count
+            grant.is_shared |= consumer.shared.limit < UNLIMITED
+            if grant.count == most:
+                break
+        for consumer in sated:
+            del self.hungry[consumer]
+        return grant
+
+    def deal(self, deliveries: list[Delivery]) -> list[Delivery]:
+        """Give the consumers one message each in turns, and then send each all of its own. Returns what is left."""
+        hungry = self.hungry
+        hands: dict[object, _Hand] = {}  # by channel
+        dealt = 0
+        while dealt < len(deliveries) and hungry:
+            consumer, _ = hungry.popitem(last=False)
+            count = consumer.take_credit(1 if hungry else len(deliveries) - dealt)
+            if not count:
+                continue
+            hungry[consumer] = None
+            share = deliveries[dealt : dealt + count]
+            dealt += count
+            hand = hands.get(consumer.channel)
+            if hand is not None and hand.consumer is consumer:
+                hand.deliveries.extend(share)
+                continue
+            if hand is not None:  # the channel's earlier messages go first
+                hand.consumer.deliver(hand.deliveries)
+            hands[consumer.channel] = _Hand(consumer, share)
+        for hand in hands.values():
+            hand.consumer.deliver(hand.deliveries)
+        return deliveries[dealt:]

@@ -1,0 +1,236 @@
+"""Gets a subscription's messages from one leader: asks for the consumers' credit, waits, and asks again.
+
+How it waits depends on where the leader is:
+
+| Leader                   | Waits as                                                                                |
+|--------------------------|-----------------------------------------------------------------------------------------|
+| in this process          | an acquisition without a deadline, in the line of the share partition                   |
+| elsewhere, busy queue    | an acquisition that the leader parks for `_BUSY_MS`                                     |
+| elsewhere, quiet queue   | a watch (`watches`), or a long poll while the cluster is too old for watches            |
+
+An acquisition that waits reserves no credit, because another queue or leader may have messages first. What then finds
+no consumer is put back, which is no delivery. While a leader has a backlog, acquisitions reserve credit and do not
+wait, so that all who share a credit get their turn.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from enum import Enum, auto
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from odradek.common.slices import Steps, begin
+from odradek.node.gateway.consume.fetcher import RECORD_COPIES, WAIT_MS
+from odradek.node.queues.consuming.dealer import Grant
+from odradek.node.queues.consuming.held import PartitionId
+from odradek.node.queues.consuming.leader import Acquired, Demand
+from odradek.node.queues.leader.fetch import FOREVER_MS
+from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim
+from odradek.proto.kafka.errors import ErrorCode
+
+if TYPE_CHECKING:
+    from odradek.node.queues.consuming.subscription import QueueSubscription
+
+_MESSAGES_MAX: Final = 500
+_BYTES_MAX: Final = 1024 * 1024
+_BUSY_MS: Final = 1_000
+"""A queue is busy for so long after a delivery."""
+_ORDER_S: Final = 1.0
+"""How long an acquisition waits for requeued messages to be back, so that it does not overtake them."""
+_PAUSE_MIN_S: Final = 0.05
+_PAUSE_MAX_S: Final = 0.4
+"""The pause after an error doubles up to this, because a lost leader fails thousands of queues at once."""
+_UNPAUSED_STEPS: Final = 64
+
+log = logging.getLogger(__name__)
+
+
+class _State(Enum):
+    NO_CREDIT = auto()
+    PAUSED = auto()
+    """It acquires in a later turn, or when requeued messages are back."""
+    ACQUIRING = auto()
+    SLEEPING = auto()
+    STOPPED = auto()
+
+
+class Feed:
+    """What one subscription does at one leader. It refers to its subscription, so `stop` must end it."""
+
+    __slots__ = (
+        "_cancel",
+        "_grant",
+        "_has_backlog",
+        "_is_busy",
+        "_leader",
+        "_node_id",
+        "_pause_s",
+        "_state",
+        "_subscription",
+        "partitions",
+    )
+
+    def __init__(self, subscription: QueueSubscription, node_id: int, partitions: list[PartitionId]) -> None:
+        self.partitions = partitions
+        """Empty while a leader that was replaced may still answer."""
+        self._subscription = subscription
+        self._node_id = node_id
+        self._leader = subscription.leaders.at(node_id)
+        self._state = _State.NO_CREDIT
+        self._cancel: Callable[[], object] | None = None
+        """Gives up what the state waits for."""
+        self._grant: Grant | None = None
+        """The credit that the acquisition has reserved."""
+        self._has_backlog = False
+        self._is_busy = False
+        self._pause_s = _PAUSE_MIN_S
+
+    @property
+    def is_acquiring(self) -> bool:
+        return self._state is _State.ACQUIRING
+
+    def on_credit(self) -> None:
+        if self._state is _State.NO_CREDIT:
+            self._ask_soon()
+
+    def follow(self, partitions: list[PartitionId]) -> None:
+        if partitions != self.partitions:
+            self.partitions = partitions
+            self.stop_waiting()
+
+    def stop_waiting(self) -> None:
+        """End the wait for messages, and look at the credit and the partitions anew."""
+        if self._state is _State.SLEEPING:
+            self._give_up()
+            self._ask_soon()
+        elif self._state is _State.ACQUIRING:
+            # Cancelling it could lose locks. The member's next acquisition has the leader answer it.
+            self._leader.acquire(Demand((), most=0, max_bytes=1))
+
+    def stop(self) -> None:
+        self._state = _State.STOPPED
+        self._give_up()
+        self._return_credit()
+
+    def _give_up(self) -> None:
+        if self._cancel is not None:
+            self._cancel()
+            self._cancel = None
+
+    def _return_credit(self) -> None:
+        if self._grant is not None:
+            self._grant.give_back()
+            self._grant = None
+
+    # -- asking
+
+    def _ask_soon(self) -> None:
+        self._state = _State.PAUSED
+        self._cancel = self._subscription.loop.call_soon(self._ask).cancel
+
+    def _ask(self) -> None:
+        verdicts = self._subscription.verdicts
+        if not verdicts.returning:
+            self._acquire()
+            return
+        returned = verdicts.settled(_ORDER_S, with_accepts=False)
+        self._cancel = returned.abandon
+        returned.then(self._on_returned)
+
+    def _on_returned(self, _: None) -> None:
+        self._cancel = self._subscription.loop.call_soon(self._acquire).cancel
+
+    def _acquire(self) -> None:
+        assert self._state is _State.PAUSED, self._state
+        subscription = self._subscription
+        self._cancel = None
+        if not self.partitions:
+            subscription.drop_feed(self._node_id)
+            return
+        grant = subscription.dealer.grant(_MESSAGES_MAX)
+        if not grant.count:
+            self._state = _State.NO_CREDIT
+            return
+        self._state = _State.ACQUIRING
+        if self._has_backlog and (grant.is_shared or len(subscription.feeds) > 1):
+            self._grant = grant
+            wait_ms = 0
+        else:
+            grant.give_back()
+            wait_ms = self._wait_ms()
+        max_bytes = SMALL_BYTES if subscription.memory.is_tight else _BYTES_MAX
+        demand = Demand(self.partitions, grant.count, max_bytes, wait_ms)
+        answer = self._leader.acquire(demand)
+        self._cancel = answer.abandon
+        answer.then(partial(self._on_acquired, demand))
+
+    def _wait_ms(self) -> int:
+        if self._node_id == self._subscription.leaders.own_id:
+            return FOREVER_MS
+        if not self._subscription.watches.allows_several(self._node_id):
+            return WAIT_MS
+        return _BUSY_MS if self._is_busy else 0
+
+    # -- the answer
+
+    def _on_acquired(self, demand: Demand, acquired: Acquired) -> None:
+        self._cancel = None
+        work = begin(self._take_answer(demand, acquired), _UNPAUSED_STEPS)
+        if work is not None and not work.done():
+            self._cancel = work.cancel
+            claim = MemoryClaim(self._subscription.memory)
+            claim.hold(RECORD_COPIES * sum(len(part.records) for part in acquired.parts))
+            work.add_done_callback(lambda _: claim.release())
+
+    def _take_answer(self, demand: Demand, acquired: Acquired) -> Steps[None]:
+        subscription = self._subscription
+        was_reserving = self._grant is not None
+        try:
+            deliveries = yield from subscription.hold(acquired)
+            self._cancel = None
+            if was_reserving:
+                self._return_credit()
+            subscription.deal(deliveries)
+        except Exception:  # the caller may be the leader, in the middle of serving others
+            log.exception("bug: the messages of the queue %r could not be delivered", subscription.queue.key)
+            self._return_credit()
+            deliveries = []
+            acquired.fail(ErrorCode.UNKNOWN_SERVER_ERROR)
+        if self._state is _State.STOPPED:
+            return
+        self._has_backlog = len(deliveries) >= demand.most
+        self._is_busy = bool(deliveries) or was_reserving
+        if acquired.result.error and not deliveries:
+            self._on_error(acquired.result.error)
+            return
+        self._pause_s = _PAUSE_MIN_S
+        if self._is_busy or demand.wait_ms > _BUSY_MS or not self.partitions:
+            self._ask_soon()
+        else:
+            self._sleep()
+
+    def _sleep(self) -> None:
+        subscription = self._subscription
+        if not subscription.consumers:
+            self._ask_soon()
+            return
+        self._state = _State.SLEEPING
+        watch = subscription.watches.watch(subscription.member, self._node_id, self.partitions, self._on_wake)
+        self._cancel = watch.cancel
+
+    def _on_wake(self, error: ErrorCode) -> None:
+        if error:
+            self._on_error(error)
+        else:
+            self._is_busy = True
+            self._state = _State.PAUSED
+            self._ask()
+
+    def _on_error(self, error: ErrorCode) -> None:
+        self._state = _State.PAUSED
+        self._cancel = self._subscription.loop.call_later(self._pause_s, self._ask).cancel
+        self._pause_s = min(2 * self._pause_s, _PAUSE_MAX_S)
+        if not error.retriable:
+            self._subscription.cancel_consumers(error)

@@ -1,0 +1,171 @@
+"""Reaches the share partitions of this process directly: without the router, a task, a timeout or a response.
+
+It hands each call to `ShareRequest`, as the handler of another node's request does. So sessions, ownership, claims,
+the topics' permissions, guards, the memory limit and metrics are the same code on both ways. Only the two checks that
+the router and the handler make before that are repeated here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import starmap
+from typing import Final, TypeVar
+
+from odradek.common.slices import Steps, begin
+from odradek.node.controller.features import SHARE_VERSION
+from odradek.node.queues.consuming.held import PartitionId
+from odradek.node.queues.consuming.leader import (
+    DONE,
+    Acquired,
+    AcquiredPart,
+    AcquiredRange,
+    Demand,
+    Result,
+    Settled,
+)
+from odradek.node.queues.consuming.membership import ShareMember
+from odradek.node.queues.consuming.share_requests import (
+    ANY_EPOCH,
+    acknowledge_request,
+    fetch_request,
+    set_limits,
+)
+from odradek.node.queues.leader.fetch import ShareRequest
+from odradek.node.queues.leader.service import ShareService
+from odradek.node.queues.leader.sessions import CLOSING
+from odradek.node.queues.management.counted_fetch import fetch_and_count
+from odradek.node.queues.state.acknowledgements import Acknowledgement, ShareError
+from odradek.node.requests.api import Operation, Resource
+from odradek.node.runtime.deferred import Deferred
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.share import ShareAcknowledgeRequest, ShareFetchRequest
+
+T = TypeVar("T")
+
+_UNPAUSED_STEPS: Final = 32
+_DISABLED: Final = Result(ErrorCode.UNSUPPORTED_VERSION, f"The feature {SHARE_VERSION} is 0.")
+
+
+class LocalLeader:
+    """The `Leader` of this node. An acquisition that waits stands in the line of its share partitions."""
+
+    __slots__ = ("_fetch", "_fetched", "_member", "_shares")
+
+    def __init__(self, member: ShareMember, shares: ShareService) -> None:
+        self._member = member
+        self._shares = shares
+        self._fetch: ShareFetchRequest | None = None
+        """The request of an acquisition that is over. The next one for the same partitions uses it again."""
+        self._fetched: Sequence[PartitionId] = ()
+
+    def acquire(self, demand: Demand) -> Deferred[Acquired]:
+        if refusal := self._refusal("SHARE_FETCH"):
+            return Deferred.resolved(Acquired(result=refusal))
+        request = self._fetch
+        self._fetch = None
+        if request is not None and demand.partitions is self._fetched:
+            set_limits(request, demand)
+        else:
+            request = fetch_request(demand)
+            self._member.sign(request)
+        return self._serve(request, partial(self._on_fetched, demand.partitions))
+
+    def _on_fetched(self, partitions: Sequence[PartitionId], served: ShareRequest) -> Acquired:
+        self._fetch = served.request
+        self._fetched = partitions
+        return self._acquired_of(served)
+
+    async def take(self, demand: Demand) -> Acquired:
+        if refusal := self._refusal("SHARE_FETCH"):
+            return Acquired(result=refusal)
+        request = fetch_request(demand)
+        self._member.sign(request)
+        served, ready_count = await fetch_and_count(self._shares, self._member.context, request)
+        acquired = self._acquired_of(served)
+        acquired.ready_count = ready_count
+        return acquired
+
+    def settle(self, acknowledgements: dict[PartitionId, list[Acknowledgement]]) -> Deferred[Settled]:
+        if refusal := self._refusal("SHARE_ACKNOWLEDGE"):
+            return Deferred.resolved(Settled(dict.fromkeys(acknowledgements, refusal)))
+        answer: Deferred[Settled] = Deferred()
+        begin(self._settle(acknowledgements, answer), _UNPAUSED_STEPS)
+        return answer
+
+    def _settle(
+        self, acknowledgements: dict[PartitionId, list[Acknowledgement]], answer: Deferred[Settled]
+    ) -> Steps[None]:
+        request = yield from acknowledge_request(acknowledgements)
+        self._member.sign(request)
+        self._serve(request, partial(self._settled_of, acknowledgements)).then(answer.resolve)
+
+    def open(self) -> Deferred[Result]:
+        return self._set_session(ANY_EPOCH)
+
+    def close(self) -> Deferred[Result]:
+        return self._set_session(CLOSING)
+
+    def _set_session(self, epoch: int) -> Deferred[Result]:
+        if refusal := self._refusal("SHARE_ACKNOWLEDGE"):
+            return Deferred.resolved(refusal)
+        request = ShareAcknowledgeRequest(share_session_epoch=epoch)
+        self._member.sign(request)
+        return self._serve(request, self._result_of)
+
+    def _refusal(self, api: str) -> Result | None:
+        """Return why the member may not use its group. `api` is the name for the audit log."""
+        access = self._shares.access
+        member = self._member
+        if access.is_enabled:
+            denial = access.refusal(member.context, api, Operation.READ, Resource.GROUP, member.group_id)
+            if denial is not None:
+                return Result(denial.error, denial.message)
+        return None if self._shares.ports.image().features.get(SHARE_VERSION) else _DISABLED
+
+    def _serve(
+        self, request: ShareFetchRequest | ShareAcknowledgeRequest, answer_of: Callable[[ShareRequest], T]
+    ) -> Deferred[T]:
+        served = ShareRequest(self._shares, self._member.context, request, set())
+        if served.is_over:
+            return Deferred.resolved(answer_of(served))
+        answer: Deferred[T] = Deferred(served.abandon)
+        served.on_answer = lambda: answer.resolve(answer_of(served))
+        return answer
+
+    # -- answers
+
+    def _result_of(self, served: ShareRequest) -> Result:
+        if served.failure is None:
+            return DONE
+        self._member.note_error(served.failure.error)
+        return _result(served.failure)
+
+    def _acquired_of(self, served: ShareRequest) -> Acquired:
+        if served.failure is not None:
+            return Acquired(result=self._result_of(served))
+        acquired = Acquired(lock_ms=served.lock_ms)
+        for key, remark in served.remarks.items():
+            acquired.has_ready |= remark.has_records
+            if remark.failure is not None:
+                acquired.fail(remark.failure.error, remark.failure.message)
+            if (batches := served.answered[key]) is not None:
+                ranges = [*starmap(AcquiredRange, batches.ranges(None))]
+                part = AcquiredPart(
+                    key, batches.records(), ranges, remark.lock_epoch, batches.risk, batches.unsure_end
+                )
+                acquired.parts.append(part)
+        return acquired
+
+    def _settled_of(
+        self, acknowledgements: dict[PartitionId, list[Acknowledgement]], served: ShareRequest
+    ) -> Settled:
+        results = dict.fromkeys(acknowledgements, self._result_of(served))
+        for key, remark in served.remarks.items():
+            if remark.acknowledge_failure is not None:
+                results[key] = _result(remark.acknowledge_failure)
+        return Settled(results, served.lock_ms)
+
+
+def _result(failure: ShareError) -> Result:
+    return Result(failure.error, failure.message)

@@ -1,0 +1,132 @@
+"""Collects the verdicts of a subscription's consumers for its settler, and knows which have no result yet.
+
+The verdicts of one turn of the event loop are passed on together. Those that can make dead letters keep their order.
+The settler does that for one leader. But while it repeats some of them after a change of leader, it would send later
+ones straight to the new leader. So later ones wait here until the earlier ones have their results. That costs no time,
+because only one call is in flight to a leader.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import Final, NamedTuple
+
+from odradek.common.slices import finish
+from odradek.node.queues.consuming.settlements import Verdict
+from odradek.node.queues.consuming.settler import Settler
+from odradek.node.queues.state.acknowledgements import KEEPING, Answer
+from odradek.node.runtime.deferred import Deferred
+
+_MAKE_LETTERS: Final = (Answer.REJECT, Answer.RELEASE)
+
+
+class _Ordered(NamedTuple):
+    """One verdict on messages whose ids ascend, because the settler sorts those of one call."""
+
+    verdict: Verdict
+    ids: list[int]
+
+
+class _Wait(NamedTuple):
+    """A wait for the results of some messages."""
+
+    ids: set[int]
+    timeout: asyncio.TimerHandle
+
+
+class PendingVerdicts:
+    """The verdicts of one subscription that have no result. Messages are named by the settler's ids."""
+
+    __slots__ = (
+        "_keeps_order",
+        "_ordered",
+        "_ordered_sent",
+        "_sending",
+        "_settler",
+        "_unordered",
+        "_waits",
+        "returning",
+        "unsettled",
+    )
+
+    def __init__(self, settler: Settler, *, keeps_order: bool) -> None:
+        self._settler = settler
+        self._keeps_order = keeps_order
+        self._unordered: dict[Verdict, list[int]] = {}
+        self._ordered: list[_Ordered] = []
+        self._ordered_sent: set[int] = set()
+        self._sending: asyncio.Handle | None = None
+        self._waits: dict[Deferred[None], _Wait] = {}
+        self.unsettled: set[int] = set()
+        self.returning: set[int] = set()
+        """Those of `unsettled` that are not accepted."""
+
+    def add(self, ids: list[int], verdict: Verdict) -> None:
+        if self._keeps_order and verdict.answer in _MAKE_LETTERS:
+            self._add_in_order(ids, verdict)
+        else:
+            self._unordered.setdefault(verdict, []).extend(ids)
+        self.unsettled.update(ids)
+        if verdict.answer is not Answer.ACCEPT:
+            self.returning.update(ids)
+        if self._sending is None:
+            self._sending = asyncio.get_running_loop().call_soon(self._send)
+
+    def _add_in_order(self, ids: list[int], verdict: Verdict) -> None:
+        for one in ids:
+            last = self._ordered[-1] if self._ordered else None
+            if last is not None and last.verdict == verdict and last.ids[-1] < one:
+                last.ids.append(one)
+            else:
+                self._ordered.append(_Ordered(verdict, [one]))
+
+    def _send(self) -> None:
+        self._sending = None
+        due = [*self._unordered.items()]
+        self._unordered.clear()
+        if self._ordered and not self._ordered_sent:
+            self._ordered_sent = {one for ordered in self._ordered for one in ordered.ids}
+            due += self._ordered
+            self._ordered = []
+        for verdict, ids in due:
+            finish(self._settler.settle(ids, verdict))
+
+    def take_results(self) -> None:
+        """Note what the settler has finished. A verdict on a lost lock needs no care: its message comes again."""
+        for (answer, _), ids in self._settler.take_results().items():
+            if answer in KEEPING:
+                continue
+            self.unsettled.difference_update(ids)
+            self.returning.difference_update(ids)
+            self._ordered_sent.difference_update(ids)
+            for done, wait in [*self._waits.items()]:
+                wait.ids.difference_update(ids)
+                if not wait.ids:
+                    self._end_wait(done)
+        if self._ordered and not self._ordered_sent and self._sending is None:
+            self._sending = asyncio.get_running_loop().call_soon(self._send)
+
+    def settled(self, timeout_s: float, *, with_accepts: bool) -> Deferred[None]:
+        """Resolves when the verdicts so far have their results, or after the timeout."""
+        ids = self.unsettled if with_accepts else self.returning
+        if not ids:
+            return Deferred.resolved(None)
+        done: Deferred[None] = Deferred()
+        timeout = asyncio.get_running_loop().call_later(timeout_s, partial(self._end_wait, done))
+        self._waits[done] = _Wait(ids.copy(), timeout)
+        return done
+
+    def _end_wait(self, done: Deferred[None]) -> None:
+        self._waits.pop(done).timeout.cancel()
+        done.resolve(None)
+
+    def cancel(self) -> None:
+        """Send no more, and end all waits."""
+        if self._sending is not None:
+            self._sending.cancel()
+            self._sending = None
+        self.unsettled.clear()
+        self.returning.clear()
+        for done in [*self._waits]:
+            self._end_wait(done)

@@ -1,0 +1,140 @@
+"""Serves a fetch that waits for no new message, and counts those that are left.
+
+A plain fetch without records proves nothing, because the partition may be loading, or reading from its disk. So this
+one then counts, and goes on while a message is ready.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final, NamedTuple
+
+from odradek.common.slices import Steps, run_if_long
+from odradek.node.queues.leader.fetch import ShareRequest
+from odradek.node.queues.leader.partition import SharePartition
+from odradek.node.queues.leader.service import ShareService
+from odradek.node.queues.leader.sessions import PartitionKey
+from odradek.node.queues.leader.sweeping import selection_of
+from odradek.node.queues.management.actions import manage
+from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.state.open_records import BACKING_OFF, READY, REDRIVEN
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import after
+from odradek.node.runtime.deferred import Deferred
+from odradek.proto.kafka.messages.between_nodes import ManageSharePartitionRequest, ShareAction
+from odradek.proto.kafka.messages.share import ShareFetchRequest
+from odradek.storage.disk.port import DiskError
+
+UNCOUNTED: Final = -1
+EXACT_MAX: Final = 4_000
+"""A longer backlog is not looked into. Its count includes the messages that are delayed or have expired."""
+_TIMEOUT_S: Final = 4.0
+"""Well below the timeout of a request between nodes."""
+_RECOUNT_MS: Final = 200
+"""How long a fetch waits for a message that was counted. Another member may have taken it."""
+_UNPAUSED_STEPS: Final = 32
+
+
+class CountedFetch(NamedTuple):
+    """A fetch that is over. Without records, a `ready_count` of 0 says that the partitions had none to deliver."""
+
+    served: ShareRequest
+    ready_count: int
+    """`UNCOUNTED` after an error, and if the messages that are ready could not be delivered in time."""
+
+
+async def fetch_and_count(
+    shares: ShareService, context: RequestContext, request: ShareFetchRequest
+) -> CountedFetch:
+    """Serve an unordered ShareFetch, which counts as a use of its queue. It sets the request's `max_wait_ms`."""
+    keys = [(topic.topic_id, one.partition_index) for topic in request.topics for one in topic.partitions]
+    request.max_wait_ms = 0
+    served = await _serve(shares, context, request)
+    if _has_failed(served):  # the client may lack a permission
+        return CountedFetch(served, UNCOUNTED)
+    await shares.ports.on_use(request.group_id)
+    request.max_wait_ms = _RECOUNT_MS
+    give_up_s = after(_TIMEOUT_S)
+    try:
+        while request.max_records and not _has_records(served):
+            if _has_failed(served) or after(0) >= give_up_s:
+                return CountedFetch(served, UNCOUNTED)
+            if not await _count_exactly(shares, request.group_id, keys):
+                return CountedFetch(served, 0)
+            served = await _serve_slowly(shares, context, request)
+        return CountedFetch(served, await _count_quickly(shares, request.group_id, keys))
+    except (ShareError, DiskError):
+        return CountedFetch(served, UNCOUNTED)
+
+
+async def _serve(shares: ShareService, context: RequestContext, request: ShareFetchRequest) -> ShareRequest:
+    served = ShareRequest(shares, context, request, set())
+    if not served.is_over:
+        over: Deferred[None] = Deferred()
+        served.on_answer = lambda: over.resolve(None)
+        try:
+            await over.wait()
+        except asyncio.CancelledError:
+            served.abandon()
+            raise
+    return served
+
+
+async def _serve_slowly(
+    shares: ShareService, context: RequestContext, request: ShareFetchRequest
+) -> ShareRequest:
+    """Let a fetch without records last its whole wait, or it and the member's other fetch would displace each other."""
+    until_s = after(request.max_wait_ms / 1000)
+    served = await _serve(shares, context, request)
+    if not (_has_records(served) or _has_failed(served)):
+        await asyncio.sleep(until_s - after(0))
+    return served
+
+
+def _has_records(served: ShareRequest) -> bool:
+    return any(served.answered.values())
+
+
+def _has_failed(served: ShareRequest) -> bool:
+    return served.failure is not None or any(remark.failure for remark in served.remarks.values())
+
+
+async def _count_exactly(shares: ShareService, group_id: str, keys: list[PartitionKey]) -> int:
+    """Count what can be delivered now, after the coordinator has confirmed this leader. Raises ShareError."""
+    ready = 0
+    for topic_id, index in keys:
+        request = ManageSharePartitionRequest(
+            group_id=group_id, topic_id=topic_id, partition=index, action=ShareAction.DESCRIBE, is_use=True
+        )
+        ready += (await manage(shares, request)).counts.ready
+    return ready
+
+
+async def _count_quickly(shares: ShareService, group_id: str, keys: list[PartitionKey]) -> int:
+    """Count the waiting messages in a time that does not grow with their number. Raises ShareError and DiskError."""
+    waiting = 0
+    for key in keys:
+        share = shares.loaded(group_id, key)
+        if share is None or share.queue is None:
+            waiting += await _count_exactly(shares, group_id, [key])
+        else:
+            waiting += await run_if_long(_waiting_in(share), _UNPAUSED_STEPS)
+    return waiting
+
+
+def _waiting_in(share: SharePartition) -> Steps[int]:
+    queue = share.queue
+    assert queue is not None
+    view = share.view()
+    returned = queue.open.counts[READY] + queue.open.counts[REDRIVEN]
+    if share.settings.passes_failing:  # clients expect a requeued message in the count
+        returned += queue.open.counts[BACKING_OFF]
+    progress = queue.progress
+    if view.queue_index is None:
+        return returned + max(view.end_offset - progress.first_offset, 0)
+    untaken = view.end_offset - progress.accounted - progress.lost_untaken
+    if untaken > EXACT_MAX:
+        return returned + untaken
+    end = share.sweeper.decided_end(queue, view)
+    backlog = yield from view.queue_index.backlog(selection_of(queue), end, view.wall_ms, with_age=False)
+    return returned + backlog.ready
