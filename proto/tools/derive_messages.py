@@ -45,6 +45,7 @@ OWN_APIS = {
     10018: "WatchQueues",
     10019: "ShareRoster",
     10021: "OpenLink",
+    10022: "UpdateShareStates",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 

@@ -53,7 +53,7 @@ class World:
     def send(self, update):
         self.sent.append(update)
         request = UpdateShareStateRequest(group_id="q", updates=[update])
-        result = self.machine.update(request, 1, NOW)
+        result = self.machine.update([request], 1, NOW)
         finish(replay_entry(encode_entry(result.records), TYPES, self.machine.apply))
         return self.machine.outcomes(request).outcomes[0]
 

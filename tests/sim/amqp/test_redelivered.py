@@ -6,7 +6,7 @@ import pytest
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
-from odradek.node.queues.leader import partition, request_line
+from odradek.node.queues.leader import handover, partition, request_line
 from odradek.proto.kafka.messages.between_nodes import UpdateShareStateRequest
 
 SETTINGS = {"default.replication.factor": 3, "broker.session.timeout.ms": 3000}
@@ -138,6 +138,7 @@ def test_a_message_that_is_on_its_way_during_an_election_comes_once_and_unflagge
 @pytest.mark.parametrize("write_s", [0.6, 60])
 def test_a_stop_waits_for_a_long_line_of_last_writes_only_while_it_moves(monkeypatch, write_s):
     monkeypatch.setattr(request_line, "_IN_FLIGHT_MAX", 1)
+    monkeypatch.setattr(handover, "REQUEST_SIZE_MAX", 0)
     queues = [f"jobs-{number}" for number in range(6)]
     with three_nodes() as stage:
         for queue in queues:

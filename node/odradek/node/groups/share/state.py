@@ -130,18 +130,22 @@ class ShareStates(Machine):
     # Commands
 
     def update(
-        self, request: UpdateShareStateRequest, token: Token, now: MachineContext
+        self, requests: Sequence[UpdateShareStateRequest], token: Token, now: MachineContext
     ) -> Result[ErrorCode]:
-        """Serve a partition's leader. The caller has checked that the group is a share group."""
+        """Serve a partition's leader, with one entry for all groups. The caller has checked that they are share groups.
+
+        A LOAD in a deleted topic is left out, but still has a record: the caller relies on the entry's commit."""
         out: Result[ErrorCode] = Result()
-        updates = [
-            one
-            for one in request.updates
-            if one.kind == WRITE or (one.kind == LOAD and one.topic_id not in now.deleted_topics)
-        ]
-        if updates:
-            out.records.append(ShareStateRecord(group_id=request.group_id, updates=updates))
-            out.is_frozen = True
+        out.is_frozen = True
+        for request in requests:
+            record = ShareStateRecord(group_id=request.group_id)
+            is_change = False
+            for one in request.updates:
+                is_change |= one.kind in (WRITE, LOAD)
+                if one.kind == WRITE or (one.kind == LOAD and one.topic_id not in now.deleted_topics):
+                    record.updates.append(one)
+            if is_change:
+                out.records.append(record)
         out.reply(token, ErrorCode.NONE)
         return out
 

@@ -1,54 +1,91 @@
-"""Serves UpdateShareState on the shard of its group, for a partition's leader on this node or on another."""
+"""Serves UpdateShareStates on a coordinator shard, for a partition's leader on this node or on another.
+
+The changes of all groups of a request share one entry of the Raft log. Its commit also shows that this node is still
+the shard's leader, so the checks in the same request need no confirmation of their own.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 
 from odradek.node.coordinator.runtime import Shard
 from odradek.node.groups.group import SHARE
 from odradek.node.groups.shard import GroupShard
-from odradek.node.groups.share.state import CHECK, ShareStates
+from odradek.node.groups.share.state import LOAD, WRITE, ShareStates
+from odradek.node.requests.api import settled
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.between_nodes import UpdateShareStateRequest, UpdateShareStateResponse
+from odradek.proto.kafka.messages.between_nodes import (
+    UpdateShareStateRequest,
+    UpdateShareStateResponse,
+    UpdateShareStatesResponse,
+)
+
+Requests = Sequence[UpdateShareStateRequest]
 
 
-def update_share_state(
-    shard: Shard, request: UpdateShareStateRequest
-) -> Deferred[UpdateShareStateResponse] | Awaitable[UpdateShareStateResponse]:
-    answer: Deferred[UpdateShareStateResponse] = Deferred()
-    return answer if write_at_once(shard, request, answer.resolve) else _after_confirming(shard, request)
+def update_share_states(
+    shard: Shard, requests: Requests
+) -> Deferred[UpdateShareStatesResponse] | Awaitable[UpdateShareStatesResponse]:
+    answer: Deferred[UpdateShareStatesResponse] = Deferred()
+    return answer if write_at_once(shard, requests, answer.resolve) else _after_confirming(shard, requests)
+
+
+async def update_share_state(shard: Shard, request: UpdateShareStateRequest) -> UpdateShareStateResponse:
+    """Serve the request of one group, which a node sends below `QUEUES_LEVEL`."""
+    response: UpdateShareStatesResponse = await settled(update_share_states(shard, [request]))
+    if response.error_code:
+        return UpdateShareStateResponse(error_code=response.error_code)
+    return response.groups[0]
 
 
 def write_at_once(
-    shard: Shard, request: UpdateShareStateRequest, respond: Callable[[UpdateShareStateResponse], None]
+    shard: Shard, requests: Requests, respond: Callable[[UpdateShareStatesResponse], None]
 ) -> bool:
-    """Serve a request that changes a share group which this node coordinates. Return False for any other."""
-    for update in request.updates:
-        if update.kind != CHECK and _has_share_group(shard, request.group_id):
-            written = shard.write(ShareStates, ShareStates.update, request)
-            written.then(lambda error: respond(_response(shard, request, error)))
-            return True
+    """Serve requests that change a share group which this node coordinates. Return False if none of them does."""
+    served = _of_share_groups(shard, requests)
+    for request in served:
+        for update in request.updates:
+            if update.kind in (WRITE, LOAD):
+                written = shard.write(ShareStates, ShareStates.update, served)
+                written.then(lambda error: respond(_response(shard, requests, served, error)))
+                return True
     return False
 
 
-async def _after_confirming(shard: Shard, request: UpdateShareStateRequest) -> UpdateShareStateResponse:
+async def _after_confirming(shard: Shard, requests: Requests) -> UpdateShareStatesResponse:
     """Confirm the leader first: an answer without a write could come from one that was replaced."""
     error = await shard.confirm() or shard.error
-    if not error and not _has_share_group(shard, request.group_id):
-        error = ErrorCode.GROUP_ID_NOT_FOUND
-    # The group may have been created meanwhile.
-    return _response(
-        shard, request, error or await shard.write(ShareStates, ShareStates.update, request).wait()
-    )
+    served = _of_share_groups(shard, requests)  # a group may have been created meanwhile
+    if not error:
+        error = await shard.write(ShareStates, ShareStates.update, served).wait()
+    return _response(shard, requests, served, error)
 
 
-def _has_share_group(shard: Shard, group_id: str) -> bool:
-    group = shard.machine(GroupShard).groups.get(group_id) if shard.is_leading else None
-    return group is not None and group.TYPE == SHARE
+def _of_share_groups(shard: Shard, requests: Requests) -> list[UpdateShareStateRequest]:
+    """Return the requests whose group is a share group that this node coordinates."""
+    served: list[UpdateShareStateRequest] = []
+    if not shard.is_leading:
+        return served
+    groups = shard.machine(GroupShard).groups
+    for request in requests:
+        group = groups.get(request.group_id)
+        if group is not None and group.TYPE == SHARE:
+            served.append(request)
+    return served
 
 
-def _response(shard: Shard, request: UpdateShareStateRequest, error: ErrorCode) -> UpdateShareStateResponse:
-    return (
-        UpdateShareStateResponse(error_code=error) if error else shard.machine(ShareStates).outcomes(request)
-    )
+def _response(
+    shard: Shard, requests: Requests, served: Requests, error: ErrorCode
+) -> UpdateShareStatesResponse:
+    response = UpdateShareStatesResponse(error_code=error)
+    if error:
+        return response
+    states = shard.machine(ShareStates)
+    served_ids = set(map(id, served))
+    for request in requests:
+        if id(request) in served_ids:
+            response.groups.append(states.outcomes(request))
+        else:
+            response.groups.append(UpdateShareStateResponse(error_code=ErrorCode.GROUP_ID_NOT_FOUND))
+    return response

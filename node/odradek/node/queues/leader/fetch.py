@@ -18,7 +18,7 @@ from odradek.node.queues.leader.ownership import SLOW_CONFIRMATION_MS
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.sessions import CLOSING, OPENING, PartitionKey, ShareSession
-from odradek.node.queues.leader.store import LINGER_MS
+from odradek.node.queues.leader.shard_writer import LINGER_MS
 from odradek.node.queues.state.acknowledgements import ShareError, invalid
 from odradek.node.queues.state.suspects import RISK_MAX, SUSPECT, TRIAL
 from odradek.node.requests.api import Operation

@@ -11,26 +11,32 @@ that it waits a little for the letters in flight.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.request_line import RequestLine
+from odradek.node.queues.leader.state_requests import REQUEST_SIZE_MAX, shares_requests, size_of
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.requests.router import after
 from odradek.proto.kafka.messages.between_nodes import (
+    HandedPartition,
     ManageSharePartitionRequest,
     ShareAction,
     SharePartitionUpdate,
     ShareUpdateKind,
     UpdateShareStateRequest,
+    UpdateShareStatesRequest,
 )
 
 _LETTERS_S: Final = 1.0
 """How long the last write waits for dead letters. Its successor waits longer for the write."""
+_ASKS_MAX: Final = 200
+"""The most share partitions in one request to a predecessor."""
 _NEW_LEADER_S: Final = 5.0
 """After so long as the leader, a node does not ask its predecessor, which may be gone by then."""
 
@@ -73,9 +79,9 @@ class Handovers:
 
     def __init__(self, ports: SharePorts) -> None:
         self._ports = ports
-        self._writes: dict[_Key, asyncio.Task[None]] = {}
-        self._writing = RequestLine(ports.router)
-        self._asking = RequestLine(ports.router)
+        self._writes: dict[_Key, asyncio.Future[None]] = {}
+        self._writing = RequestLine(partial(_send_writes, ports))
+        self._asking = RequestLine(partial(_send_asks, ports))
         self._is_stopped = False
 
     # -- the predecessor
@@ -85,30 +91,42 @@ class Handovers:
         if self._is_stopped:
             last.cancel_letters()
             return
-        key = group_id, last.updates[0].topic_id, last.updates[0].partition
-        self._writes[key] = asyncio.create_task(self._write(group_id, last))
-        self._writes[key].add_done_callback(lambda _: last.cancel_letters())
-        self._writes[key].add_done_callback(partial(self._on_written, key))
+        if last.letters is None:
+            write = self._line_up(group_id, last.updates)
+        else:
+            write = asyncio.create_task(self._write_after_letters(group_id, last))
+            write.add_done_callback(lambda _: last.cancel_letters())
+        key = (group_id, last.updates[0].topic_id, last.updates[0].partition)
+        self._writes[key] = write
+        write.add_done_callback(partial(self._on_written, key))
 
-    async def _write(self, group_id: str, last: LastWrite) -> None:
+    async def _write_after_letters(self, group_id: str, last: LastWrite) -> None:
         await last.add_letters()
-        await self._writing.send(UpdateShareStateRequest(group_id=group_id, updates=last.updates))
+        await asyncio.wait([self._line_up(group_id, last.updates)])
 
-    def _on_written(self, key: _Key, write: asyncio.Task[None]) -> None:
+    def _line_up(self, group_id: str, updates: list[SharePartitionUpdate]) -> asyncio.Future[None]:
+        shard = self._ports.coordinators.shard(group_id)
+        request = UpdateShareStateRequest(group_id=group_id, updates=updates)
+        size_max = REQUEST_SIZE_MAX if shares_requests(self._ports) else 0
+        return self._writing.add(shard.index, request, sum(map(size_of, updates)), size_max)
+
+    def _on_written(self, key: _Key, write: asyncio.Future[None]) -> None:
         if self._writes.get(key) is write:
             del self._writes[key]
 
-    async def written(self, group_id: str, topic_id: bytes, index: int) -> None:
-        """Wait until this broker's last write of a share partition has ended, if there is one."""
-        if (write := self._writes.get((group_id, topic_id, index))) is not None:
-            await asyncio.wait([write])
+    async def written(self, keys: Iterable[_Key]) -> None:
+        """Wait until this broker's last writes of these share partitions have ended, as far as there are any."""
+        writes = {self._writes[key] for key in keys if key in self._writes}
+        if writes:
+            await asyncio.wait(writes)
 
     async def all_written(self) -> None:
-        if self._writes:
-            await asyncio.wait(self._writes.values())
+        await self.written(self._writes)
 
     def stop(self) -> None:
         self._is_stopped = True
+        self._writing.stop()
+        self._asking.stop()
         for write in self._writes.values():
             write.cancel()
 
@@ -120,17 +138,12 @@ class Handovers:
         return is_writing or self._has_running_predecessor(partition)
 
     async def received(self, group_id: str, partition: LocalPartition) -> None:
-        await self.written(group_id, partition.topic_id, partition.index)
+        await self.written([(group_id, partition.topic_id, partition.index)])
         if not self._has_running_predecessor(partition):
             return
-        request = ManageSharePartitionRequest(
-            group_id=group_id,
-            topic=partition.topic,
-            topic_id=partition.topic_id,
-            partition=partition.index,
-            action=ShareAction.HAND_OVER,
-        )
-        await self._asking.send(request, to=partition.replica.predecessor)
+        asked = HandedPartition(group_id=group_id, topic_id=partition.topic_id, partition=partition.index)
+        asks_max = _ASKS_MAX if shares_requests(self._ports) else 1
+        await asyncio.wait([self._asking.add(partition.replica.predecessor, asked, 1, asks_max)])
 
     def _has_running_predecessor(self, partition: LocalPartition) -> bool:
         replica = partition.replica
@@ -138,3 +151,25 @@ class Handovers:
         if broker is None or after(0) > replica.elected_ms / 1000 + _NEW_LEADER_S:
             return False
         return broker.in_controlled_shutdown or not broker.fenced
+
+
+async def _send_writes(
+    ports: SharePorts, shard_index: int, groups: list[UpdateShareStateRequest], deadline: float
+) -> Any:
+    """Send last writes to the leader of their shard, which the router finds by the first group."""
+    request = groups[0] if len(groups) == 1 else UpdateShareStatesRequest(groups=groups)
+    return await ports.router.send(ports.router.own, request, deadline)
+
+
+async def _send_asks(
+    ports: SharePorts, predecessor: int, asked: list[HandedPartition], deadline: float
+) -> Any:
+    first = asked[0]
+    request = ManageSharePartitionRequest(
+        group_id=first.group_id,
+        topic_id=first.topic_id,
+        partition=first.partition,
+        action=ShareAction.HAND_OVER,
+        others=asked[1:],
+    )
+    return await ports.router.send(ports.router.own, request, deadline, to=predecessor)

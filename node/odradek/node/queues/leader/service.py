@@ -6,6 +6,7 @@ from collections.abc import Callable
 from itertools import chain
 
 from odradek.common.slices import Steps, begin
+from odradek.node.coordinator.runtime import Shard
 from odradek.node.metadata.amqp_clients import is_gone
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import ResourceType
@@ -14,6 +15,7 @@ from odradek.node.queues.leader.handover import Handovers
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.sessions import PartitionKey, ShareSession, ShareSessions
+from odradek.node.queues.leader.shard_writer import ShardWriter
 from odradek.node.queues.leader.store import GroupStore
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.runtime.deadlines import Deadlines
@@ -21,6 +23,7 @@ from odradek.node.runtime.deferred import Deferred
 from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.node.security.authorization.access import Access
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import HandedPartition
 
 _UNPAUSED_STEPS = 24
 _RESPONSE_BYTES_MAX = 4 * 1024 * 1024
@@ -44,6 +47,7 @@ class ShareService:
         self.unsent: dict[Callable[[], None], int] = {}
         """Callbacks that release the records of a fetch whose acknowledgements are slow to store, with deadlines."""
         self.timer = ports.new_timer(self._on_due)
+        self._writers: dict[Shard, ShardWriter] = {}
         self._handovers = Handovers(ports)
         self._is_stopped = False
 
@@ -77,8 +81,14 @@ class ShareService:
         if (found := self.loaded(group_id, key)) is not None:  # by another request, during a pause
             return found
         if group_id not in self.groups:
-            self.groups[group_id] = GroupStore(self.ports, group_id, self._handovers, self.groups.pop)
+            self.groups[group_id] = self._new_group(group_id)
         return self.groups[group_id].open(partition)
+
+    def _new_group(self, group_id: str) -> GroupStore:
+        shard = self.ports.coordinators.shard(group_id)
+        if shard not in self._writers:
+            self._writers[shard] = ShardWriter(self.ports, shard)
+        return GroupStore(self.ports, group_id, self._writers[shard], self._handovers, self.groups.pop)
 
     def close_session(self, session: ShareSession) -> list[Deferred[ErrorCode]]:
         """Remove a session, and release its member's records. The results resolve when that is stored."""
@@ -168,13 +178,17 @@ class ShareService:
         next_ms = [self.deadlines.next_deadline_ms(), *self.unsent.values()]
         return min(filter(None, next_ms), default=None)
 
-    async def hand_over(self, group_id: str, key: PartitionKey) -> None:
-        """Serve a new leader: return when this broker has stored its last changes of a share partition."""
-        if self.loaded(group_id, key) is not None:  # this broker has yet to hear of the election
+    async def hand_over(self, asked: list[HandedPartition]) -> None:
+        """Serve a new leader: return when this broker has stored its last changes of these share partitions."""
+        if self._loaded_among(asked):  # this broker has yet to hear of the election
             await self.ports.router.catch_up()
-        if (partition := self.loaded(group_id, key)) is not None:
+        for partition in self._loaded_among(asked):
             partition.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-        await self._handovers.written(group_id, *key)
+        await self._handovers.written((one.group_id, one.topic_id, one.partition) for one in asked)
+
+    def _loaded_among(self, asked: list[HandedPartition]) -> list[SharePartition]:
+        found = (self.loaded(one.group_id, (one.topic_id, one.partition)) for one in asked)
+        return [partition for partition in found if partition is not None]
 
     async def hand_over_all(self) -> None:
         """Serve no more, and store the last changes of all share partitions."""
@@ -184,6 +198,8 @@ class ShareService:
     def stop(self) -> None:
         self._handovers.stop()
         self._close_all()
+        for writer in self._writers.values():
+            writer.stop()
         self.ports.wakeups.stop()
 
     def _close_all(self) -> None:

@@ -260,6 +260,18 @@ class UpdateShareStateResponse(Message, key=10005, versions="0", flexible="0+"):
     """In the order of the updates."""
 
 
+class UpdateShareStatesRequest(Message, key=10022, versions="0", flexible="0+"):
+    """UpdateShareState for several groups of one coordinator shard. From data version 18 on."""
+
+    groups: list[UpdateShareStateRequest] = array(UpdateShareStateRequest, "0+")
+
+
+class UpdateShareStatesResponse(Message, key=10022, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+    groups: list[UpdateShareStateResponse] = array(UpdateShareStateResponse, "0+")
+    """In the order of the request. An error here is final, and concerns only its group."""
+
+
 class ShareCounts(Message, versions="0", flexible="0+"):
     """The records of one partition by their state in a share group. Times are wall ms, or -1 for none."""
 
@@ -328,6 +340,14 @@ class ShareRecordState(IntEnum):
     DEAD = 4
 
 
+class HandedPartition(Struct):
+    """A share partition whose new leader asks for the last write of the previous one."""
+
+    group_id: str = string("0+")
+    topic_id: bytes = uuid("0+")
+    partition: int = int32("0+")
+
+
 class ManageSharePartitionRequest(Message, key=10006, versions="0", flexible="0+"):
     """Asks a partition's leader to show or change the records of a share group. The group must have state there."""
 
@@ -350,6 +370,8 @@ class ManageSharePartitionRequest(Message, key=10006, versions="0", flexible="0+
     """Whether an AMQP client has used the queue, which puts off its `x-expires`."""
     has_left: bool = boolean("0+", tag=4)
     """Whether a consumer has left, so that an auto-delete queue may have to go."""
+    others: list[HandedPartition] = array(HandedPartition, "0+", tag=20)
+    """HAND_OVER: further partitions. From data version 18 on."""
 
 
 class ManageSharePartitionResponse(Message, key=10006, versions="0", flexible="0+"):

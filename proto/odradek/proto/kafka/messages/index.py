@@ -121,6 +121,7 @@ class ApiKey(IntEnum):
     WATCH_QUEUES = 10018
     SHARE_ROSTER = 10019
     OPEN_LINK = 10021
+    UPDATE_SHARE_STATES = 10022
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -237,4 +238,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10018: ("WatchQueues", "between_nodes", 0, 0, 0, False),
     10019: ("ShareRoster", "between_nodes", 0, 0, 0, False),
     10021: ("OpenLink", "between_nodes", 0, 0, 0, False),
+    10022: ("UpdateShareStates", "between_nodes", 0, 0, 0, False),
 }

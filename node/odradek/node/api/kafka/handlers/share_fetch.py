@@ -13,7 +13,6 @@ from typing import Any, Final
 from odradek.node.api.kafka.leader_hints import add_leader_hint
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.controller.features import SHARE_VERSION
-from odradek.node.groups.share.updates import update_share_state
 from odradek.node.node import Node
 from odradek.node.partition.replica import LED_ELSEWHERE
 from odradek.node.queues.leader.acquired import AcquiredBatches
@@ -28,10 +27,10 @@ from odradek.proto.kafka.codec import Buffer, decoder_of
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
+    HandedPartition,
     ManageSharePartitionRequest,
     ManageSharePartitionResponse,
     ShareAction,
-    UpdateShareStateRequest,
     WatchQueuesRequest,
 )
 from odradek.proto.kafka.messages.share import (
@@ -201,10 +200,6 @@ def _acknowledged(index: int, remark: ShareRemark) -> ShareAcknowledgeResponse.P
     return answer
 
 
-def update_state(node: Node, context: RequestContext, request: UpdateShareStateRequest, version: int) -> Any:
-    return update_share_state(node.coordinators.shard(request.group_id), request)
-
-
 def watch_queues(node: Node, context: RequestContext, request: WatchQueuesRequest, version: int) -> Any:
     return node.queues.watch_sessions.serve(request)
 
@@ -213,7 +208,10 @@ async def manage_partition(
     node: Node, context: RequestContext, request: ManageSharePartitionRequest, version: int
 ) -> ManageSharePartitionResponse:
     if request.action == ShareAction.HAND_OVER:
-        await node.shares.hand_over(request.group_id, (request.topic_id, request.partition))
+        first = HandedPartition(
+            group_id=request.group_id, topic_id=request.topic_id, partition=request.partition
+        )
+        await node.shares.hand_over([first, *request.others])
         return ManageSharePartitionResponse()
     if request.is_use:
         await node.queues.upkeep.declared.on_use(request.group_id, has_left=request.has_left)

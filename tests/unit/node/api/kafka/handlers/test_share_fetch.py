@@ -24,7 +24,7 @@ from tests.unit.node.api.kafka.handlers.responses import error
 from odradek.common.slices import finish
 from odradek.node.cluster.lease import Lease
 from odradek.node.groups.share.state import ShareStates
-from odradek.node.queues.leader import log_view, ownership, sessions, store
+from odradek.node.queues.leader import log_view, ownership, sessions, shard_writer
 from odradek.node.queues.leader.reader import decode_batches
 from odradek.node.queues.upkeep.expiry import ExpiryWatch
 from odradek.proto.kafka.errors import ErrorCode
@@ -597,7 +597,7 @@ async def test_a_fetch_behind_a_parked_one_stores_its_acknowledgements_later(
     any_topic, monkeypatch, linger_ms
 ):
     kafka = any_topic
-    monkeypatch.setattr(store, "LINGER_MS", linger_ms)
+    monkeypatch.setattr(shard_writer, "LINGER_MS", linger_ms)
     monkeypatch.setattr(ownership, "OWNED_MS", 600_000)
     await make_queue(kafka)
     await publish(kafka, {})
@@ -629,7 +629,7 @@ async def poll_during_a_store(kafka, monkeypatch, patience_ms=600_000):
     assert await member.offsets(1) == [0]
     accepting = {"partition_index": 0, "acknowledgement_batches": [{"acknowledge_types": [ACCEPT]}]}
     with monkeypatch.context() as patch:
-        patch.setattr(store.GroupStore, "_on_response", lambda *answer: held.put_nowait(answer))
+        patch.setattr(shard_writer.ShardWriter, "_on_response", lambda *answer: held.put_nowait(answer))
         poll = asyncio.create_task(
             member.ask("SHARE_FETCH", [accepting], max_records=1, share_acquire_mode=1)
         )
@@ -638,12 +638,14 @@ async def poll_during_a_store(kafka, monkeypatch, patience_ms=600_000):
 
 @pytest.mark.parametrize("is_owner", [True, False])
 async def test_a_fetch_acquires_during_the_store_and_is_answered_after_it(any_topic, monkeypatch, is_owner):
-    member, poll, group, response = await poll_during_a_store(any_topic, monkeypatch)
-    assert [span.first for span in group.partitions[member.topic_id, 0].held_by("a")] == [1]
+    member, poll, writer, response = await poll_during_a_store(any_topic, monkeypatch)
+    assert [
+        span.first for span in any_topic.node.shares.groups["q"].partitions[member.topic_id, 0].held_by("a")
+    ] == [1]
     await asyncio.sleep(0.02)
     assert not poll.done()
-    response.outcomes[0].is_owner = is_owner
-    group._on_response(response)
+    response.groups[0].outcomes[0].is_owner = is_owner
+    writer._on_response(response)
     (answer,) = (await poll).responses[0].partitions
     assert [one.first_offset for one in answer.acquired_records] == ([1] if is_owner else [])
     assert bool(answer.acknowledge_error_code) != is_owner
@@ -652,22 +654,24 @@ async def test_a_fetch_acquires_during_the_store_and_is_answered_after_it(any_to
 
 
 async def test_no_unsent_record_stays_locked_during_a_slow_store(indexed, monkeypatch):
-    member, poll, group, response = await poll_during_a_store(indexed, monkeypatch, patience_ms=10)
-    await until(lambda: not group.partitions[member.topic_id, 0].held_by("a"), timeout_s=5)
-    group._on_response(response)
+    member, poll, writer, response = await poll_during_a_store(indexed, monkeypatch, patience_ms=10)
+    await until(
+        lambda: not indexed.node.shares.groups["q"].partitions[member.topic_id, 0].held_by("a"), timeout_s=5
+    )
+    writer._on_response(response)
     (acquired,) = (await poll).responses[0].partitions[0].acquired_records
     assert (acquired.first_offset, acquired.delivery_count) == (1, 1)
 
 
 @pytest.mark.parametrize("is_abandoned", [False, True])
 async def test_an_unsent_record_loses_no_delivery_with_its_session(indexed, monkeypatch, is_abandoned):
-    _, poll, group, response = await poll_during_a_store(indexed, monkeypatch)
+    _, poll, writer, response = await poll_during_a_store(indexed, monkeypatch)
     (session,) = indexed.node.shares.sessions._sessions.values()
     if is_abandoned:
         session.end_fetch.__self__.abandon()
         poll.cancel()
     session.on_disconnect()
-    group._on_response(response)
+    writer._on_response(response)
     assert await ShareMember(indexed, "b").fetch() == [(1, 1), (2, 1)]
     assert is_abandoned or not (await poll).responses[0].partitions[0].acquired_records
 

@@ -6,7 +6,7 @@ import pytest
 from tests.support.in_process.share_members import ACCEPT, ShareMember, counts, make_queue, publish
 
 from odradek.node.groups.share.state import ShareStates, _part
-from odradek.node.queues.leader import ownership, store
+from odradek.node.queues.leader import ownership, shard_writer
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.proto.kafka.messages.between_nodes import ShareRange
 
@@ -30,7 +30,7 @@ def stored_open(kafka):
 
 
 async def test_lingering_ends_when_a_record_finds_no_parked_fetch(member, monkeypatch):
-    monkeypatch.setattr(store, "LINGER_MS", 600_000)
+    monkeypatch.setattr(shard_writer, "LINGER_MS", 600_000)
     kafka, other = member.kafka, ShareMember(member.kafka, "b")
     assert await other.nothing()
     parked = asyncio.create_task(other.offsets(1))
@@ -46,7 +46,7 @@ async def test_lingering_ends_when_a_record_finds_no_parked_fetch(member, monkey
 
 
 async def test_a_stalled_write_fails_its_acknowledgement_and_still_counts_later(indexed, monkeypatch):
-    monkeypatch.setattr(store, "_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(shard_writer, "_TIMEOUT_S", 0.2)
     await make_queue(indexed)
     await publish(indexed, {}, {})
     member = ShareMember(indexed)
