@@ -26,6 +26,7 @@ from tests.sim import planted_transactions as transactions
 from tests.sim.amqp import planted_confirms as confirms
 from tests.sim.cluster import Patches
 from tests.sim.month import planted as month
+from tests.sim.queues import planted_watches as watches
 from tests.sim.run import pin_hashes, play, play_month, say
 
 Plant = Callable[[Patches], None]
@@ -60,6 +61,7 @@ _SHARE_FRAMES = "tests/unit/node/api/kafka/handlers/test_share_fast_path.py"
 _JOURNAL = "tests/unit/storage/log/test_journal.py"
 _PENDING_ACCEPTS = "tests/unit/node/queues/consuming/test_pending_accepts.py"
 _CONFIRMS = "tests/sim/amqp/test_confirms.py"
+_WATCHES = "tests/sim/queues/test_watches.py"
 _CONSUMERS, _STREAMS = ("consumer_groups",), ("streams_groups",)
 _SHARE, _WORKERS = ("share_groups",), ("queue_workers",)
 _AMQP = ("amqp_clients",)
@@ -196,6 +198,10 @@ MUTANTS = [
     Mutant(share.share_pending_accepts_without_a_bound, scenario=_PENDING_ACCEPTS),
     Mutant(share.share_stream_ends_before_its_lingering_accepts, scenario=_PENDING_ACCEPTS),
     Mutant(share.share_end_of_a_deleted_queue_forgotten, 30, conditions=_WORKERS),
+    Mutant(watches.watch_wake_up_lost_on_its_way, 20, conditions=_WORKERS),
+    Mutant(watches.watch_not_set_again_in_a_new_session, scenario=_WATCHES),
+    Mutant(watches.watch_sleeps_on_at_a_replaced_leader, scenario=_WATCHES),
+    Mutant(watches.watch_of_an_absent_member_keeps_the_others_asleep, scenario=_WATCHES),
     Mutant(edges.sessions_of_the_controllers_own_setting, 40, conditions=("settings_that_differ",)),
     Mutant(
         edges.voters_confirmed_before_the_groups_followed,

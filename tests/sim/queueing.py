@@ -1,7 +1,7 @@
-"""Three queues used through gRPC's methods, with the gateway's real streams and the state of the Python consumer.
+"""Four queues used through gRPC's methods, with the gateway's real streams and the state of the Python consumer.
 
 The workers of TASKS break their streams, and close with messages that they have not begun. UNREAD has no worker, and
-its messages expire. UNMATCHED has none either, and a binding that no task matches.
+its messages expire. UNMATCHED has none either, and a binding that no task matches. For QUIET, see `sleeping`.
 
 Random faults can cost a worker its locks, but only by a new leader or a long time without a stream. After them the
 nodes are stopped or killed one by one, and that may cost none.
@@ -14,6 +14,7 @@ from functools import partial
 from itertools import count
 
 from tests.sim.grpc_link import call, open_call
+from tests.sim.queues.sleeping import QUIET, SleepingWorker
 from tests.sim.setup_and_end import read_all, wait_for_full_isr
 from tests.sim.sharing import align_clocks, wait_until_freed, watch_loads
 
@@ -38,6 +39,7 @@ _QUEUES = {
         "topic_configs": _RETENTION,
     },
     UNREAD: {"partition_count": 1},
+    QUIET: {"partition_count": 2, "dead_letter_topic": ""},
     UNMATCHED: {"topic": TASKS, "bindings": ["other"], "dead_letter_topic": ""},
 }
 _GRACE_S = 5
@@ -127,6 +129,7 @@ class QueueLoad:
         """The delivery count and the time of each run, by value, partition and offset."""
         self._accepts = Counter()
         self._clients = []
+        self._sleeping = SleepingWorker(world)
         self._is_publishing = self._is_working = True
         self._healed_s = float("inf")
         world.patches.setattr(queue_state.log, "disabled", True)
@@ -174,6 +177,7 @@ class QueueLoad:
             await self._ask(create_queue, pb.CreateQueueRequest(queue=name, **fields))
 
     def start(self):
+        self._sleeping.start()
         for number, work in enumerate([self._publish, *[self._work] * 3]):
             client = self._world.new_client(f"queue client {number}")
             self._world._spawn(client.loop, partial(work, client), self._clients)
@@ -208,6 +212,7 @@ class QueueLoad:
             world.nemesis.start_soon(node)
             self._wait_for_replicas()
         self._is_publishing = False
+        self._sleeping.finish()
         world.until(lambda: any(task.done() for task in self._clients), _PATIENCE_S, "L2 the publisher ends")
         world.finish("every task is done (Q3)", self._drain, _PATIENCE_S)
         world.finish("messages expire without a worker (Q4)", self._wait_for_letters, 15)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tests.sim.amqp.topology import QUEUES, topic_of
 from tests.sim.cluster import Node
 from tests.sim.disk import DiskHealth
 from tests.sim.network import Weather
@@ -19,8 +18,9 @@ _RECOVERY_S = 4
 class Calm:
     """Call `look` often. A fault between two looks shows in the counts of faults, starts and elections."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: World, partitions: list[tuple[str, int]]) -> None:
         self._world = world
+        self._partitions = partitions
         self._events = self._count_events()
         self.since_s = world.scheduler.now_us / 1e6
         """When the present calm period began. It lies ahead while the cluster recovers."""
@@ -36,7 +36,7 @@ class Calm:
         faults = sum(times for what, times in world.verdict.counts.items() if what.startswith("fault "))
         starts = [node.incarnation for node in world.cluster.nodes]
         terms = [group.raft.term for node in world.cluster.nodes for group in node.groups.values()]
-        places = [world.invariants.replicas.place((topic_of(queue), 0)) for queue in QUEUES]
+        places = [world.invariants.replicas.place(partition) for partition in self._partitions]
         return [faults, starts, terms, places]
 
     def _is_healthy(self) -> bool:

@@ -98,7 +98,7 @@ class AmqpLoad:
             world._spawn(application.process.loop, application.run, self._tasks[application])
         if world.operator.is_idle and not world.nemesis.is_calm and self._random.random() < 0.4:
             world.add_client("mover of AMQP queues", self._move)
-        self._calm = Calm(world)
+        self._calm = Calm(world, [(topic_of(queue), 0) for queue in QUEUES])
         self._look()
 
     async def _move(self, process: Client) -> None:

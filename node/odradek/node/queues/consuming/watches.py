@@ -159,6 +159,9 @@ class Watches:
 
     def on_image(self, delta: MetadataDelta) -> None:
         """Wake the watches whose leader was replaced. That leader may be dead or frozen, and never say so."""
+        for node_id, remote in self._remotes.items():
+            if node_id in delta.changed_brokers:
+                remote.start_anew()  # the poll may wait for a process that has lost its power
         if self._by_topic:
             begin(self._follow_leaders([*delta.changed_topics, *delta.deleted_topics]), _UNPAUSED_STEPS)
 
@@ -204,7 +207,7 @@ class RemoteWatches:
         self._unsent[watch.watch_id] = watch
         self._has_changes.set()
         if self._task is None:
-            self._task = asyncio.create_task(self._run())
+            self.start_anew()
 
     def remove(self, watch_id: int) -> None:
         if self._watches.pop(watch_id, None) is None:  # the leader has reported it
@@ -212,6 +215,11 @@ class RemoteWatches:
         if self._unsent.pop(watch_id, None) is None:
             self._cancelled.append(watch_id)
             self._has_changes.set()
+
+    def start_anew(self) -> None:
+        """Give up the session, and set all watches in a new one."""
+        self.stop()
+        self._task = asyncio.create_task(self._run())
 
     def stop(self) -> None:
         if self._task is not None:
