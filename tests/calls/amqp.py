@@ -15,9 +15,9 @@ _FRAME_HEADER_BYTES = 7
 
 
 class AmqpChannel:
-    def __init__(self, cluster):
+    def __init__(self, cluster, node=1):
         self._cluster = cluster
-        self._socket = socket.create_connection((HOST, cluster.amqp_port))
+        self._socket = socket.create_connection((HOST, cluster.amqp_port(node)))
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.fileno = self._socket.fileno
         self._received = b""

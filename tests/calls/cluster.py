@@ -154,9 +154,8 @@ class Cluster:
         end_ms = self.loop.now_ms + milliseconds
         yield from until(lambda: self.loop.now_ms >= end_ms)
 
-    @property
-    def amqp_port(self):
-        return int(self._servers[1].amqp_address.rpartition(":")[2])
+    def amqp_port(self, node):
+        return int(self._servers[node].amqp_address.rpartition(":")[2])
 
     def watch(self, connection):
         """Have `read` of a connection called whenever its socket has data."""

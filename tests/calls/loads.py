@@ -16,6 +16,7 @@ _QUEUE_PARTITIONS = 4
 _BATCH_RECORDS = 140
 """Fills the 16 KiB of the Java producer's batch."""
 _CROWD = 50
+_AMQP_BACKLOG = 200
 
 
 class Load(NamedTuple):
@@ -119,6 +120,41 @@ def _amqp_publish(cluster):
     return one_round
 
 
+def _amqp_delivery(cluster, *, is_remote=False):
+    """Both clients are at the queue's leader, or both at another node."""
+    yield from AmqpChannel(cluster).open()
+    yield from cluster.sleep(1000)  # for the followers to begin
+    metadata = yield from cluster.admin.ask(ApiKey.METADATA, 12, topics=None)
+    (leader,) = {topic.partitions[0].leader_id for topic in metadata.topics if NAME in topic.name}
+    node = leader % len(metadata.brokers) + 1 if is_remote else leader
+    publisher = yield from AmqpChannel(cluster, node).open()
+    consumer = yield from AmqpChannel(cluster, node).open()
+    yield from consumer.call("Basic.Qos", prefetch_count=100)
+    yield from consumer.call("Basic.Consume", queue=NAME)
+
+    def one_round():
+        publisher.publish()
+        yield from until(lambda: consumer.delivered == publisher.published)
+        consumer.send("Basic.Ack", delivery_tag=consumer.delivered)
+        yield from until(lambda: publisher.confirmed == publisher.published)
+
+    return one_round
+
+
+def _amqp_get(cluster):
+    channel = yield from AmqpChannel(cluster).open()
+    for _ in range(_AMQP_BACKLOG):
+        channel.publish()
+    yield from until(lambda: channel.confirmed == channel.published)
+
+    def one_round():
+        reply = yield from channel.call("Basic.Get", queue=NAME)
+        channel.send("Basic.Ack", delivery_tag=reply.delivery_tag)
+
+    return one_round
+
+
+_amqp = partial(Load, has_amqp=True)
 _in_crowd = partial(Load, operations_per_round=_CROWD, rounds=12)
 _java_record = partial(_record, partitions=6, is_idempotent=True)
 _OPEN = {
@@ -141,6 +177,12 @@ _OPEN = {
 }
 _AMQP = {
     "amqp-publish": Load("An AMQP message published and confirmed", _amqp_publish, has_amqp=True),
+    "amqp-delivery": _amqp("An AMQP message published, delivered and acknowledged", _amqp_delivery),
+    "amqp-delivery-3": _amqp("The same on three nodes, at the leader", _amqp_delivery, nodes=3),
+    "amqp-delivery-3-remote": _amqp(
+        "The same at another node", partial(_amqp_delivery, is_remote=True), nodes=3
+    ),
+    "amqp-get": _amqp("A basic.get and its acknowledgement", _amqp_get),
 }
 LOADS = _OPEN | {f"{name}-acls": load._replace(is_secured=True) for name, load in _OPEN.items()} | _AMQP
 
