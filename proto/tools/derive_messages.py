@@ -46,6 +46,7 @@ OWN_APIS = {
     10019: "ShareRoster",
     10021: "OpenLink",
     10022: "UpdateShareStates",
+    10023: "CompactQueue",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 

@@ -5,9 +5,9 @@ successor came after the snapshot, or records that a group had not read yet. So 
 new snapshot and a further pass. That has only the newest records to copy, and ends before they are touched. A topic
 that has a gap even in the last pass is left out, like one that is offline.
 
-An AMQP queue deletes its finished messages all the time. Those that go within `FINISHED_STAY_S` of the snapshot were
-finished before it, and are skipped. Later ones may have results that the snapshot lacks, so only the last pass
-skips those.
+An AMQP queue deletes its finished messages all the time, also behind unfinished ones. Those that go within
+`FINISHED_STAY_S` of the snapshot were finished before it, and are skipped. Later ones may have results that the
+snapshot lacks, so only the last pass skips those.
 
 Offsets, leader epochs and even single batches repeat after a node went back to a copy of its folders. So a partition
 inherits the last backup's chunks only if it was not compacted since, and its leader has their last batch, or their last
@@ -70,6 +70,8 @@ class _Copy:
     saved_log: PartitionSnapshot = field(default_factory=PartitionSnapshot)
     saved_chunks: list[BackupChunk] = field(default_factory=list)
     """What the last backup has."""
+    read_end: int = -1
+    """The offset up to which the last attempt has read, if it came to the snapshot's end."""
     is_inherited: bool = False
     """Whether the chunks are the last backup's, and are yet to be compared with the leader's log."""
     boundaries: set[int] = field(default_factory=set)
@@ -275,15 +277,10 @@ class _Copier:
 
         async def copy_one(item: tuple[TopicSnapshot, int]) -> None:
             try:
-                while not (is_whole := await self._copy_partition(*item)):
-                    if item[0].name not in queues or not await self._skip_deleted(*item):
-                        break
-                    if asyncio.get_running_loop().time() >= self._calls.snapshot_s + FINISHED_STAY_S:
-                        if not is_last:
-                            break
-                        warn(
-                            f"{item[0].name} lacks messages that were finished during the backup, and their results"
-                        )
+                if item[0].name in queues:
+                    is_whole = await self._copy_amqp_queue(*item, warn, is_last=is_last)
+                else:
+                    is_whole = await self._copy_partition(*item)
             except UnknownTopicError:
                 is_whole = False
             if not is_whole:
@@ -291,6 +288,23 @@ class _Copier:
 
         await for_each(work, copy_one)
         return disturbed
+
+    async def _copy_amqp_queue(
+        self, topic: TopicSnapshot, index: int, warn: Callable[[str], object], *, is_last: bool
+    ) -> bool:
+        """Copy a partition that loses its finished messages, at its start and in gaps. Returns whether that will do."""
+        copy = self._copies[topic.topic_id, index]
+        while not await self._copy_partition(topic, index):
+            has_only_gaps = copy.read_end >= topic.partitions[index].high_watermark
+            if not has_only_gaps and not await self._skip_deleted(topic, index):
+                return False
+            if asyncio.get_running_loop().time() >= self._calls.snapshot_s + FINISHED_STAY_S:
+                if not is_last:
+                    return False
+                warn(f"{topic.name} lacks messages that were finished during the backup, and their results")
+            if has_only_gaps:
+                break
+        return True
 
     async def _skip_deleted(self, topic: TopicSnapshot, index: int) -> bool:
         """Move a partition's start in the snapshot to that of its log. Returns whether it has moved."""
@@ -310,6 +324,7 @@ class _Copier:
             self._total += copy.end_offset - partition.log_start_offset
             copy.chunks = []
         copy.is_inherited = False
+        copy.read_end = -1
         offset, end = max(copy.end_offset, partition.log_start_offset), partition.high_watermark
         if partition.log_start_offset == end:
             return True
@@ -344,6 +359,7 @@ class _Copier:
             if offset >= end:
                 await self._store(copy, chunk, data)
                 copy.leader_epoch = partition.leader_epoch
+                copy.read_end = offset
                 return is_whole
             empty_fetches = 0 if offset > first else empty_fetches + 1
 

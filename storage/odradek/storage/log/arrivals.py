@@ -16,6 +16,8 @@ def summary_by_arrival(local: LocalLog, segment: Segment, config: LogConfig, now
 
     It reads only if that timestamp would delete the segment now, or lies in the future."""
     found = local.summary(segment)
+    if segment.max_timestamp < 0 and _has_only_gaps(local, segment):
+        return found._replace(max_timestamp=0)
     if config.retention_ms < 0 or 0 <= now_ms - found.max_timestamp <= config.retention_ms:
         return found
     times: list[int] = []
@@ -26,3 +28,13 @@ def summary_by_arrival(local: LocalLog, segment: Segment, config: LogConfig, now
             for offset in (segment.max_timestamp_offset, segment.next_offset - 1):
                 times += (header.written_ms for _, header in islice(segment.scan(segment.locate(offset)), 1))
     return found._replace(max_timestamp=max(times, default=found.max_timestamp))
+
+
+def _has_only_gaps(local: LocalLog, segment: Segment) -> bool:
+    """Whether compaction has left nothing of a segment. The time of its file then says nothing of its age."""
+    if not segment.size:
+        return False
+    local.segments.use(segment)
+    with suppress(CorruptSegmentError):
+        return not any(header.record_count for _, header in segment.scan(0))
+    return False

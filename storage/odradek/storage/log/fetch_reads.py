@@ -23,9 +23,8 @@ def read_for_consumer(
     """Read batches for a consumer, leaving out those without records. If all are empty, the last one is returned."""
     if (local := log.load()) is None:
         return ErrorCode.KAFKA_STORAGE_ERROR
-    return local.read(
-        offset, max_bytes, end_offset, min_one_batch, on_ready, copied_max, True, log.config.is_compacted
-    )
+    is_compacted = log.queue is not None or log.config.is_compacted
+    return local.read(offset, max_bytes, end_offset, min_one_batch, on_ready, copied_max, True, is_compacted)
 
 
 def aborted_transactions(log: PartitionLog, start: int, end: int) -> list[tuple[int, int]] | ErrorCode | None:

@@ -14,6 +14,7 @@ from typing import Final
 
 from odradek.common.slices import Steps, as_long_as, collect
 from odradek.storage.disk.port import DiskError, DiskFullError
+from odradek.storage.log.arrivals import summary_by_arrival
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER, SegmentSummary, plan_retention
@@ -111,6 +112,18 @@ def overdue_segments(log: PartitionLog, now_ms: int) -> Steps[list[SegmentSummar
         summaries,
     )
     return (yield from local.unless_changed(collect(overdue), []))
+
+
+def retained_from(log: PartitionLog, now_ms: int) -> Steps[int]:
+    """Return the offset below which a queue topic's records arrived before its `retention.ms`. Raises DiskError."""
+    local = log.local
+    config = log.config
+    if local is None or log.queue is None or not config.is_deleted:
+        return 0
+    summaries = (summary_by_arrival(local, one, config, now_ms) for one in local.segments if one.size)
+    old = takewhile(lambda one: one.is_overdue(config.retention_ms, now_ms), summaries)
+    ends = yield from local.unless_changed(collect(one.end_offset for one in old), [])
+    return max(ends, default=0)
 
 
 def drop_oldest(log: PartitionLog, local: LocalLog, start: int, due_ms: int) -> bool:

@@ -35,7 +35,9 @@ from odradek.storage.validation.queue_records import SEARCHED_BYTES, may_have_qu
 Traits = tuple[int, int, int, bytes]
 """A record's lane, due time, expiry and route. A time of 0 is none."""
 PLAIN: Final[Traits] = (DEFAULT_LANE, 0, 0, b"")
-"""The traits of a record without queue headers, of a marker, and of an offset that compaction has emptied."""
+"""The traits of a record without queue headers, and of a marker."""
+GAP: Final[Traits] = (-1, 0, 0, b"")
+"""Stands for offsets whose records compaction has removed."""
 
 _NO_HEADERS: Final = QueueHeaders()
 _NOT_PLAIN: Final = CODEC_MASK | TRANSACTIONAL
@@ -54,7 +56,7 @@ def plain_prefix(batches: bytes, offset: int, end_offset: int) -> tuple[int, Bat
         header = unpack_header(batches, at)
         base_offset, length, _, _, crc, attributes, delta, _, _, _, _, _, count = header
         stop = at + LOG_OVERHEAD + length
-        if attributes & _NOT_PLAIN or count <= 0 or base_offset != offset or offset + delta >= end_offset:
+        if attributes & _NOT_PLAIN or count <= delta or base_offset != offset or offset + delta >= end_offset:
             break
         if stop > len(batches) or crc32c(batches[at + OFFSET_OF_ATTRIBUTES : stop]) != crc:
             break
@@ -66,7 +68,12 @@ def plain_prefix(batches: bytes, offset: int, end_offset: int) -> tuple[int, Bat
 
 def stretches_of(batch: memoryview, header: BatchHeader) -> Iterable[tuple[int, Traits] | None]:
     """Return the end offset and the traits of each stretch of like records, and None where the caller should pause."""
-    rest = [(header.base_offset + header.last_offset_delta + 1, PLAIN)]
+    end = header.base_offset + header.last_offset_delta + 1
+    if not header.record_count:
+        return [(end, GAP)]
+    rest = [(end, PLAIN)]
+    if header.record_count <= header.last_offset_delta:
+        return chain(_searched(batch, header), rest)
     if header.attributes & CODEC_MASK or len(batch) > SEARCHED_BYTES or may_have_queue_headers(batch):
         return chain(_searched(batch, header), rest)
     return rest
@@ -78,7 +85,7 @@ def _searched(batch: memoryview, header: BatchHeader) -> Iterator[tuple[int, Tra
         if header.codec:
             data = yield from decompress_steps(header.codec, data, DEFAULT_DECOMPRESSION_LIMIT)
         for number, is_found in enumerate(search_in_pieces(data)):
-            if is_found:
+            if is_found or header.record_count <= header.last_offset_delta:
                 yield from _decoded(data, header)
                 break
             if number:
@@ -106,7 +113,9 @@ def _decoded(data: Buffer, header: BatchHeader) -> Iterator[tuple[int, Traits] |
                 if end > header.base_offset:
                     yield end, traits
                 if offset != end:
-                    yield offset, PLAIN
+                    yield offset, GAP
                 traits = its
             end = offset + 1
     yield end, traits
+    if end <= header.base_offset + header.last_offset_delta:
+        yield header.last_offset + 1, GAP

@@ -28,10 +28,18 @@ from odradek.storage.log.retention import NEVER, SegmentSummary
 from odradek.storage.log_config import LogConfig
 from odradek.storage.queue.counting import Counting, route_flags
 from odradek.storage.queue.lanes import Backlog, Cursor, QueueSelection, Taken
-from odradek.storage.queue.marks import LIVE, WINDOW, aborted_between, marked, transaction_marks, window_marks
+from odradek.storage.queue.marks import (
+    LIVE,
+    VOID,
+    WINDOW,
+    aborted_between,
+    marked,
+    transaction_marks,
+    window_marks,
+)
 from odradek.storage.queue.run import PLACE_BITS, IndexRun, place_of, ranges_of
-from odradek.storage.queue.run_file import LostRunError
-from odradek.storage.queue.runs import Runs
+from odradek.storage.queue.run_file import LostRunError, path_of
+from odradek.storage.queue.runs import DraftRuns, Runs
 from odradek.storage.queue.skipped import Skipped
 from odradek.storage.queue.taking import Taking, run_number
 from odradek.storage.segment.segment import Segment
@@ -85,6 +93,9 @@ class QueueIndex:
     @property
     def runs(self) -> Sequence[IndexRun]:
         return self._runs_of(0, NEVER)
+
+    def runs_between(self, first: int, end: int) -> Sequence[IndexRun]:
+        return self._runs_of(first, end)
 
     # for share groups
 
@@ -187,7 +198,11 @@ class QueueIndex:
         end = min(end, run.end)
         try:
             of_transactions = yield from self._transaction_marks(run, reads_committed)
-            return window_marks(run, of_transactions, first, end, now_ms, skipped)
+            marks = window_marks(run, of_transactions, first, end, now_ms, skipped)
+            for gap in run.gaps_between(first, end):
+                at = run.base + gap.start - first
+                marks[at : at + len(gap)] = VOID.to_bytes() * len(gap)
+            return marks
         except LostRunError as error:
             self._on_lost(error)
 
@@ -199,6 +214,8 @@ class QueueIndex:
         Returns how far it has looked, and their offsets by lane. They hold for `select()` at the time of the return."""
         if (run := next(iter(self._runs_of(first, first + 1)), None)) is None:
             return None
+        if not run.keys:
+            return run.end, {}
         end, found = min(end, run.end), {}
         try:
             flags = yield from route_flags(run, select().bindings)
@@ -235,10 +252,13 @@ class QueueIndex:
                 return Backlog(0, 0, 0, -1, -1, -1)
             end = min(end_offset, runs.end)
             counted = self._runs_of(selection.first_offset, end)
+            replacements = runs.replacements
             try:
                 for _ in sums.count(counted, end):
                     yield
                     if self._runs is not runs or not runs.all or runs.all[0].base > counted[0].base:
+                        break
+                    if runs.replacements != replacements:
                         break
                 else:
                     break
@@ -264,7 +284,7 @@ class QueueIndex:
             for run in self._runs_of(first, end):
                 if run.first_expiry_ms <= now_ms and run.expiries:
                     start = max(first, run.base)
-                    expiries = enumerate(run.expiries[start - run.base : end - run.base], start)
+                    expiries = enumerate(run.by_place(run.expiries)[start - run.base : end - run.base], start)
                     offsets += [offset for offset, expiry_ms in expiries if 0 < expiry_ms <= now_ms]
         except LostRunError as error:
             self._on_lost(error)
@@ -309,9 +329,11 @@ class QueueIndex:
             self._on_lost(error)
 
     def is_taken(self, offset: int, cursors: Mapping[int, Cursor]) -> bool:
-        """Whether the cursor of its lane has taken an offset. False if that is not indexed."""
+        """Whether the cursor of its lane has taken an offset. False if that is not indexed, and True in a gap."""
         try:
             for run in self._runs_of(offset, offset + 1):
+                if any(run.gaps_between(offset, offset + 1)):
+                    return True
                 if (cursor := cursors.get(lane := run.lane_at(offset))) and offset < cursor.offset:
                     keys = run.keys[lane]
                     key = keys.by_offset[keys.position(offset - run.base, run.end - run.base)]
@@ -388,6 +410,14 @@ class QueueIndex:
                 yield
                 if self._runs is not runs:
                     return
+
+    def replace(self, draft: DraftRuns, remove_ms: int) -> None:
+        """Take the runs of a segment that compaction has just put in place. Old files are removed at `remove_ms`."""
+        self._work = None
+        if self._runs is None or not self._runs.replace(draft, remove_ms):
+            for run in self._runs_of(draft.all[0].base, draft.end):
+                draft.local.log_dir.disk.remove(path_of(draft.local.path, run.base))
+            self.forget()
 
     def forget(self, offset: int = -1) -> None:
         """Drop what is in memory if it reaches beyond `offset`, because the log was truncated there or unloaded."""

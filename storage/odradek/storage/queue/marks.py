@@ -87,7 +87,7 @@ def window_marks(
         if end <= stop and 0 < run.last_expiry_ms <= time_ms:
             return marks.replace(LIVE.to_bytes(), mark.to_bytes())
         if first < stop and run.first_expiry_ms <= time_ms and LIVE in marks:
-            expiries = run.expiries[low : min(stop, end) - run.base]
+            expiries = run.by_place(run.expiries)[low : min(stop, end) - run.base]
             marks[: len(expiries)] = [
                 (old or mark) if 0 < expiry_ms <= time_ms else old for old, expiry_ms in zip(marks, expiries)
             ]

@@ -3,18 +3,21 @@
 A record's *key* is its due time above 16 bits of its *place*, which is its offset from the run's base. So keys sort by
 (due time, offset), and the key of a record without a delay is its place. A run grows in memory until it is finished.
 Then `run_file` writes it and replaces its arrays by columns that read the file.
+
+A gap that fits in no run is a run of its own. That may have any length, and has neither keys nor a file.
 """
 
 from __future__ import annotations
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from odradek.proto.queue_headers import MAX_TEXT_BYTES, MAX_TIME_MS
+from odradek.proto.queue_headers import DEFAULT_LANE, MAX_TEXT_BYTES, MAX_TIME_MS
 from odradek.proto.routes import Bindings
 from odradek.storage.queue.entries import Traits
+from odradek.storage.queue.run_gaps import RunGaps, SpreadColumn
 
 PLACE_BITS: Final = 16
 LAST_PLACE: Final = (1 << PLACE_BITS) - 1
@@ -63,7 +66,7 @@ class Verdicts:
 
 
 class IndexRun:
-    """The keys of the offsets from `base` to `end` by lane, and their lanes, routes and expiries by place."""
+    """The keys of the offsets from `base` to `end` by lane, and the lane, route and expiry of each record."""
 
     def __init__(self, base: int) -> None:
         self.base = self.end = base
@@ -77,7 +80,10 @@ class IndexRun:
         self.names: Numbers = array("B")
         """The distinct routes, each after a byte with its length."""
         self.batches: Numbers = array("q")
-        """First offset, end offset and producer id of each transactional batch. A marker or a gap has NO_PRODUCER."""
+        """First offset, end offset and producer id of each transactional batch. A marker has NO_PRODUCER."""
+        self.gaps: RunGaps | None = None
+        self.file: Any = None
+        """The `run_file.RunFile` that its columns read, once it is written."""
         self.outcomes = (0, b"")
         """For `marks`: how much of `batches` is decided, and the compressed marks."""
         self.route_count = 0
@@ -102,11 +108,12 @@ class IndexRun:
         lane, due_ms, expiry_ms, route = traits
         place = self.end - self.base
         assert 0 < count <= LAST_PLACE + 1 - place, (count, place)
+        stored = place if self.gaps is None else self.gaps.records_before(place)
         self.end += count
         keys = self.keys.get(lane)
         if keys is None:
             if len(self.keys) == 1:
-                self.lanes = array("B", list(self.keys)) * place
+                self.lanes = array("B", list(self.keys)) * stored
             keys = self.keys[lane] = LaneKeys(array("q"), array("q"))
         first = due_ms << PLACE_BITS | place
         added = array("q", range(first, first + count) if count > 1 else [first])
@@ -128,16 +135,32 @@ class IndexRun:
             self.route_count += 1
             self.names.frombytes(len(route).to_bytes() + route)
         if number or self.routes:
-            _extend(self.routes, place, number, count)
+            _extend(self.routes, stored, number, count)
         if expiry_ms or self.expiries:
-            is_mixed = not expiry_ms or len(self.expiries) < place
+            is_mixed = not expiry_ms or len(self.expiries) < stored
             self.last_expiry_ms = MAX_TIME_MS if is_mixed else max(self.last_expiry_ms, expiry_ms)
-            _extend(self.expiries, place, expiry_ms, count)
+            _extend(self.expiries, stored, expiry_ms, count)
             if 0 < expiry_ms < self.first_expiry_ms:
                 self.first_expiry_ms = expiry_ms
 
+    def add_gap(self, end: int) -> None:
+        """Append the offsets up to `end`, which have no records."""
+        self.gaps = self.gaps or RunGaps(array("q"))
+        self.gaps.add(self.end - self.base, end - self.base)
+        self.end = end
+
+    def gaps_between(self, first: int, end: int) -> Iterable[range]:
+        """Return the places without a record among these offsets."""
+        return () if self.gaps is None else self.gaps.between(first - self.base, end - self.base)
+
+    def by_place(self, column: Numbers) -> Numbers:
+        """Return `lanes`, `routes` or `expiries` in a form that is indexed by place."""
+        return SpreadColumn(column, self.gaps) if self.gaps is not None and column else column
+
     def lane_at(self, offset: int) -> int:
-        return int(self.lanes[offset - self.base]) if self.lanes else next(iter(self.keys))
+        if self.lanes:
+            return int(self.by_place(self.lanes)[offset - self.base])
+        return next(iter(self.keys), DEFAULT_LANE)
 
     def verdicts(self, bindings: Bindings) -> bytearray:
         """Return whether the bindings match each route, as far as `test_routes` has found out."""
@@ -170,13 +193,13 @@ class IndexRun:
         if 1 not in flags:
             return ()
         first = place_of(keys[0])
-        routes = self.routes[first : place_of(keys[-1]) + 1]
+        routes = self.by_place(self.routes)[first : place_of(keys[-1]) + 1]
         return [key for key in keys if flags[routes[(key & LAST_PLACE) - first]]]
 
 
-def _extend(column: Numbers, place: int, value: int, count: int) -> None:
+def _extend(column: Numbers, stored: int, value: int, count: int) -> None:
     if not column:
-        column.frombytes(bytes(place * column.itemsize))
+        column.frombytes(bytes(stored * column.itemsize))
     column += array(column.typecode, [value]) * count
 
 

@@ -16,12 +16,16 @@ from zlib import crc32
 from odradek.common.slices import Steps
 from odradek.storage.disk.port import Disk, MissingFileError, write_from
 from odradek.storage.queue.run import IndexRun, LaneKeys, Numbers
+from odradek.storage.queue.run_gaps import RunGaps
 from odradek.storage.segment.segment import CorruptSegmentError, segment_name
 
 SUFFIX: Final = ".queue"
 
 _MAGIC: Final = 0x4F44_5251_0000_0003
 """Ends with the version of the format. A file of another version or byte order is built anew."""
+_MAGIC_WITH_GAPS: Final = _MAGIC + 1
+_GAPS: Final = -1
+"""In a file of that version, the row of this lane has the run's gaps as its first column."""
 _HEAD: Final = struct.Struct("=q16s14q")
 """Magic, topic id, base, end, last batch, first and last expiry, the numbers of routes and lanes, column lengths."""
 _LANE: Final = struct.Struct("=5q")
@@ -116,9 +120,14 @@ def write_run(pages: Pages, directory: str, topic_id: bytes, run: IndexRun) -> S
         path_of(directory, run.base),
         [run.lanes, run.routes, run.expiries, run.names, run.batches],
     )
-    counts = run.first_expiry_ms, run.last_expiry_ms, run.route_count, len(run.keys), *map(len, columns)
-    head = _HEAD.pack(_MAGIC, topic_id, run.base, run.end, *run.last_batch, *counts)
-    for lane, keys in run.keys.items():
+    magic = _MAGIC
+    rows = dict(run.keys)
+    if run.gaps is not None:
+        magic = _MAGIC_WITH_GAPS
+        rows[_GAPS] = LaneKeys(run.gaps.rows, array("q"))
+    counts = run.first_expiry_ms, run.last_expiry_ms, run.route_count, len(rows), *map(len, columns)
+    head = _HEAD.pack(magic, topic_id, run.base, run.end, *run.last_batch, *counts)
+    for lane, keys in rows.items():
         head += _LANE.pack(lane, len(keys.by_offset), len(keys.by_due), keys.least, keys.greatest)
         columns += keys.by_offset, keys.by_due
     piece, position, crc = bytearray(head), 0, 0
@@ -139,8 +148,9 @@ def read_run_file(pages: Pages, directory: str, topic_id: bytes, base: int) -> S
     path = path_of(directory, base)
     try:
         file = RunFile(pages, path, pages.disk.stat(path).size)
-        head, end = file.read(0, _HEAD.size + 256 * _LANE.size), file.size - _CRC.size
-        if end < _HEAD.size or _HEAD.unpack_from(head)[:3] != (_MAGIC, topic_id, base):
+        head, end = file.read(0, _HEAD.size + 257 * _LANE.size), file.size - _CRC.size
+        expected = [(magic, topic_id, base) for magic in (_MAGIC, _MAGIC_WITH_GAPS)]
+        if end < _HEAD.size or _HEAD.unpack_from(head)[:3] not in expected:
             return None
         crc = 0
         for position in range(0, end, _PIECE_BYTES):
@@ -173,4 +183,7 @@ def _use_file(run: IndexRun, file: RunFile, head: bytes) -> None:
         lane: LaneKeys(column("q", count), column("q", delayed), least, greatest)
         for lane, count, delayed, least, greatest in rows
     }
+    if _GAPS in run.keys:
+        run.gaps = RunGaps(run.keys.pop(_GAPS).by_offset)
     run.route_numbers = {}
+    run.file = file

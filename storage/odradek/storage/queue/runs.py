@@ -27,8 +27,9 @@ from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.port import DiskFullError
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.region import Region
+from odradek.storage.log.retention import NEVER
 from odradek.storage.queue.due_order import DueOrder
-from odradek.storage.queue.entries import PLAIN, Traits, plain_prefix, stretches_of
+from odradek.storage.queue.entries import GAP, PLAIN, Traits, plain_prefix, stretches_of
 from odradek.storage.queue.run import LAST_PLACE, NO_PRODUCER, IndexRun, place_of
 from odradek.storage.queue.run_file import SUFFIX, path_of, read_run_file, write_run
 
@@ -63,6 +64,8 @@ class Runs:
         self.is_listed = False
         self.files: list[int] = []
         """The bases of the files that were found and are not checked yet, descending."""
+        self.replacements = 0
+        """How often compaction has replaced runs."""
         self._log_bytes = 0
 
     def read_batches(self, offset: int, max_bytes: int) -> Buffer | ErrorCode:
@@ -124,7 +127,7 @@ class Runs:
         self.all.append(run)
         self.end = run.end
         for lane, end in ends.items():
-            if len(ends) > 1:
+            if len(ends) > 1 or run.gaps is not None:
                 self.gaps[lane] = end, end
             elif self.lanes.get(lane) != base:
                 self.gaps[lane] = base, base
@@ -177,6 +180,47 @@ class Runs:
         self.orders = {lane: order for lane, order in self.orders.items() if order.runs}
         return dropped
 
+    def replace(self, draft: DraftRuns, remove_ms: int) -> bool:
+        """Put the runs of a compacted segment in place of the old ones, unless one of those reaches beyond it.
+
+        A reader that has paused can go on with an old run until its file is removed, at `remove_ms`."""
+        base = draft.all[0].base
+        old = [run for run in self.all if run.end > base and run.base < draft.end]
+        if not old or old[0].base < base or old[-1].end != draft.end:
+            return False
+        for run in old:
+            self._retire_file(run, remove_ms)
+        at = self.all.index(old[0])
+        self.all[at : at + len(old)] = draft.all
+        self.unwritten = [run for run in self.unwritten if not base <= run.base < draft.end]
+        self.unwritten += [run for run in draft.all if run.keys]
+        if self.growing is old[-1]:
+            self.growing = None
+        self.gaps = {
+            lane: (max(first, draft.end), max(end, draft.end)) for lane, (first, end) in self.gaps.items()
+        }
+        self._order_delays()
+        self.replacements += 1
+        return True
+
+    def _retire_file(self, run: IndexRun, remove_ms: int) -> None:
+        local = self.local
+        disk = local.log_dir.disk
+        path = path_of(local.path, run.base)
+        if run.file is None or not disk.exists(path):
+            disk.remove(path)  # a write may have begun
+            return
+        run.file.path = f"{path}.{local.swaps}.deleted"
+        disk.rename(path, run.file.path)
+        local.log_dir.remove_later(remove_ms, run.file.path)
+
+    def _order_delays(self) -> None:
+        self.orders = {}
+        for run in self.all:
+            for lane, keys in run.keys.items():
+                if keys.by_due:
+                    self._note_delay(lane, run)
+
     # batches
 
     def _index(self, batches: Buffer, target: int) -> Steps[ErrorCode]:
@@ -200,11 +244,14 @@ class Runs:
                 while self.end < end:
                     if self.files and self.files[-1] <= self.end:
                         return ErrorCode.NONE
+                    if traits is GAP:
+                        yield from self._add_gap(min([end, *self.files[-1:]]), identity)
+                        continue
                     run = self.growing or self._begin_run()
                     limit = min(run.base + most, self.files[-1]) if self.files else run.base + most
                     count = min(end, limit, self.end + _MAX_ADDED) - self.end
                     self._add(run, count, traits)
-                    if header.attributes & TRANSACTIONAL or not header.record_count:
+                    if header.attributes & TRANSACTIONAL:
                         _note_batch(run, header)
                     run.last_batch = identity
                     if (
@@ -238,6 +285,16 @@ class Runs:
         run.last_batch = _identity(last)
         return True
 
+    def _add_gap(self, end: int, last_batch: tuple[int, int, int]) -> Steps[None]:
+        run = self.growing
+        if run is None or end >= run.base + self.local.log_dir.limits.queue_run_offsets:
+            yield from self.finish_growing()
+            run = IndexRun(self.end)
+            self.all.append(run)
+        run.add_gap(end)
+        run.last_batch = last_batch
+        self.end = end
+
     def _begin_run(self) -> IndexRun:
         self.growing, self._log_bytes = IndexRun(self.end), 0
         self.all.append(self.growing)
@@ -259,9 +316,24 @@ class Runs:
             order.runs.append(run)
 
 
+class DraftRuns(Runs):
+    """The runs of a segment that compaction is writing. They stay in memory, because the old runs have their files."""
+
+    def __init__(self, local: LocalLog, base_offset: int) -> None:
+        super().__init__(local)
+        self.end = base_offset
+
+    def add(self, batches: Buffer) -> Steps[None]:
+        error = yield from self._index(batches, NEVER)
+        assert not error, (self.local.path, self.end, error)
+
+    def write(self) -> Steps[None]:
+        yield
+
+
 def _note_batch(run: IndexRun, header: BatchHeader) -> None:
     """List a batch whose records may be no messages, once in each run that has some of them."""
     first = max(header.base_offset, run.base)
     if not run.batches or run.batches[-3] != first:
-        producer_id = NO_PRODUCER if header.is_control or not header.record_count else header.producer_id
+        producer_id = NO_PRODUCER if header.is_control else header.producer_id
         run.batches.extend((first, min(header.last_offset, run.base + LAST_PLACE) + 1, producer_id))

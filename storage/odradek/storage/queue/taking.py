@@ -121,7 +121,7 @@ class Taking:
                     if (flags := self._verdicts(run)) is None or (passed and self._budget.left_us <= 0):
                         break
                     self._budget.left_us -= _ROUTE_US if run.routes else 1
-                    if flags[run.routes[offset - run.base] if run.routes else 0]:
+                    if flags[run.by_place(run.routes)[offset - run.base] if run.routes else 0]:
                         offsets.append(offset)
                 self._count += 1
             passed += 1

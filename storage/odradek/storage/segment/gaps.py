@@ -9,6 +9,8 @@ Only followers fetch all these batches. Consumers see holes as in Kafka: kafka-g
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from odradek.proto.kafka.record_batch import (
     HEADER_SIZE,
     LOG_OVERHEAD,
@@ -20,6 +22,7 @@ from odradek.proto.kafka.record_batch import (
     gap_batch,
     parse_header,
 )
+from odradek.proto.kafka.records import RecordError, read_varint
 from odradek.proto.kafka.schema import Buffer
 
 
@@ -27,6 +30,20 @@ def emptied(header: BatchHeader) -> bytearray:
     """Return the batch without its records, for a batch that compaction keeps only for its producer's state."""
     attributes = header.attributes & TRANSACTIONAL
     return assemble(header._replace(attributes=attributes, base_timestamp=NO_TIMESTAMP, record_count=0), b"")
+
+
+def record_places(records: Buffer, count: int) -> Iterator[tuple[int, int]]:
+    """Yield the offset delta and the size of each of a batch's uncompressed records. Raises RecordError."""
+    start = 0
+    for _ in range(count):
+        length, body = read_varint(records, start, len(records))
+        end = body + length
+        if not body < end <= len(records):
+            raise RecordError(f"record length {length} at {start}")
+        _, after_timestamp = read_varint(records, body + 1, end, 64)
+        delta, _ = read_varint(records, after_timestamp, end)
+        yield delta, end - start
+        start = end
 
 
 def from_offset(batches: Buffer, offset: int) -> Buffer:

@@ -44,6 +44,7 @@ from odradek.storage.segment.offset_index import OffsetIndex
 from odradek.storage.segment.tail import MAX_BATCHES, Tail
 from odradek.storage.segment.time_index import ENTRY_SIZE as TIME_ENTRY_SIZE
 from odradek.storage.segment.time_index import TimeIndex
+from odradek.storage.segment.weight import SegmentWeight
 
 MAX_RELATIVE_OFFSET: Final = 0x7FFFFFFF
 _MAX_HINTS: Final = 8
@@ -119,6 +120,7 @@ class Segment:
         "next_offset",
         "path",
         "suffix",
+        "weight",
     )
 
     def __init__(self, disk: Disk, directory: str, base_offset: int, next_offset: int) -> None:
@@ -129,6 +131,7 @@ class Segment:
         self.base_offset = base_offset
         self.next_offset = next_offset
         self.file: File | None = None
+        self.weight: SegmentWeight | None = None
         self._size = -1  # not looked up yet
         self._max_timestamp = _UNKNOWN
         self.max_timestamp_offset = base_offset

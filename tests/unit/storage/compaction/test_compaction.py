@@ -26,7 +26,7 @@ from odradek.proto.kafka.record_batch import (
     build_batch,
     parse_header,
 )
-from odradek.storage.compaction.batch_cleaner import STEP_RECORDS
+from odradek.storage.compaction.batch_filter import STEP_RECORDS
 from odradek.storage.compaction.loop import KEY_BYTES, KeyMap, digest
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.log.timestamps import search_newest, search_timestamp

@@ -153,7 +153,7 @@ def test_only_committed_records_are_indexed_and_a_follower_does_it_unasked(stora
         assert log.queue.end_offset == committed
 
 
-def test_records_from_before_the_setting_have_defaults_and_holes_are_entries(storage):
+def test_records_from_before_the_setting_have_defaults_and_holes_are_no_messages(storage):
     log = storage.open(LogConfig())
     add(log, {"priority": 9}, {"priority": 1, "delay.ms": "soon"})
     urgent = [("odradek.priority", b"7")]
@@ -163,7 +163,9 @@ def test_records_from_before_the_setting_have_defaults_and_holes_are_entries(sto
     assert not log.append_as_follower(gap_batch(2, 5, 0) + sparse, NOW_MS).error
     assert log.queue is None
     log.update_config(QUEUE)
-    assert lanes_of(log) == [128, 32, 128, 128, 128, 128, 224, 128, 224]
+    assert [lanes_of(log)[offset] for offset in (0, 1, 6, 8)] == [128, 32, 224, 224]
+    selection = QueueSelection({}, 0, None, False, Skipped())
+    assert finish(log.queue.backlog(selection, 9, NOW_MS)).ready == 4
 
 
 def test_a_full_disk_keeps_runs_in_memory_until_it_has_room(storage):

@@ -6,5 +6,8 @@ Start at `service`. `finished` has the one rule for deleting messages, and two s
   so. A visit expires messages (`expiry`), deletes finished ones (`trimming`), and may delete the queue (`unused`).
 * A queue topic may have many queues. `retention` visits its partitions when their logs have something overdue.
 
+Both leave the finished messages behind an unfinished one to `compaction`, which lists what must stay (`unfinished`) and
+has each replica remove the rest (`replica_compaction`).
+
 `orphans` runs on the coordinators, and `returning_topics` on the controller.
 """

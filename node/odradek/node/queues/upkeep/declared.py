@@ -23,6 +23,7 @@ from odradek.node.queues.errors import QueueError
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.wakeups import Wake
 from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.upkeep.compaction import QueueCompactions
 from odradek.node.queues.upkeep.declared_log import ROUND_MS, DeclaredLog, LogPorts
 from odradek.node.queues.upkeep.trimming import SmallLogs
 from odradek.node.queues.upkeep.unused import UseWatch, may_become_unused
@@ -55,7 +56,7 @@ class _LedQueue:
 class DeclaredUpkeep:
     """One for each node."""
 
-    def __init__(self, shares: ShareService, catalog: QueueCatalog) -> None:
+    def __init__(self, shares: ShareService, catalog: QueueCatalog, compactions: QueueCompactions) -> None:
         self.on_visit: Callable[[AmqpQueueRecord], None] = lambda queue: None
         """Lets a protocol add its own work to each visit."""
         self.on_end: Callable[[str], None] = lambda name: None
@@ -65,7 +66,7 @@ class DeclaredUpkeep:
         self._led: dict[str, _LedQueue] = {}
         self._visits = VisitSchedule(self._ports.new_timer, self._visit)
         self._small_logs = SmallLogs(self._ports.new_timer, self._on_turn)
-        self._log_ports = LogPorts(shares, catalog, self._small_logs)
+        self._log_ports = LogPorts(shares, catalog, self._small_logs, compactions)
 
     def names(self) -> Collection[str]:
         return self._led.keys()

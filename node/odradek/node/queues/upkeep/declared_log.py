@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final, NamedTuple
 
 from odradek.common import slices
@@ -10,6 +11,7 @@ from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.upkeep.compaction import QueueCompactions, Readers
 from odradek.node.queues.upkeep.expiry import ExpiryWatch, may_have_expired
 from odradek.node.queues.upkeep.finished import StoredCount, count_stored
 from odradek.node.queues.upkeep.trimming import SmallLogs, Trimmer, is_large
@@ -29,6 +31,11 @@ class LogPorts(NamedTuple):
     shares: ShareService
     catalog: QueueCatalog
     small_logs: SmallLogs
+    compactions: QueueCompactions
+
+
+async def _only(group_id: str) -> list[str]:
+    return [group_id]
 
 
 class DeclaredLog:
@@ -101,6 +108,7 @@ class DeclaredLog:
 
     async def _run_round(self, queue: AmqpQueueRecord, partition: LocalPartition) -> StoredCount | None:
         shares = self._ports.shares
+        self._ports.compactions.request(partition, Readers(partial(_only, queue.group)))
         trims = self._has_turn or is_large(partition.log)
         if not trims:
             self._ports.small_logs.add(queue.key)

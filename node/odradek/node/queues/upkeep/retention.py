@@ -3,7 +3,7 @@
 Only the coordinators know which queues read a topic, and only their loaded states what is unfinished. So the leader
 first asks its own log whether a record has expired, or a segment is older than `retention.ms`. If so, it *visits* the
 partition: it counts each of its queues, which expires what is due, and raises the log start offset as far as both
-retention and the queues allow.
+retention and the queues allow. Old records that an unfinished one still holds are left to `compaction`.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import asyncio
 import logging
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
 from odradek.common import slices
@@ -22,6 +23,7 @@ from odradek.node.metadata.image import ResourceType, TopicImage
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.upkeep.compaction import QueueCompactions, Readers
 from odradek.node.queues.upkeep.expiry import ExpiryWatch, may_have_expired
 from odradek.node.queues.upkeep.finished import StoredCount, count_stored, delete_finished
 from odradek.node.requests.router import after
@@ -34,7 +36,7 @@ from odradek.proto.kafka.messages.between_nodes import (
 from odradek.proto.queue_configs import is_queue
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.partition_log import PartitionLog
-from odradek.storage.log.upkeep import overdue_segments
+from odradek.storage.log.upkeep import overdue_segments, retained_from
 from odradek.storage.manager.log_schedule import LogSchedule
 
 _PAUSE_S: Final = 1.0
@@ -71,16 +73,19 @@ class _Visit:
         self.led = led
         self.config = led.partition.log.config
         self.overdue_end = 0
+        self.held_end = 0
+        """Compaction may find records below it that arrived before the retention, as behind a delayed message."""
         self.counted: dict[str, StoredCount] = {}
 
 
 class RetentionUpkeep:
     """Visits the partitions of queue topics that this broker leads, when the maintenance of their logs finds work."""
 
-    def __init__(self, shares: ShareService, schedule: LogSchedule) -> None:
+    def __init__(self, shares: ShareService, schedule: LogSchedule, compactions: QueueCompactions) -> None:
         self._shares = shares
         self._ports = shares.ports
         self._schedule = schedule
+        self._compactions = compactions
         self._led: dict[tuple[str, int], _LedPartition] = {}
         self._pending: dict[tuple[str, int], bool] = {}
         """The partitions for the next round, each with whether its retention is to be checked."""
@@ -191,6 +196,9 @@ class RetentionUpkeep:
         overdue = (yield from overdue_segments(records, now_ms)) if is_check else []
         if overdue and overdue[-1].end_offset > records.offsets.log_start:
             visit.overdue_end = overdue[-1].end_offset
+        if is_check:
+            end = yield from retained_from(records, now_ms)
+            visit.held_end = 0 if self._compactions.is_at_rest(led.partition, end) else end
         runs = records.queue.runs if records.queue else ()
         has_expired = yield from led.expiries.advance(runs, records.offsets.high_watermark, now_ms)
         self._schedule.add(records, led.expiries.next_ms)
@@ -198,6 +206,7 @@ class RetentionUpkeep:
         return (
             has_expired
             or visit.overdue_end > 0
+            or visit.held_end > records.offsets.log_start
             or (is_check and may_have_expired(records, records.offsets.log_start, now_ms))
         )
 
@@ -210,6 +219,18 @@ class RetentionUpkeep:
         if overdue := [one for one in visits if one.overdue_end]:
             readers = await self._readers(overdue)  # a queue may have been created or reset meanwhile
             await slices.run(slices.collect(self._delete_finished(one, readers) for one in overdue))
+        for visit in visits:
+            self._compact_held(visit)
+
+    def _compact_held(self, visit: _Visit) -> None:
+        partition = visit.led.partition
+        if visit.held_end <= partition.log.offsets.log_start:
+            return
+        self._compactions.request(partition, Readers(partial(self._queues_of, visit), has_retention=True))
+
+    async def _queues_of(self, visit: _Visit) -> Collection[str]:
+        partition = visit.led.partition
+        return (await self._readers([visit]))[partition.topic_id].keys()
 
     async def _readers(self, visits: Sequence[_Visit]) -> _Readers:
         """Ask all coordinators for the queues of these partitions' topics. Raises ShareError."""

@@ -6,6 +6,7 @@ from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.leader.service import ShareService
+from odradek.node.queues.upkeep.compaction import QueueCompactions
 from odradek.node.queues.upkeep.declared import DeclaredUpkeep
 from odradek.node.queues.upkeep.orphans import OrphanedGroups
 from odradek.node.queues.upkeep.retention import RetentionUpkeep
@@ -18,20 +19,23 @@ class Upkeep:
     def __init__(
         self, ports: CallPorts, shares: ShareService, catalog: QueueCatalog, log_schedule: LogSchedule
     ) -> None:
-        self.declared = DeclaredUpkeep(shares, catalog)
-        self.retention = RetentionUpkeep(shares, log_schedule)
+        self.compactions = QueueCompactions(shares)
+        self.declared = DeclaredUpkeep(shares, catalog, self.compactions)
+        self.retention = RetentionUpkeep(shares, log_schedule, self.compactions)
         self.orphans = OrphanedGroups(ports, shares.ports.new_timer)
         self._is_stopped = False
 
     def on_image(self, delta: MetadataDelta) -> None:
         if self._is_stopped:
             return
+        self.compactions.on_image(delta)
         self.declared.on_image(delta)
         self.retention.on_image(delta)
         self.orphans.on_image(delta)
 
     def stop(self) -> None:
         self._is_stopped = True
+        self.compactions.stop()
         self.declared.stop()
         self.retention.stop()
         self.orphans.stop()

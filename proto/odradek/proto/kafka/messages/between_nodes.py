@@ -711,6 +711,22 @@ class WatchQueuesResponse(Message, key=10018, versions="0", flexible="0+"):
     woken: list[WokenWatch] = array("WokenWatch", "0+")
 
 
+class CompactQueueRequest(Message, key=10023, versions="0", flexible="0+"):
+    """Lets a replica remove the finished messages of a queue's partition. It needs data format 18."""
+
+    topic_id: bytes = uuid("0+")
+    partition: int = int32("0+")
+    leader_epoch: int = int32("0+")
+    epochs: list[int] = array(int64, "0+")
+    """Pairs of a leader epoch and its first offset in the leader's log."""
+    unfinished: list[int] = array(int64, "0+")
+    """The first offset and the end of each range that must stay, and then the offset from which all must stay."""
+
+
+class CompactQueueResponse(Message, key=10023, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+
+
 class AppendRestoredRequest(Message, key=10016, versions="0", flexible="0+"):
     """Asks a partition's leader to append the batches of a backup. Not for a node before 0.5.0."""
 

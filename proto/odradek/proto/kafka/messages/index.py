@@ -122,6 +122,7 @@ class ApiKey(IntEnum):
     SHARE_ROSTER = 10019
     OPEN_LINK = 10021
     UPDATE_SHARE_STATES = 10022
+    COMPACT_QUEUE = 10023
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -239,4 +240,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10019: ("ShareRoster", "between_nodes", 0, 0, 0, False),
     10021: ("OpenLink", "between_nodes", 0, 0, 0, False),
     10022: ("UpdateShareStates", "between_nodes", 0, 0, 0, False),
+    10023: ("CompactQueue", "between_nodes", 0, 0, 0, False),
 }

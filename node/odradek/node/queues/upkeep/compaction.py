@@ -1,0 +1,298 @@
+"""Has all replicas of a partition remove the finished messages that lie behind an unfinished one.
+
+A *round* on the leader copies the state of each queue, waits until that is stored, and lists the unfinished offsets.
+Five seconds later, so that a backup can copy what was unfinished at its snapshot, it checks that no queue was created
+or reset. Then it sends the list to the replicas (`replica_compaction`), and repeats it until each has applied it.
+
+A finished message stays finished, so a list may be applied late or twice. No list is stored: a new leader makes its
+own, and so does this one when a replica returns.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Collection
+from typing import Final, NamedTuple
+
+from odradek.common import slices
+from odradek.common.rate_limited_log import RateLimitedLog
+from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
+from odradek.node.metadata.delta import MetadataDelta
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.queues.leader.service import ShareService
+from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.upkeep.finished import count_stored
+from odradek.node.queues.upkeep.unfinished import (
+    DeadOriginals,
+    DelayedRecords,
+    QueueSnapshot,
+    delayed_records,
+    stored_snapshot,
+    union,
+    untaken_ranges,
+)
+from odradek.node.requests.router import after
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import CompactQueueRequest
+from odradek.storage.compaction.finished import is_worth_compacting
+from odradek.storage.disk.port import DiskError
+from odradek.storage.log.retention import NEVER
+from odradek.storage.log.upkeep import retained_from
+from odradek.storage.queue.unfinished import UnfinishedOffsets
+
+FINISHED_STAY_S: Final = 5.0
+_PAUSE_S_PER_OFFSET: Final = 5e-6
+"""Lengthens the pause after a long list, so that listing takes only a few percent of a core."""
+_LISTED_AHEAD: Final = 65_536
+"""The offsets that are listed beyond a queue's cursors. Without a worker, its delayed messages lie there."""
+_TIMEOUT_S: Final = 10.0
+_RETRY_S: Final = 1.0
+_RETRY_S_MAX: Final = 10.0
+
+log = logging.getLogger(__name__)
+_warnings = RateLimitedLog(log)
+
+
+class Readers(NamedTuple):
+    """Who may need the messages of a partition."""
+
+    queues: Callable[[], Awaitable[Collection[str]]]
+    """Returns the group ids of the queues that read it now. Raises ShareError."""
+    has_retention: bool = False
+    """Whether the topic also keeps its finished records for `retention.ms`, for other consumers."""
+
+
+class _Rest(NamedTuple):
+    """The last round has left only delayed records below `end`. Retention keeps those, whatever their queues do."""
+
+    end: int
+    first_due_ms: int
+
+
+class QueueCompactions:
+    """Runs the rounds of the partitions that this node leads. A partition has a task only while it has work."""
+
+    def __init__(self, shares: ShareService) -> None:
+        self._shares = shares
+        self._led: dict[bytes, dict[int, _PartitionCompaction]] = {}
+        """By topic id and partition."""
+
+    def request(self, partition: LocalPartition, readers: Readers) -> None:
+        """Have a round begin, now or after the present one, unless the log is too small."""
+        if not is_worth_compacting(partition.log):
+            return
+        of_topic = self._led.setdefault(partition.topic_id, {})
+        known = of_topic.get(partition.index)
+        if known is None or known.partition is not partition or not known.is_led():
+            if known is not None:
+                known.stop()
+            known = _PartitionCompaction(self._shares, partition, readers)
+            of_topic[partition.index] = known
+        known.readers = readers
+        known.request_round()
+
+    def is_at_rest(self, partition: LocalPartition, retained_from: int) -> bool:
+        """Whether compaction is known to find nothing below the offset at which a topic's retention begins."""
+        if not is_worth_compacting(partition.log):
+            return True
+        known = self._led.get(partition.topic_id, {}).get(partition.index)
+        if known is None or known.partition is not partition or known.rest is None:
+            return False
+        retained_ms = self._shares.ports.wall_ms() - partition.log.config.retention_ms
+        return retained_from <= known.rest.end and retained_ms < known.rest.first_due_ms
+
+    def on_image(self, delta: MetadataDelta) -> None:
+        for topic_id in (*delta.deleted_topics, *delta.changed_topics):
+            self._follow(topic_id)
+        if delta.changed_brokers or delta.before.features != self._shares.ports.image().features:
+            for topic_id in list(self._led):
+                self._follow(topic_id)
+
+    def _follow(self, topic_id: bytes) -> None:
+        """Forget the partitions of a topic that have another leader, and resume those that wait for the metadata."""
+        for index, known in self._led.pop(topic_id, {}).items():
+            if not known.is_led():
+                known.stop()
+                continue
+            self._led.setdefault(topic_id, {})[index] = known
+            if known.awaits_metadata:
+                known.request_round()
+
+    def stop(self) -> None:
+        while self._led:
+            for known in self._led.popitem()[1].values():
+                known.stop()
+
+
+class _PartitionCompaction:
+    """The rounds of one partition during one leader epoch."""
+
+    def __init__(self, shares: ShareService, partition: LocalPartition, readers: Readers) -> None:
+        self.partition = partition
+        self.readers = readers
+        self.awaits_metadata = False
+        """Whether the last round has left out a replica that is down, or could not begin at this feature level."""
+        self.rest: _Rest | None = None
+        self._shares = shares
+        self._ports = shares.ports
+        self._leader_epoch = partition.replica.leader_epoch
+        self._originals = DeadOriginals()
+        self._sent = UnfinishedOffsets([0])
+        self._done: set[int] = set()
+        """The replicas that have applied the list `_sent`."""
+        self._needs_round = False
+        self._task: asyncio.Task[None] | None = None
+
+    def is_led(self) -> bool:
+        topic = self._ports.image().topics_by_id.get(self.partition.topic_id)
+        if topic is None or self.partition.is_closed:
+            return False
+        return topic.partitions[self.partition.index].leader_epoch == self._leader_epoch
+
+    def request_round(self) -> None:
+        self.awaits_metadata = self._ports.image().features.get(DATA_VERSION, 0) < QUEUES_LEVEL
+        self._needs_round = not self.awaits_metadata
+        if self._needs_round and self._task is None:
+            self._task = asyncio.create_task(self._run())
+
+    def stop(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+
+    async def _run(self) -> None:
+        try:
+            while self._needs_round and self.is_led():
+                self._needs_round = False
+                await self._try_round()
+        finally:
+            self._task = None
+
+    async def _try_round(self) -> None:
+        try:
+            await self._run_round()
+            return
+        except DiskError as error:
+            self.partition.log.log_dir.on_error(error)
+        except ShareError as failure:
+            text = "the compaction of finished messages in %s is put off: %s"
+            _warnings.warn("compaction", text, self.partition, failure.error.name)
+        self._needs_round = True
+        await asyncio.sleep(FINISHED_STAY_S)
+
+    async def _run_round(self) -> None:
+        """Raises ShareError and DiskError."""
+        config = self.partition.log.config
+        snapshots = {name: await self._snapshot(name) for name in await self.readers.queues()}
+        end = await self._listed_end(snapshots.values())
+        delayed = await self._delayed(end)
+        unfinished = await self._list(snapshots.values(), delayed, end)
+        if unfinished.first < unfinished.end:  # else all that is finished lies at the start of the log
+            await asyncio.sleep(FINISHED_STAY_S)
+            if not await self._is_still_held(snapshots, unfinished) or self.partition.log.config != config:
+                return
+            if not await self._spread(unfinished):
+                return
+        count = unfinished.count(0, end)
+        has_only_delayed = count == sum(stop - first for first, stop in delayed.ranges)
+        self.rest = _Rest(end, delayed.first_due_ms) if has_only_delayed else None
+        await asyncio.sleep(count * _PAUSE_S_PER_OFFSET)
+
+    # -- the list
+
+    async def _snapshot(self, group_id: str) -> QueueSnapshot:
+        key = self.partition.topic_id, self.partition.index
+        share = self._shares.loaded(group_id, key)
+        if share is None or share.queue is None:
+            await count_stored(self._shares, group_id, self.partition)  # which loads the state
+            share = self._shares.loaded(group_id, key)
+        if share is None:
+            raise ShareError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        return await stored_snapshot(share)
+
+    async def _listed_end(self, snapshots: Collection[QueueSnapshot]) -> int:
+        """Return the offset from which all records stay."""
+        records = self.partition.log
+        assert records.queue is not None, records.name
+        ends = [records.queue.end_offset, records.offsets.last_stable]
+        # A queue without bindings needs all that follows its cursors, so its backlog is not worth listing.
+        ahead = _LISTED_AHEAD if self.readers.has_retention else 0
+        ends += [one.taken_end + ahead for one in snapshots if one.selection.bindings is None]
+        if self.readers.has_retention:
+            ends.append(await slices.run(retained_from(records, self._ports.wall_ms())))
+        return min(ends)
+
+    async def _delayed(self, end: int) -> DelayedRecords:
+        """Return the records that retention keeps below `end`, because a delayed one's begins when it is due."""
+        records = self.partition.log
+        if records.queue is None or not self.readers.has_retention:
+            return DelayedRecords([], NEVER)
+        retained_ms = self._ports.wall_ms() - records.config.retention_ms
+        return await slices.run(delayed_records(records.queue, records.offsets.log_start, end, retained_ms))
+
+    async def _list(
+        self, snapshots: Collection[QueueSnapshot], delayed: DelayedRecords, end: int
+    ) -> UnfinishedOffsets:
+        index = self.partition.log.queue
+        assert index is not None, self.partition
+        first = self.partition.log.offsets.log_start
+        lists = [delayed.ranges]
+        for snapshot in snapshots:
+            lists.append(snapshot.open)
+            lists.append(await slices.run(untaken_ranges(index, snapshot.selection, first, end)))
+        lists.append(await self._originals.ranges(snapshots))
+        return await slices.run(union(lists, end))
+
+    async def _is_still_held(
+        self, snapshots: dict[str, QueueSnapshot], unfinished: UnfinishedOffsets
+    ) -> bool:
+        """Whether the log's start is still behind the list's end. Raises ShareError if the list has become void."""
+        for name in await self.readers.queues():
+            count = await count_stored(self._shares, name, self.partition)
+            if name not in snapshots or not snapshots[name].is_of(count.state):
+                raise ShareError(ErrorCode.STALE_MEMBER_EPOCH, "A queue was created, reset or changed.")
+            if not self.readers.has_retention and count.counts.start_offset >= unfinished.end:
+                return False  # trimming deletes all of that, without a copy
+        return self.partition.log.offsets.log_start < unfinished.end
+
+    # -- the replicas
+
+    async def _spread(self, unfinished: UnfinishedOffsets) -> bool:
+        """Send a list until each live replica has applied it. False if a newer list is wanted before."""
+        if unfinished.borders != self._sent.borders:
+            self._sent = unfinished
+            self._done = set()
+        partition = self.partition
+        epochs = partition.log.epochs.cache.entries
+        request = CompactQueueRequest(
+            topic_id=partition.topic_id,
+            partition=partition.index,
+            leader_epoch=self._leader_epoch,
+            epochs=[number for entry in epochs for number in entry],
+            unfinished=unfinished.borders,
+        )
+        retry_s = _RETRY_S
+        while lacking := [one for one in self._live_replicas() if one not in self._done]:
+            errors = await asyncio.gather(*(self._send(request, one) for one in lacking))
+            self._done.update(one for one, error in zip(lacking, errors, strict=True) if not error)
+            if not any(errors):
+                break
+            if self._needs_round:
+                return False
+            await asyncio.sleep(retry_s)
+            retry_s = min(2 * retry_s, _RETRY_S_MAX)
+        return True
+
+    def _live_replicas(self) -> list[int]:
+        image = self._ports.image()
+        if not self.is_led():
+            return []
+        replicas = image.topics_by_id[self.partition.topic_id].partitions[self.partition.index].replicas
+        live = [one for one in replicas if one in image.brokers and not image.brokers[one].fenced]
+        self.awaits_metadata = len(live) < len(replicas)
+        return live
+
+    async def _send(self, request: CompactQueueRequest, node_id: int) -> int:
+        router = self._ports.router
+        response = await router.send(router.own, request, after(_TIMEOUT_S), to=node_id)
+        return int(response.error_code)

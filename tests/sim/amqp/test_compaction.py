@@ -1,0 +1,235 @@
+"""Finished messages of an AMQP queue free their disk behind an unfinished one, on every replica."""
+
+from contextlib import contextmanager
+
+import pytest
+from tests.sim.amqp.celery_tasks import DAY_S, send_task, take_ready
+from tests.sim.amqp.staged import StagedClient, listening
+from tests.sim.amqp.stored import limit_segments, segments_of, stored_values
+from tests.sim.settings.stage import Stage
+
+from odradek.node.controller.features import QUEUES_LEVEL
+from odradek.node.queues.leader.partition import SharePartition
+from odradek.node.queues.upkeep import compaction
+from odradek.node.runtime.deferred import Deferred
+from odradek.proto.kafka.compression import GZIP
+from odradek.proto.kafka.errors import ErrorCode
+
+TOPIC = "amqp.q"
+SEGMENT_BYTES = 4000
+FINISHED = bytes(500)
+FREED_S = 20
+
+
+@pytest.fixture(autouse=True)
+def small_segments(monkeypatch):
+    limit_segments(monkeypatch, SEGMENT_BYTES)
+
+
+@contextmanager
+def staged(brokers=1, arguments=None):
+    """The queue `q` has a replica on each broker. Node 1 leads it."""
+    with listening(Stage(brokers=brokers)) as stage:
+        client = StagedClient(stage, pause_s=0.01)
+        client.declare("q", arguments)
+        if brokers > 1:
+            stage.reassign(TOPIC, *range(1, brokers + 1))
+        yield stage, client
+
+
+def publish(stage, client, count=24, **properties):
+    for _ in range(count):
+        stage.until(client.publish("", "q", FINISHED, **properties).done)
+
+
+def finish(client, count=24):
+    """Acknowledge the next messages."""
+    for _ in range(count):
+        client.ack(client.get("q"))
+
+
+def pass_traffic(stage, client):
+    publish(stage, client)
+    finish(client)
+
+
+def unfinished_on(node):
+    """Return the other messages of a replica, once it has kept less than a segment of the finished ones."""
+    values = stored_values(node, TOPIC)
+    assert values.count(FINISHED) * len(FINISHED) < SEGMENT_BYTES, node
+    return [one for one in values if one != FINISHED]
+
+
+def has_all_finished(node):
+    return stored_values(node, TOPIC).count(FINISHED) == 24
+
+
+def counts(stage, leader=None):
+    topic_id = stage.ask("METADATA", topics=[{"name": TOPIC}]).topics[0].topic_id
+    found = stage.ask(
+        "MANAGE_SHARE_PARTITION", to=leader, group_id=TOPIC, topic=TOPIC, topic_id=topic_id
+    ).counts
+    return {
+        name: count
+        for name in ("ready", "acquired", "delayed", "archiving", "lost")
+        if (count := getattr(found, name))
+    }
+
+
+def test_tasks_for_next_month_hold_only_themselves_and_come_when_they_are_due():
+    with staged(arguments={"x-max-priority": 3}) as (stage, client):
+        tasks = [f"task {number}" for number in range(6)]
+        for task in tasks:
+            send_task(stage, client, "q", task, 60)
+            publish(stage, client, 7, priority=2)
+        finish(client, 42)
+        stage.wait(FREED_S)
+        assert unfinished_on(stage.node) == [task.encode() for task in tasks]
+        assert len(segments_of(stage.node, TOPIC)) <= 3
+        stage.stop(stage.node)
+        for path in stage.node.disk.files():
+            if path.endswith(".queue"):
+                stage.node.disk.lose_file(path)
+        stage.start(stage.node)
+        assert counts(stage) == {"delayed": 6}
+        stage.wait(40)
+        assert take_ready(StagedClient(stage), "q") == tasks
+        stage.wait(1)
+        assert counts(stage) == {}
+
+
+def test_a_hung_consumer_a_starved_priority_and_a_waiting_letter_hold_only_themselves():
+    arguments = {"x-max-priority": 3, "x-dead-letter-exchange": "amq.fanout"}
+    arguments |= {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
+    with staged(arguments=arguments) as (stage, client):
+        for body, priority in (b"hung", 3), (b"dead", 3), (b"starved", 0):
+            client.publish("", "q", body, priority=priority)
+        publish(stage, client, priority=2)
+        hung = client.get("q")
+        client.reject(client.get("q"))
+        finish(client)
+        stage.wait(FREED_S)
+        assert unfinished_on(stage.node) == [b"hung", b"dead", b"starved"]
+        assert counts(stage) == {"ready": 1, "acquired": 1, "archiving": 1}
+        client.nack(hung)
+        client.declare("letters")
+        client.bind("letters", "amq.fanout")
+        stage.wait(2)
+        assert take_ready(client, "q") == ["hung", "starved"]
+        assert take_ready(client, "letters") == ["dead"]
+
+
+def test_a_compressed_batch_keeps_only_its_unfinished_message():
+    with staged() as (stage, client):
+        stage.write(TOPIC, b"mixed", keys=[None] * 9, codec=GZIP)
+        publish(stage, client)
+        finish(client, 4)
+        held = client.get("q")
+        finish(client, 4 + 24)
+        stage.wait(FREED_S)
+        assert unfinished_on(stage.node) == [b"mixed"]
+        (header, records), *_ = stage.batches(TOPIC)
+        assert (header.codec, [one.offset for one in records]) == (GZIP, [4])
+        client.nack(held)
+        assert take_ready(client, "q") == ["mixed"]
+
+
+@pytest.mark.ci
+def test_a_replica_that_was_away_a_new_one_and_a_new_leader_all_free_their_disks():
+    with staged(brokers=3) as (stage, client):
+        _, second, third = stage.cluster.brokers
+        stage.reassign(TOPIC, 1, 2)
+        send_task(stage, client, "q", "first", DAY_S)
+        publish(stage, client)
+        stage.stop(second)
+        stage.configure("TOPIC", TOPIC, {"min.insync.replicas": 1})
+        finish(client)
+        stage.wait(FREED_S)
+        assert unfinished_on(stage.node) == [b"first"] and has_all_finished(second)
+        stage.start(second)
+        stage.reassign(TOPIC, 1, 2, 3)
+        stage.wait(FREED_S)
+        assert unfinished_on(second) == unfinished_on(third) == [b"first"]
+        send_task(stage, client, "q", "second", DAY_S)
+        pass_traffic(stage, client)
+        stage.reassign(TOPIC, 3, 2, 1)
+        stage.wait(FREED_S)
+        assert stage.partition(TOPIC).leader_id == 3
+        assert all(unfinished_on(node) == [b"first", b"second"] for node in stage.cluster.brokers)
+        assert counts(stage, third) == {"delayed": 2}
+
+
+def test_nothing_goes_that_is_not_stored_as_finished(monkeypatch):
+    with staged() as (stage, client):
+        send_task(stage, client, "q", "task", DAY_S)
+        pass_traffic(stage, client)
+        unstored = Deferred.resolved(ErrorCode.COORDINATOR_NOT_AVAILABLE)
+        with monkeypatch.context() as patch:
+            patch.setattr(SharePartition, "stored", lambda share: unstored)
+            stage.wait(FREED_S)
+        assert has_all_finished(stage.node)
+        stage.wait(FREED_S)
+        assert unfinished_on(stage.node) == [b"task"]
+
+
+def test_a_finished_message_stays_five_seconds_for_a_backup():
+    with staged() as (stage, client):
+        send_task(stage, client, "q", "task", DAY_S)
+        publish(stage, client)
+        finish(client, 1)
+        stage.wait(2)
+        client.consume("q", no_ack=True)
+        finished_ms = stage.now_ms()
+        stage.until(lambda: stored_values(stage.node, TOPIC).count(FINISHED) < 23)
+        assert stage.now_ms() - finished_ms >= 5000
+
+
+def test_nothing_goes_below_the_feature_level_and_all_once_it_is_raised(monkeypatch):
+    with staged() as (stage, client):
+        monkeypatch.setattr(compaction, "QUEUES_LEVEL", QUEUES_LEVEL + 1)
+        send_task(stage, client, "q", "task", DAY_S)
+        pass_traffic(stage, client)
+        stage.wait(FREED_S)
+        assert has_all_finished(stage.node)
+        monkeypatch.setattr(compaction, "QUEUES_LEVEL", QUEUES_LEVEL)
+        stage.restart()
+        stage.wait(FREED_S)
+        assert unfinished_on(stage.node) == [b"task"]
+
+
+def test_an_idle_queue_causes_no_further_round(monkeypatch):
+    with staged() as (stage, client):
+        send_task(stage, client, "q", "task", DAY_S)
+        pass_traffic(stage, client)
+        stage.wait(FREED_S)
+        rounds = []
+        monkeypatch.setattr(
+            compaction._PartitionCompaction, "request_round", lambda self: rounds.append(self)
+        )
+        stage.wait(60)
+        led = stage.node.broker._node.queues.upkeep.compactions._led
+        assert not rounds and [one._task for of_topic in led.values() for one in of_topic.values()] == [None]
+        client.delete("q")
+        assert not led
+
+
+@pytest.mark.parametrize(
+    ("change", "error"),
+    [
+        ({}, "NONE"),
+        ({"topic_id": bytes(range(16))}, "UNKNOWN_TOPIC_ID"),
+        ({"leader_epoch": 1}, "FENCED_LEADER_EPOCH"),
+        ({"epochs": [0, 0, 1, 10]}, "OFFSET_NOT_AVAILABLE"),
+        ({"unfinished": [1, 0, 25]}, "INVALID_REQUEST"),
+    ],
+    ids=["repeated", "topic-created-again", "replaced-leader", "unclean-election", "malformed"],
+)
+def test_a_replica_takes_a_list_only_for_its_topic_its_leader_and_its_records(change, error):
+    with staged() as (stage, client):
+        send_task(stage, client, "q", "task", DAY_S)
+        publish(stage, client)
+        topic_id = stage.ask("METADATA", topics=[{"name": TOPIC}]).topics[0].topic_id
+        fields = {"topic_id": topic_id, "leader_epoch": 0, "epochs": [0, 0], "unfinished": [0, 1, 25]}
+        for _ in range(2):
+            assert ErrorCode(stage.ask("COMPACT_QUEUE", **fields | change).error_code).name == error
+        assert has_all_finished(stage.node) if change else unfinished_on(stage.node) == [b"task"]

@@ -1,0 +1,132 @@
+"""An unfinished message of a queue topic holds only itself beyond `retention.ms`, in virtual time."""
+
+import pytest
+from tests.sim.amqp.stored import limit_segments, stored_values
+from tests.sim.settings.of_groups import ACCEPT, REJECT, Worker
+from tests.sim.test_queue_upkeep import QUEUE, managed, offsets, staged, start_at
+from tests.support.clients.kafka_messages import build
+
+from odradek.node.queues.upkeep import compaction
+from odradek.node.queues.upkeep.retention import RetentionUpkeep
+from odradek.proto.kafka.api import ApiKey, request_class
+
+FINISHED = bytes(500)
+FREED_S = 15
+
+
+@pytest.fixture
+def stage(monkeypatch):
+    limit_segments(monkeypatch, 2000)
+    with staged() as started:
+        yield started
+
+
+def delay(seconds):
+    return [("odradek.delay.ms", b"%d000" % seconds)]
+
+
+def pass_traffic(stage, worker, count=12, value=FINISHED):
+    stage.write("t", value, times=count)
+    while taken := worker.fetch():
+        assert worker.acknowledge(taken, ACCEPT) == "NONE"
+
+
+def kept(stage):
+    """Return the values on disk, without the one that each `Worker` begins with."""
+    return [one for one in stored_values(stage.node, "t") if one != b"v"]
+
+
+@pytest.mark.parametrize("keeps_unfinished", ["true", "false"])
+def test_a_delayed_message_holds_only_itself_and_nothing_goes_within_the_retention(stage, keeps_unfinished):
+    stage.configure("TOPIC", "t", {"retention.ms": 20_000, "odradek.queue.keep.unfinished": keeps_unfinished})
+    worker = Worker(stage, "t")
+    stage.write("t", b"delayed", headers=delay(40))
+    pass_traffic(stage, worker)
+    stage.wait(19)
+    assert kept(stage) == [b"delayed", *[FINISHED] * 12]
+    young = [b"young" * 360] * 3
+    pass_traffic(stage, worker, 3, young[0])
+    stage.wait(FREED_S)
+    assert kept(stage) == stage.values("t") == [b"delayed", *young]
+    stage.wait(7)
+    assert worker.fetch() == [1]
+    assert worker.acknowledge([1], ACCEPT) == "NONE"
+    stage.wait(FREED_S)
+    assert kept(stage) == [b"delayed"], "its retention begins when it is due"
+    stage.wait(FREED_S)
+    assert kept(stage) == [] and managed(stage, "DESCRIBE").counts.lost == 0
+
+
+def test_a_queue_with_nothing_but_a_delayed_message_causes_no_requests(stage, monkeypatch):
+    worker = Worker(stage, "t")
+    stage.write("t", b"delayed", headers=delay(1000))
+    pass_traffic(stage, worker)
+    stage.wait(2 * FREED_S)
+    asked = []
+    monkeypatch.setattr(RetentionUpkeep, "_readers", asked.append)
+    stage.wait(FREED_S)
+    assert kept(stage) == [b"delayed"] and not asked
+
+
+def test_a_record_stays_until_every_queue_has_finished_it(stage):
+    worker = Worker(stage, "t")
+    stage.configure("GROUP", "slow", QUEUE)
+    start_at(stage, 8, "slow")
+    stage.write("t", b"delayed", headers=delay(1000))
+    pass_traffic(stage, worker)
+    stage.wait(FREED_S)
+    assert kept(stage) == [b"delayed", *[FINISHED] * 6]
+    stage.ask("DELETE_GROUPS", groups_names=["slow"])
+    stage.wait(FREED_S)
+    assert kept(stage) == [b"delayed"]
+
+
+def test_the_original_of_a_dead_letter_stays_for_a_redrive(stage):
+    worker = Worker(stage, "t")
+    stage.write("t", b"delayed", headers=delay(1000))
+    pass_traffic(stage, worker)
+    stage.write("t", b"dead")
+    assert worker.acknowledge(worker.fetch(), REJECT) == "NONE"
+    pass_traffic(stage, worker)
+    stage.wait(FREED_S)
+    assert kept(stage) == [b"delayed", b"dead"]
+    assert managed(stage, "REDRIVE").changed == 1
+    assert worker.fetch() == [14]
+    assert worker.acknowledge([14], ACCEPT) == "NONE"
+    stage.wait(FREED_S)
+    assert managed(stage, "DESCRIBE").counts.lag == 1
+
+
+def test_a_queue_that_is_reset_into_gaps_gets_only_the_records_that_are_left(stage):
+    stage.write("t", b"done")
+    stage.write("t", b"delayed", headers=delay(20))
+    stage.write("t", FINISHED, times=12)
+    stage.write("t", b"waiting")
+    start_at(stage, 14)
+    stage.wait(FREED_S)
+    assert kept(stage) == [b"delayed", b"waiting"]
+    start_at(stage, 0)
+    stage.wait(6)
+    counts = managed(stage, "DESCRIBE").counts
+    assert (counts.ready, counts.lost) == (2, 0)
+    assert Worker(stage, "t", is_used=False).fetch() == [1, 14]
+
+
+@pytest.mark.parametrize("group", ["t", "new"])
+def test_a_reset_or_a_new_queue_makes_the_list_of_a_round_void(stage, monkeypatch, group):
+    stage.configure("GROUP", group, QUEUE)
+    stage.write("t", b"delayed", headers=delay(1000))
+    stage.write("t", FINISHED, times=12)
+    start_at(stage, 13)
+    make_list = compaction._PartitionCompaction._list
+    request = build(request_class(ApiKey.ALTER_SHARE_GROUP_OFFSETS), offsets(0, group))
+
+    async def list_and_reset(self, *arguments):
+        monkeypatch.setattr(compaction._PartitionCompaction, "_list", make_list)
+        await self._ports.router.handle_locally(self._ports.router.own, request)
+        return await make_list(self, *arguments)
+
+    monkeypatch.setattr(compaction._PartitionCompaction, "_list", list_and_reset)
+    stage.wait(FREED_S)
+    assert compaction._PartitionCompaction._list is make_list
+    assert kept(stage) == [b"delayed", *[FINISHED] * 12]
