@@ -18,9 +18,11 @@ from odradek.node.metadata.image import MetadataImage
 from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.consuming.leaders import Leaders
 from odradek.node.queues.consuming.membership import ShareMember
+from odradek.node.queues.consuming.outlet import WorkerOutlet
 from odradek.node.queues.consuming.subscription import QueueSubscription
 from odradek.node.queues.consuming.subscriptions import Subscriptions
 from odradek.node.queues.consuming.watches import Watches
+from odradek.node.queues.consuming.worker import StreamWorker, WorkerSettings
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.watch import WatchSessions
@@ -28,6 +30,7 @@ from odradek.node.queues.members.roster import Rosters
 from odradek.node.queues.publishing.local import LocalAppender
 from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.node.queues.upkeep.service import Upkeep
+from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
 from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.storage.manager.log_schedule import LogSchedule
@@ -70,6 +73,16 @@ class QueueService:
 
     def new_id(self) -> str:
         return client_id_of(self._controller.node_id, self._broker_epoch(), next(self._numbers))
+
+    def new_worker(
+        self, context: RequestContext, settings: WorkerSettings, outlet: WorkerOutlet
+    ) -> StreamWorker:
+        """Return a subscription for one client alone, which acts in that client's name. The caller runs it."""
+        member = ShareMember(
+            self.ports.router, context, settings.queue, settings.member_id, settings.stream_number or 1
+        )
+        leaders = Leaders(member, self.shares, self._controller.node_id)
+        return StreamWorker(settings, outlet, leaders, self.shares, self.watches, self.rosters)
 
     def subscription(self, queue: AmqpQueueRecord, topics: list[str]) -> QueueSubscription:
         """Return this node's subscription of a queue. Add a consumer to it before the next pause."""

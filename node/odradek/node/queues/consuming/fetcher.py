@@ -22,7 +22,6 @@ from odradek.node.queues.consuming.acquisition import Acquisition
 from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.leader import Demand
 from odradek.node.queues.consuming.leaders import Leaders
-from odradek.node.queues.consuming.membership import ShareMember
 from odradek.node.queues.consuming.watches import Watch, Watches
 from odradek.node.queues.state.suspects import NO_TRIALS
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
@@ -62,7 +61,6 @@ class ShareFetcher:
         "_acquisitions",
         "_failure",
         "_leaders",
-        "_member",
         "_memory",
         "_pauses",
         "_sources",
@@ -73,13 +71,11 @@ class ShareFetcher:
 
     def __init__(
         self,
-        member: ShareMember,
         leaders: Leaders,
         watches: Watches,
         memory: MemoryLimit,
         wake: Callable[[], None],
     ) -> None:
-        self._member = member
         self._leaders = leaders
         self._watches = watches
         self._memory = memory
@@ -182,7 +178,7 @@ class ShareFetcher:
             source.cancel_watch()
             on_wake = partial(self._on_wake, source)
             source.watch = self._watches.watch(
-                self._member, source.leader, source.partitions, on_wake, caution
+                self._leaders.member, source.leader, source.partitions, on_wake, caution
             )
 
     # -- answers

@@ -22,7 +22,6 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from odradek.common.slices import Limiter, Steps, run, run_if_long
-from odradek.node.controller.controller import Controller
 from odradek.node.gateway.consume.delivery import FETCH_BYTES_MAX, MESSAGE_BYTES_MAX, TIGHT_DIVISOR
 from odradek.node.gateway.consume.subscription import ConsumeError
 from odradek.node.queues.consuming.acquisition import Acquisition
@@ -30,7 +29,6 @@ from odradek.node.queues.consuming.fetcher import ShareFetcher
 from odradek.node.queues.consuming.handout import Handout, Holdings
 from odradek.node.queues.consuming.held import LEASE_S, HeldMessages, HeldRun, PartitionId, Receipt
 from odradek.node.queues.consuming.leaders import Leaders
-from odradek.node.queues.consuming.membership import ShareMember
 from odradek.node.queues.consuming.outlet import WorkerOutlet, WorkerTerms
 from odradek.node.queues.consuming.settlements import Verdict
 from odradek.node.queues.consuming.settler import Pipelining, Settler
@@ -42,7 +40,6 @@ from odradek.node.queues.members.roster import Rosters
 from odradek.node.queues.state.acknowledgements import Answer
 from odradek.node.queues.state.suspects import RETRIAL
 from odradek.node.requests.api import Operation, Resource
-from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
 from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.proto.kafka.errors import ErrorCode
@@ -108,14 +105,14 @@ class StreamWorker:
 
     def __init__(
         self,
+        settings: WorkerSettings,
+        outlet: WorkerOutlet,
+        leaders: Leaders,
         shares: ShareService,
         watches: Watches,
         rosters: Rosters,
-        controller: Controller,
-        context: RequestContext,
-        settings: WorkerSettings,
-        outlet: WorkerOutlet,
     ) -> None:
+        context = leaders.member.context
         self.settings = settings
         self.last_seen_id: int | None = None
         """Set by a worker that is closing."""
@@ -127,13 +124,7 @@ class StreamWorker:
         self._awake = asyncio.Event()
         self._wake = self._awake.set
 
-        self._member = ShareMember(
-            shares.ports.router,
-            context,
-            settings.queue,
-            settings.member_id,
-            settings.stream_number or 1,
-        )
+        self._member = leaders.member
         self._topics = settings.topics
         roster = rosters.of(settings.queue)
         self._membership = QueueMember(roster, context, settings.queue, settings.member_id, settings.topics)
@@ -146,9 +137,8 @@ class StreamWorker:
 
         self._held = HeldMessages()
         self._trials = Trials(self._held)
-        leaders = Leaders(self._member, shares, controller.node_id)
         self.settler = Settler(leaders, self._held, settings.pipelining, self._wake)
-        self._fetcher = ShareFetcher(self._member, leaders, watches, shares.memory, self._wake)
+        self._fetcher = ShareFetcher(leaders, watches, shares.memory, self._wake)
         self._holdings = Holdings(self._held, self.settler, self._trials, settings.auto_renew_s)
         self._accepted_ids: list[int] = []
         """The messages whose accept an earlier stream has not answered."""

@@ -106,8 +106,7 @@ class ShareService:
         session.stream_number = stream_number
         if is_first:
             return
-        if session.end_fetch is not None:
-            session.end_fetch()
+        session.end_waits()
         for partition in self._partitions_of(session):
             partition.on_new_stream(session.member_id)
 

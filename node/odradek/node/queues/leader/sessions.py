@@ -44,6 +44,7 @@ class ShareSession:
         "stream_number",
         "trial_in",
         "used_ms",
+        "watches",
     )
 
     def __init__(
@@ -67,7 +68,20 @@ class ShareSession:
         self.used_ms = 0
         self.end_fetch: Callable[[], None] | None = None
         """Answers the parked fetch without records."""
+        self.watches: list[Callable[[], None]] = []
+        """Each wakes a watch of the member, which then removes it."""
         self._on_closed = on_closed
+
+    @property
+    def is_waiting(self) -> bool:
+        return self.end_fetch is not None or bool(self.watches)
+
+    def end_waits(self) -> None:
+        """Answer the parked fetch and wake the watches, so that the member hears what has become of its session."""
+        if self.end_fetch is not None:
+            self.end_fetch()
+        while self.watches:
+            self.watches[-1]()
 
     def has_trial(self) -> bool:
         """Whether the member still holds the record of its last trial."""
@@ -104,6 +118,9 @@ class ShareSessions:
         self._partition_count = 0
         self._last_streams: dict[tuple[str, str], int] = {}
         """The stream numbers of the latest removed sessions. An earlier stream may still be half-open."""
+
+    def find(self, group_id: str, member_id: str) -> ShareSession | None:
+        return self._sessions.get((group_id, member_id))
 
     def use(self, request: Any, connection: ClientLiveness | None, now_ms: int) -> ShareSession:
         """Return the session of a ShareFetch or ShareAcknowledge, and advance its epoch. Raises ShareError."""
@@ -158,7 +175,7 @@ class ShareSessions:
     def _make_room(self, now_ms: int) -> None:
         """Remove the sessions that are unused. Raises ShareError if there are none."""
         for old in list(self._counted):
-            if old.connection is None and old.end_fetch is None and old.used_ms + _UNUSED_MS < now_ms:
+            if old.connection is None and not old.is_waiting and old.used_ms + _UNUSED_MS < now_ms:
                 self.remove(old)
         if len(self._counted) >= self._sessions_max:
             message = f"The broker has group.share.max.share.sessions={self._sessions_max} sessions."
@@ -195,8 +212,7 @@ class ShareSessions:
             connection.holders.remove(session.holds_locks)
         self._partition_count -= len(session.partitions)
         session.partitions = {}
-        if session.end_fetch is not None:
-            session.end_fetch()
+        session.end_waits()
 
     def _unlist(self, session: ShareSession) -> None:
         del self._sessions[session.group_id, session.member_id]

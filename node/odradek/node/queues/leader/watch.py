@@ -15,7 +15,7 @@ from odradek.common.slices import Steps, begin
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
-from odradek.node.queues.leader.sessions import PartitionKey
+from odradek.node.queues.leader.sessions import PartitionKey, ShareSession
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.suspects import RISK_MAX
 from odradek.node.runtime.deferred import Deferred
@@ -36,7 +36,7 @@ class PartitionsWatch:
 
     Where bursts are split among the consumers, it stands in line with the fetches, and keeps the member's turn."""
 
-    __slots__ = ("_member_id", "_on_wake", "_risk_max", "_shares", "_watched")
+    __slots__ = ("_member_id", "_on_wake", "_risk_max", "_session", "_shares", "_watched")
 
     def __init__(
         self, shares: ShareService, member_id: str, caution: int, on_wake: Callable[[ErrorCode], None]
@@ -45,12 +45,16 @@ class PartitionsWatch:
         self._member_id = member_id
         self._risk_max = RISK_MAX[caution]
         self._on_wake: Callable[[ErrorCode], None] | None = on_wake
+        self._session: ShareSession | None = None
         self._watched: list[SharePartition] = []
 
     def start(self, group_id: str, keys: Iterable[PartitionKey]) -> Steps[None]:
         """Wait at these partitions, or wake at once if one has a record.
 
         One that is not loaded wakes the watch too: only an acquisition loads it, after a check of permissions."""
+        self._session = self._shares.sessions.find(group_id, self._member_id)
+        if self._session is not None:
+            self._session.watches.append(self.wake)
         for key in keys:
             if self._on_wake is None:
                 return
@@ -86,6 +90,9 @@ class PartitionsWatch:
 
     def cancel(self) -> None:
         self._on_wake = None
+        if self._session is not None:
+            self._session.watches.remove(self.wake)
+            self._session = None
         for partition in self._watched:
             partition.leave(self)
         self._watched.clear()

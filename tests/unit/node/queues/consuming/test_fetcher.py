@@ -15,12 +15,14 @@ from odradek.proto.kafka.errors import ErrorCode
 class Scene:
     """A fetcher of one partition at each leader. Those in `stocks` answer at once, and the others are frozen."""
 
+    member = None
+
     def __init__(self, node, leaders, stocks):
         self.stocks = stocks
         self.demands = []
         self.answers = {}
         self.watches = {}
-        self.fetcher = ShareFetcher(None, self, self, node.services.memory, lambda: None)
+        self.fetcher = ShareFetcher(self, self, node.services.memory, lambda: None)
         self.fetcher.follow({leader: [(bytes(16), leader)] for leader in range(leaders)})
 
     def at(self, leader):

@@ -9,6 +9,7 @@ from tests.support.in_process.stream_node import on_node, with_remote_leader
 
 from odradek.node.api.grpc.admin.group_service import delete_group
 from odradek.node.api.grpc.queues.queue_service import cancel_message
+from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.gateway.consume.subscription import ConsumeError
 from odradek.node.queues.consuming.worker import RESUME_GRACE_S
 from odradek.node.requests.router import after
@@ -277,3 +278,25 @@ async def test_a_half_open_stream_gets_nothing_after_its_successor_has_closed(no
     first.task.cancel()
     await asyncio.sleep(RESUME_GRACE_S + 1)
     assert await queue.counts() == {"ready": 1} and not node.services.shares.sessions._sessions
+
+
+@on_node
+async def test_a_sleeping_stream_ends_when_its_worker_opens_another(node):
+    queue = await Queue(node.services).create()
+    first = await queue.stream(1)
+    await asyncio.sleep(1)
+    await queue.stream(2)
+    await asyncio.sleep(0.1)
+    assert first.task.result().reason == "FENCED_INSTANCE_ID"
+
+
+@on_node
+async def test_a_sleeping_stream_keeps_its_session_when_the_node_has_no_room_for_another(node, monkeypatch):
+    monkeypatch.setattr(node.services.queues.shares.sessions, "_sessions_max", 1)
+    queue = await Queue(node.services).create()
+    sleeping = await queue.stream(1)
+    await asyncio.sleep(100)
+    with pytest.raises(StatusError, match=r"max\.share\.sessions"):
+        await queue.stream(1, key=b"o")
+    await queue.publish(b"a")
+    await sleeping.message(1)

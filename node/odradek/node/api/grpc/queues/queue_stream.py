@@ -55,10 +55,7 @@ async def serve(call: GrpcCall, stream: Stream) -> None:
     context = replace(call.context, client_id=call.context.client_id or "odradek-grpc")
     settings = await _settings_of(call, first.join, _number(first, "credit", CREDIT_MAX))
     responses = ReceiveResponses(stream, settings.member_id, sends_receipts=settings.stream_number > 0)
-    queues = call.node.queues
-    worker = StreamWorker(
-        queues.shares, queues.watches, queues.rosters, call.node.controller, context, settings, responses
-    )
+    worker = call.node.queues.new_worker(context, settings, responses)
     await run_if_long(_take_over(first.join.resume, worker))
     try:
         await serve_consumer(call, worker, partial(_read, stream, worker))
