@@ -139,6 +139,7 @@ def test_a_message_that_is_on_its_way_during_an_election_comes_once_and_unflagge
 def test_a_stop_waits_for_a_long_line_of_last_writes_only_while_it_moves(monkeypatch, write_s):
     monkeypatch.setattr(request_line, "_IN_FLIGHT_MAX", 1)
     monkeypatch.setattr(handover, "REQUEST_SIZE_MAX", 0)
+    monkeypatch.setattr(handover, "_ASKS_MAX", 1)
     queues = [f"jobs-{number}" for number in range(6)]
     with three_nodes() as stage:
         for queue in queues:

@@ -27,21 +27,15 @@ from odradek.proto.kafka.messages.between_nodes import OpenLinkResponse
 
 def with_open_link(node: Node, routes: Mapping[int, Route]) -> dict[int, Route]:
     """Return `routes` and one for OpenLink. That bypasses the router, because it takes over the connection."""
-
-    def fast_path(route: SessionRoute) -> FastPath:
-        return partial(_open_link, node, routes, route)
-
     api = Api(
-        ApiKey.OPEN_LINK,
-        0,
-        0,
-        _refuse,
-        Owner.ANY,
-        Resource.CLUSTER,
-        Operation.CLUSTER_ACTION,
-        fast_path=fast_path,
-    )
-    return {**routes, api.key: Route(api, _refuse, new_durations(), fast_path)}
+        ApiKey.OPEN_LINK, 0, 0, _refuse, Owner.ANY, Resource.CLUSTER, Operation.CLUSTER_ACTION,
+        fast_path=partial(_fast_path, routes),
+    )  # fmt: skip
+    return {**routes, api.key: Route(api, _refuse, new_durations(), partial(_fast_path, routes, node))}
+
+
+def _fast_path(routes: Mapping[int, Route], node: Node, route: SessionRoute) -> FastPath:
+    return partial(_open_link, node, routes, route)
 
 
 def _open_link(

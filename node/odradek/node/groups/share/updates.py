@@ -12,7 +12,6 @@ from odradek.node.coordinator.runtime import Shard
 from odradek.node.groups.group import SHARE
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.share.state import LOAD, WRITE, ShareStates
-from odradek.node.requests.api import settled
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -33,7 +32,8 @@ def update_share_states(
 
 async def update_share_state(shard: Shard, request: UpdateShareStateRequest) -> UpdateShareStateResponse:
     """Serve the request of one group, which a node sends below `QUEUES_LEVEL`."""
-    response: UpdateShareStatesResponse = await settled(update_share_states(shard, [request]))
+    answer = update_share_states(shard, [request])
+    response = await (answer.wait() if isinstance(answer, Deferred) else answer)
     if response.error_code:
         return UpdateShareStateResponse(error_code=response.error_code)
     return response.groups[0]

@@ -44,6 +44,13 @@ _Key = tuple[str, bytes, int]
 """A group id, a topic id and a partition."""
 
 
+class _AskedNode(NamedTuple):
+    """A predecessor, and a shard that it writes to. Shards are asked for apart, so that a slow one delays no other."""
+
+    node_id: int
+    shard_index: int
+
+
 class LastWrite(NamedTuple):
     """What a closed share partition has yet to store."""
 
@@ -143,7 +150,8 @@ class Handovers:
             return
         asked = HandedPartition(group_id=group_id, topic_id=partition.topic_id, partition=partition.index)
         asks_max = _ASKS_MAX if shares_requests(self._ports) else 1
-        await asyncio.wait([self._asking.add(partition.replica.predecessor, asked, 1, asks_max)])
+        source = _AskedNode(partition.replica.predecessor, self._ports.coordinators.shard(group_id).index)
+        await asyncio.wait([self._asking.add(source, asked, 1, asks_max)])
 
     def _has_running_predecessor(self, partition: LocalPartition) -> bool:
         replica = partition.replica
@@ -162,7 +170,7 @@ async def _send_writes(
 
 
 async def _send_asks(
-    ports: SharePorts, predecessor: int, asked: list[HandedPartition], deadline: float
+    ports: SharePorts, source: _AskedNode, asked: list[HandedPartition], deadline: float
 ) -> Any:
     first = asked[0]
     request = ManageSharePartitionRequest(
@@ -172,4 +180,4 @@ async def _send_asks(
         action=ShareAction.HAND_OVER,
         others=asked[1:],
     )
-    return await ports.router.send(ports.router.own, request, deadline, to=predecessor)
+    return await ports.router.send(ports.router.own, request, deadline, to=source.node_id)

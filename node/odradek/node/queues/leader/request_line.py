@@ -12,6 +12,7 @@ from typing import Any, Final, Generic, TypeVar
 
 from odradek.node.requests.router import after
 
+D = TypeVar("D")
 T = TypeVar("T")
 
 _PERIOD_S: Final = 2.0
@@ -29,19 +30,19 @@ class _OpenRequest(Generic[T]):
     sending: asyncio.Task[None]
 
 
-class RequestLine(Generic[T]):
+class RequestLine(Generic[D, T]):
     """The requests of one kind. Their outcomes are not reported.
 
     `send(destination, items, deadline)` sends one request, and returns its response."""
 
-    def __init__(self, send: Callable[[int, list[T], float], Awaitable[Any]]) -> None:
+    def __init__(self, send: Callable[[D, list[T], float], Awaitable[Any]]) -> None:
         self._send = send
-        self._open: dict[int, _OpenRequest[T]] = {}
+        self._open: dict[D, _OpenRequest[T]] = {}
         self._tasks: dict[asyncio.Task[None], None] = {}
         self._turns = asyncio.Semaphore(_IN_FLIGHT_MAX)
         self._successes = 0
 
-    def add(self, destination: int, item: T, size: int, size_max: int) -> asyncio.Future[None]:
+    def add(self, destination: D, item: T, size: int, size_max: int) -> asyncio.Future[None]:
         """Have an item sent. The future is done when its request has an answer, or is given up. Do not cancel it."""
         request = self._open.get(destination)
         if request is None or request.room < size:
@@ -60,7 +61,7 @@ class RequestLine(Generic[T]):
         for task in self._tasks:
             task.cancel()
 
-    async def _send_while_moving(self, destination: int, items: list[T]) -> None:
+    async def _send_while_moving(self, destination: D, items: list[T]) -> None:
         sending = asyncio.create_task(self._send_in_turn(destination, items))
         try:
             for _ in range(_PERIODS_MAX):
@@ -72,14 +73,14 @@ class RequestLine(Generic[T]):
             self._close(destination, items)
             sending.cancel()
 
-    async def _send_in_turn(self, destination: int, items: list[T]) -> None:
+    async def _send_in_turn(self, destination: D, items: list[T]) -> None:
         async with self._turns:
             self._close(destination, items)
             response = await self._send(destination, items, after(_PERIODS_MAX * _PERIOD_S))
         if not response.error_code:
             self._successes += 1
 
-    def _close(self, destination: int, items: list[T]) -> None:
+    def _close(self, destination: D, items: list[T]) -> None:
         """Let later items begin another request."""
         request = self._open.get(destination)
         if request is not None and request.items is items:
