@@ -36,14 +36,14 @@ class LocalAppender:
         key = (batch.to.topic, batch.to.partition)
         terms = (ACKS_ALL, int(timeout_s * 1000))
         run = self._runs.open_run(key, terms, _PRODUCE_VERSION, is_collected=False)
-        if run is None or not self._replicas.is_lease_held:
+        if run is None:
             return False
         records = batch.encode()
         if run.produce.takes_long(run.partition, records):
             return False
         run.batches.append(records)
         attempt = _LocalAttempt(batch, on_answer, run.produce, self._replicas.traffic)
-        is_final = run.produce.append(deque([run]), has_lease=True, waiter=attempt) is not None
+        is_final = run.produce.append(deque([run]), self._replicas.is_lease_held, attempt) is not None
         if is_final:
             attempt.end(run.result.error, run.result.error_message or "")
         return True
