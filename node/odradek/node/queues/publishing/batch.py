@@ -37,7 +37,7 @@ class RecordCopy(NamedTuple):
     size: int
 
 
-class Receipt:
+class BatchPart:
     """What one publisher has in a batch: the numbers of its messages, and the size of their copies."""
 
     __slots__ = ("numbers", "size")
@@ -47,7 +47,7 @@ class Receipt:
         self.size = 0
 
 
-class Batch:
+class CopyBatch:
     """Copies for one partition, which are stored or fail together. Times are those of the event loop, in seconds."""
 
     __slots__ = (
@@ -57,9 +57,9 @@ class Batch:
         "error",
         "failed_attempts",
         "is_dead",
+        "parts",
         "producer",
         "reason",
-        "receipts",
         "room",
         "size",
         "stored_before_s",
@@ -71,7 +71,7 @@ class Batch:
         self.is_dead = is_dead
         """Whether the copies are dead letters."""
         self.entries: list[Entry] = []
-        self.receipts: dict[OnWritten, Receipt] = {}
+        self.parts: dict[OnWritten, BatchPart] = {}
         self.size = 0
         self.room = min(to.max_message_bytes, BATCH_BYTES_MAX)
         """How many more bytes the batch takes."""
@@ -89,12 +89,12 @@ class Batch:
 
     def add(self, copy: RecordCopy, on_written: OnWritten, number: int, now_s: float) -> None:
         assert self.producer is None, "a leader would take a batch that has changed for a new one"
-        receipt = self.receipts.get(on_written)
-        if receipt is None:
-            receipt = Receipt()
-            self.receipts[on_written] = receipt
-        receipt.numbers.append(number)
-        receipt.size += copy.size
+        part = self.parts.get(on_written)
+        if part is None:
+            part = BatchPart()
+            self.parts[on_written] = part
+        part.numbers.append(number)
+        part.size += copy.size
         self.entries.append(copy.entry)
         self.size += copy.size
         self.room -= copy.size
@@ -115,5 +115,5 @@ class Batch:
         )
 
 
-OnAnswer = Callable[[Batch, ErrorCode, str], None]
+OnAnswer = Callable[[CopyBatch, ErrorCode, str], None]
 """Takes the result of one attempt: an error and its reason, or NONE once each in-sync replica has synced it."""

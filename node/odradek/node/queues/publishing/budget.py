@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from typing import Final
 
-from odradek.node.queues.publishing.batch import Batch
+from odradek.node.queues.publishing.batch import CopyBatch
 
 _SENDING_BYTES_MAX: Final = 16 * 1024 * 1024
 
@@ -14,12 +14,12 @@ class SendingBudget:
     """Gives batches room in the order in which they ask. A batch that is larger than all the room goes alone."""
 
     def __init__(self) -> None:
-        self._holders: dict[Batch, int] = {}
+        self._holders: dict[CopyBatch, int] = {}
         """The batches that have room, each with the leader whose room it is."""
         self._used: Counter[int] = Counter()
-        self._waiting: dict[int, deque[Batch]] = {}
+        self._waiting: dict[int, deque[CopyBatch]] = {}
 
-    def take(self, batch: Batch, leader: int) -> bool:
+    def take(self, batch: CopyBatch, leader: int) -> bool:
         """Return whether a batch has room. If not, it waits until `give_back` returns it."""
         if batch in self._holders:
             return True
@@ -29,7 +29,7 @@ class SendingBudget:
         self._hold(batch, leader)
         return True
 
-    def give_back(self, batch: Batch) -> list[Batch]:
+    def give_back(self, batch: CopyBatch) -> list[CopyBatch]:
         """Free the room that a batch may have, and return the waiting batches that have room now."""
         leader = self._holders.pop(batch, None)
         if leader is None:
@@ -45,10 +45,10 @@ class SendingBudget:
             self._waiting[leader] = waiting
         return admitted
 
-    def _fits(self, batch: Batch, leader: int) -> bool:
+    def _fits(self, batch: CopyBatch, leader: int) -> bool:
         used = self._used[leader]
         return not used or used + batch.size <= _SENDING_BYTES_MAX
 
-    def _hold(self, batch: Batch, leader: int) -> None:
+    def _hold(self, batch: CopyBatch, leader: int) -> None:
         self._holders[batch] = leader
         self._used[leader] += batch.size

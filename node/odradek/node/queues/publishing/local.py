@@ -14,7 +14,7 @@ from odradek.node.dataplane.produce import ProduceService
 from odradek.node.dataplane.produce_runs import ProduceRuns
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replicas import ACKS_ALL, Replicas
-from odradek.node.queues.publishing.batch import Batch, OnAnswer
+from odradek.node.queues.publishing.batch import CopyBatch, OnAnswer
 from odradek.node.runtime.metrics import Traffic
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.validation.batch_validator import LARGE_BYTES
@@ -29,7 +29,7 @@ class LocalAppender:
         self._runs = runs
         self._replicas = replicas
 
-    def append(self, batch: Batch, timeout_s: float, on_answer: OnAnswer) -> bool:
+    def append(self, batch: CopyBatch, timeout_s: float, on_answer: OnAnswer) -> bool:
         """Begin an attempt, which may be answered at once. False if the batch needs the handler of Produce."""
         if batch.size > LARGE_BYTES:  # known to take long before it is encoded
             return False
@@ -58,8 +58,10 @@ class _LocalAttempt:
 
     __slots__ = ("_batch", "_began_ns", "_on_answer", "_produce", "_traffic")
 
-    def __init__(self, batch: Batch, on_answer: OnAnswer, produce: ProduceService, traffic: Traffic) -> None:
-        self._batch: Batch | None = batch
+    def __init__(
+        self, batch: CopyBatch, on_answer: OnAnswer, produce: ProduceService, traffic: Traffic
+    ) -> None:
+        self._batch: CopyBatch | None = batch
         self._on_answer = on_answer
         self._produce = produce
         self._traffic = traffic

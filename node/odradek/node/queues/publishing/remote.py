@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 
 from odradek.node.gateway.call import CallPorts
 from odradek.node.partition.replicas import ACKS_ALL
-from odradek.node.queues.publishing.batch import BATCH_BYTES_MAX, LARGE_BATCH_BYTES, Batch, OnAnswer
+from odradek.node.queues.publishing.batch import BATCH_BYTES_MAX, LARGE_BATCH_BYTES, CopyBatch, OnAnswer
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
@@ -49,12 +49,14 @@ class _SharedLine:
     __slots__ = ("is_sender_starting", "senders", "waiting")
 
     def __init__(self) -> None:
-        self.waiting: deque[Batch] = deque()
+        self.waiting: deque[CopyBatch] = deque()
         self.senders = 0
         self.is_sender_starting = False
 
 
 class _Answer(NamedTuple):
+    """The result of an attempt for one partition."""
+
     error: ErrorCode
     reason: str
 
@@ -68,7 +70,7 @@ class RemoteAppender:
         self._lines: dict[_LineKey, _SharedLine] = {}
         self._tasks: dict[asyncio.Task[None], None] = {}
 
-    def append(self, batch: Batch, leader: int, timeout_s: float) -> None:
+    def append(self, batch: CopyBatch, leader: int, timeout_s: float) -> None:
         """Begin an attempt, which is answered within about `timeout_s`."""
         if batch.size > LARGE_BATCH_BYTES:
             self._spawn(self._send([batch], timeout_s))
@@ -111,7 +113,7 @@ class RemoteAppender:
         finally:
             line.senders -= 1
 
-    def _take(self, line: _SharedLine, leader: int) -> list[Batch]:
+    def _take(self, line: _SharedLine, leader: int) -> list[CopyBatch]:
         """Return the batches for one request. Those whose leader or time has gone while they waited are answered."""
         image = self._ports.image()
         now_s = after(0)
@@ -129,7 +131,7 @@ class RemoteAppender:
                 room -= batch.size
         return batches
 
-    async def _send(self, batches: list[Batch], wait_s: float) -> None:
+    async def _send(self, batches: list[CopyBatch], wait_s: float) -> None:
         router = self._ports.router
         answers: dict[tuple[str, int], _Answer] = {}
         otherwise = _Answer(ErrorCode.UNKNOWN_SERVER_ERROR, "its leader has given no result")
@@ -145,7 +147,7 @@ class RemoteAppender:
             self._on_answer(batch, answer.error, answer.reason)
 
 
-def _request(batches: list[Batch], wait_s: float) -> ProduceRequest:
+def _request(batches: list[CopyBatch], wait_s: float) -> ProduceRequest:
     by_topic: dict[str, list[ProduceRequest.PartitionProduceData]] = {}
     for batch in batches:
         data = ProduceRequest.PartitionProduceData(index=batch.to.partition, records=batch.encode())

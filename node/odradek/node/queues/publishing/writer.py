@@ -24,9 +24,9 @@ from odradek.node.metadata.image import MetadataImage, PartitionImage
 from odradek.node.queues.publishing.batch import (
     BATCH_BYTES_MAX,
     LARGE_BATCH_BYTES,
-    Batch,
+    BatchPart,
+    CopyBatch,
     OnWritten,
-    Receipt,
     RecordCopy,
 )
 from odradek.node.queues.publishing.budget import SendingBudget
@@ -70,12 +70,12 @@ class MessageWriter:
         self._producer_id = producer_id_of(producer_name)
         self._next_number = 0
         self._loop = asyncio.get_running_loop()
-        self._lines: dict[tuple[str, int, bool], deque[Batch]] = {}
+        self._lines: dict[tuple[str, int, bool], deque[CopyBatch]] = {}
         """By topic, partition, and whether they are dead letters."""
-        self._due: deque[Batch] = deque()
+        self._due: deque[CopyBatch] = deque()
         """The batches whose attempt begins at the end of this turn of the loop."""
         self._is_turn_scheduled = False
-        self._pauses: dict[Batch, asyncio.TimerHandle] = {}
+        self._pauses: dict[CopyBatch, asyncio.TimerHandle] = {}
         self._is_stopped = False
 
     # -- what protocols call
@@ -91,11 +91,11 @@ class MessageWriter:
             key = (to.topic, to.partition, is_dead)
             line = self._lines.get(key)
             if line is None:
-                line = deque([Batch(to, is_dead)])
+                line = deque([CopyBatch(to, is_dead)])
                 self._lines[key] = line
                 self._make_due(line[0])
             elif copy.size > line[-1].room or to.is_optional != line[-1].to.is_optional:
-                line.append(Batch(to, is_dead))
+                line.append(CopyBatch(to, is_dead))
             line[-1].add(copy, on_written, number, now_s)
             total += copy.size
         return total
@@ -129,10 +129,10 @@ class MessageWriter:
         if not last_batches:
             return
         outcome = _Outcome(len(last_batches))
-        receipt = Receipt()
-        receipt.numbers.append(0)
+        part = BatchPart()
+        part.numbers.append(0)
         for batch in last_batches:
-            batch.receipts[outcome.on_written] = receipt
+            batch.parts[outcome.on_written] = part
         await outcome.is_complete.wait()
 
     def stop(self) -> None:
@@ -145,7 +145,7 @@ class MessageWriter:
 
     # -- attempts
 
-    def _make_due(self, batch: Batch) -> None:
+    def _make_due(self, batch: CopyBatch) -> None:
         if self._is_stopped:
             return
         self._due.append(batch)
@@ -167,7 +167,7 @@ class MessageWriter:
                 self._loop.call_soon(self._end_turn)
         self._local.end_turn()
 
-    def _attempt(self, batch: Batch, image: MetadataImage) -> None:
+    def _attempt(self, batch: CopyBatch, image: MetadataImage) -> None:
         """Begin the next attempt, unless the batch's queue or its time is gone."""
         if batch.producer is None:
             self._seal(batch)
@@ -189,13 +189,13 @@ class MessageWriter:
         elif batch.size <= LARGE_BATCH_BYTES or self._budget.take(batch, partition.leader):
             self._append(batch, partition.leader, max(left_s, _ATTEMPT_S_MIN))
 
-    def _seal(self, batch: Batch) -> None:
+    def _seal(self, batch: CopyBatch) -> None:
         bits = LETTER_PRODUCER_BITS if batch.is_dead else 0
         producer = NamedProducer(self._producer_id | bits, self._next_number)
         self._next_number += len(batch.entries)
         batch.seal(producer.at(0), WRITE_TIMEOUT_S)
 
-    def _is_only_for_letters(self, batch: Batch, partition: PartitionImage, image: MetadataImage) -> bool:
+    def _is_only_for_letters(self, batch: CopyBatch, partition: PartitionImage, image: MetadataImage) -> bool:
         """Whether followers on full disks would refuse a batch, and so never get to the letters behind it."""
         if batch.is_dead or not any(one.unwritable for one in image.brokers.values()):
             return False
@@ -203,14 +203,14 @@ class MessageWriter:
         min_in_sync = self._ports.log_config(batch.to.topic).min_insync_replicas
         return len(writers) < partition.needed_in_sync(min_in_sync)
 
-    def _append(self, batch: Batch, leader: int, timeout_s: float) -> None:
+    def _append(self, batch: CopyBatch, leader: int, timeout_s: float) -> None:
         """Send a batch on one of the two ways. Either calls `_on_answer` once."""
         if leader != self._node_id or not self._local.append(batch, timeout_s, self._on_answer):
             self._remote.append(batch, leader, timeout_s)
 
     # -- results
 
-    def _on_answer(self, batch: Batch, error: ErrorCode, reason: str) -> None:
+    def _on_answer(self, batch: CopyBatch, error: ErrorCode, reason: str) -> None:
         if self._is_stopped:
             return
         if not error:
@@ -223,7 +223,7 @@ class MessageWriter:
         pause_s = min(_PAUSE_S_MIN * 2 ** (batch.failed_attempts - 1), _PAUSE_S_MAX)
         self._pauses[batch] = self._loop.call_later(pause_s, self._after_pause, batch)
 
-    def _after_pause(self, batch: Batch) -> None:
+    def _after_pause(self, batch: CopyBatch) -> None:
         """Repeat a batch or let it fail. The pause also lets this node learn that the queue was deleted."""
         del self._pauses[batch]
         # A letter is tried again later, and the letters for other queues wait for this one meanwhile.
@@ -232,7 +232,7 @@ class MessageWriter:
             batch.deadline_s = 0.0
         self._make_due(batch)
 
-    def _give_up(self, batch: Batch) -> None:
+    def _give_up(self, batch: CopyBatch) -> None:
         error = batch.error or ErrorCode.REQUEST_TIMED_OUT
         failure = f"the topic '{batch.to.topic}' answers {error.name}: {batch.reason}".rstrip(": ")
         if batch.to.is_optional and error in _REFUSED_BY_SETTINGS:
@@ -240,11 +240,11 @@ class MessageWriter:
             failure = ""
         self._end(batch, failure)
 
-    def _free_budget(self, batch: Batch) -> None:
+    def _free_budget(self, batch: CopyBatch) -> None:
         for admitted in self._budget.give_back(batch):
             self._make_due(admitted)
 
-    def _end(self, batch: Batch, failure: str) -> None:
+    def _end(self, batch: CopyBatch, failure: str) -> None:
         """Let the next batch of the line begin, and tell the publishers."""
         key = (batch.to.topic, batch.to.partition, batch.is_dead)
         line = self._lines[key]
@@ -261,8 +261,8 @@ class MessageWriter:
         else:
             del self._lines[key]
         for one in ended:
-            for on_written, receipt in one.receipts.items():
-                on_written(receipt.numbers, receipt.size, failure)
+            for on_written, part in one.parts.items():
+                on_written(part.numbers, part.size, failure)
 
 
 class _Outcome:
