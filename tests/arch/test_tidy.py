@@ -19,7 +19,9 @@ from tests.support.places import ROOT
 
 FOLDERS = ("proto", "storage", "raft", "node", "client", "jepsen-lite")
 MAX_FILE_LINES = 800
-MAX_FUNCTION_LINES = 70
+MAX_COMPLEXITY = 20
+#: The functions that are above it, with their figures. The list may only shrink.
+TOO_COMPLEX = ROOT / "tests/arch/too_complex.txt"
 
 #: Words that a class name may not end in or contain as a word: each hides what the class is.
 FORBIDDEN_WORDS = {"Manager", "Helper", "Util", "Utils", "Impl", "Base"}
@@ -120,14 +122,74 @@ def test_files_are_short() -> None:
     assert not long, _listed(long)
 
 
-def test_functions_are_short() -> None:
-    long = []
-    for name in [*_source_modules(), *_test_modules()]:
-        for function in _all(name, ast.FunctionDef, ast.AsyncFunctionDef):
-            lines = (function.end_lineno or function.lineno) - function.lineno + 1
-            if lines > MAX_FUNCTION_LINES:
-                long.append(f"{name}: {function.name} has {lines} lines")
-    assert not long, _listed(long)
+_FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
+_BRANCHES = (ast.If, ast.IfExp, ast.For, ast.AsyncFor, ast.While, ast.ExceptHandler)
+
+
+def _branches(node: ast.AST) -> int:
+    if isinstance(node, _BRANCHES):
+        return 1
+    if isinstance(node, ast.BoolOp):
+        return len(node.values) - 1
+    if isinstance(node, ast.comprehension):
+        return 1 + len(node.ifs)
+    if isinstance(node, ast.match_case):
+        is_wildcard = isinstance(node.pattern, ast.MatchAs) and node.pattern.pattern is None
+        return (not is_wildcard) + (node.guard is not None)
+    return 0
+
+
+def _complexity(function: ast.AST) -> int:
+    """Return one plus each `if`, loop, `except`, `and` and `or`, also in expressions and comprehensions.
+
+    A `case` counts like an `elif`, its guard like an `and`, and `case _` like an `else`. A lambda is a part of the
+    function around it. A nested `def` is a function of its own, and adds nothing."""
+    complexity = 1
+    nodes = list(ast.iter_child_nodes(function))
+    while nodes:
+        node = nodes.pop()
+        if not isinstance(node, _FUNCTIONS):
+            complexity += _branches(node)
+            nodes += ast.iter_child_nodes(node)
+    return complexity
+
+
+@pytest.mark.parametrize(
+    ("body", "complexity"),
+    [
+        ("return a", 1),
+        ("if a: pass\n elif b: pass\n else: pass", 3),
+        ("return a if b and c or d else e", 4),
+        ("return [x for y in a for x in y if x if y]", 5),
+        ("while a:\n  try: pass\n  except A: pass\n  except B: pass", 4),
+        ("match a:\n  case 1 | 2: pass\n  case 3 if b: pass\n  case _: pass", 4),
+        ("def inner(): return a or b\n return lambda: a or b", 2),
+    ],
+)
+def test_how_complexity_is_counted(body: str, complexity: int) -> None:
+    assert _complexity(ast.parse(f"def function():\n {body}").body[0]) == complexity
+
+
+def _too_complex() -> list[str]:
+    """Return the functions above the limit as lines of TOO_COMPLEX: module, name and complexity."""
+    return sorted(
+        f"{name} {function.name} {complexity}"
+        for name in [*_source_modules(), *_test_modules()]
+        for function in _all(name, *_FUNCTIONS)
+        if (complexity := _complexity(function)) > MAX_COMPLEXITY
+    )
+
+
+def test_functions_are_simple() -> None:
+    allowed = [
+        line for line in TOO_COMPLEX.read_text(encoding="utf-8").splitlines() if not line.startswith("#")
+    ]
+    found = _too_complex()
+    changes = [f"is: {line}" for line in found if line not in allowed]
+    changes += [f"was: {line}" for line in allowed if line not in found]
+    advice = f"Split a function that has risen. If one has fallen or gone, update {TOO_COMPLEX.name}."
+    assert not changes, advice + _listed(changes)
+    assert not [line for line in allowed if line.startswith("node/odradek/node/queues/")]
 
 
 def test_every_module_says_what_it_is() -> None:

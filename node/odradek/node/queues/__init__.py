@@ -1,16 +1,23 @@
-"""Share groups on a partition's leader: which record a member gets next, its lock, and what becomes of it.
+"""Queues: topics whose messages the members of a share group lock and finish one by one (KIP-932).
 
-Start at `queue`, which has the rules. `partition` runs them, `store` has their results stored by the group's
-coordinator, and `fetch` serves ShareFetch. Around these:
+A message stays in its log. The leader of its partition decides who gets it, and the group's coordinator stores which
+messages are not finished (`groups/share`). Read the folders in this order; each says where to start.
 
-* Workers that reconnect or die: `claims`, `accepted`, `suspects`.
-* A planned change of leader: `handover`, with `request_line`.
-* AMQP's flag `redelivered`: `unsure`, which `horizon` limits after a crash.
-* AMQP messages that their consumers keep returning: `failing`.
-* Dead letters: `dead_letters` with `letter_sending`, and for AMQP's queues `exchange_letters` and `stuck_letters`.
-* An operator's requests: `management`, with `redrive`, `cancelling` and `unbinding`.
-* Expiry and retention while no worker asks: `queue_upkeep`, with `expiry_watch` and `sweeping`.
-* The controller's care of a queue's topics: `returning_topics`, `dead_letter_limits`.
+On the leader of a partition:
+
+1. `state` has the rules, without any I/O, and the table of a message's states.
+2. `leader` runs them on a log. Kafka's share consumers enter here.
+3. `letters` writes dead letters, and `management` serves an operator's requests.
+4. `upkeep` expires messages, and frees the disk of finished ones.
+
+On the node that a client is connected to, behind `service`, which is what gRPC and AMQP call:
+
+5. `catalog` declares and deletes queues, and `publishing` appends to them.
+6. `consuming` acquires within a consumer's credit, and settles. `members` joins the queue's group for it.
+
+A message thus goes from `publishing/writer` into the log, whose growth wakes `leader/partition`. That has `state/queue`
+lock the message for a waiter, such as a `consuming/subscription`. The consumer's answer comes back through
+`consuming/settler`, and counts when `leader/store` has had it stored.
 
 docs/use/queues.md has the main differences from Kafka 4.4. These are the smaller ones:
 

@@ -25,6 +25,21 @@ READ_BYTES_MAX: Final = 8 * 1024 * 1024
 class AcquiredBatches:
     """Up to `most` records of one partition in `room` bytes. With `is_first`, the first batch may be larger."""
 
+    __slots__ = (
+        "_counts",
+        "_failure",
+        "_is_first",
+        "_most",
+        "_parts",
+        "_void_first",
+        "count",
+        "is_complete",
+        "read_bytes",
+        "risk",
+        "room",
+        "unsure_end",
+    )
+
     def __init__(self, most: int, room: int, is_first: bool) -> None:
         self.room = room
         self.count = 0
@@ -35,6 +50,8 @@ class AcquiredBatches:
         """False if records were put back, for lack of room or because they are not in the page cache."""
         self._most = most
         self._is_first = is_first
+        self._failure: ShareError | None = None
+        self._void_first = -1  # the first offset of the last batch with nothing to deliver
         self.read_bytes = 0
         self._parts: list[tuple[int, int, int, StoredBatch, Buffer | None]] = []
         """First offset, end offset, delivery count, their batch, and their piece of it unless it goes whole."""
@@ -53,54 +70,80 @@ class AcquiredBatches:
         """Add acquired spans. Finish their void records, and put back what cannot be sent now. Raises ShareError.
 
         `whole_batches` also acquires the rest of the last batch, as far as it is next in line. May raise DiskError."""
-        failure, void_first, reached = None, -1, 0
         if queue.progress.unsure_end:
             self.unsure_end = queue.unsure.end_among(spans, log.queue_index)
+        reached = 0
         for span in spans:
-            at, end, deliveries, count = span.first, span.end, span.deliveries, self.count
-            while at < end and self.is_complete:
-                if self.read_bytes > READ_BYTES_MAX or self.count >= self._most:
-                    self.is_complete = False
-                    break
-                try:
-                    batch = reader.batch_at(at, end, on_ready)
-                except ShareError as error:
-                    batch, failure = None, error
-                if batch is None:
-                    self.is_complete = False
-                    break
-                if (
-                    span is spans[-1]
-                    and end < batch.end
-                    and deliveries == 1
-                    and (whole_batches or batch.is_void)
-                ):
-                    end = queue.acquire_following(span, end, batch.end, log)
-                stop = end if end < batch.end else batch.end
-                if stop - at > self._most - self.count and not (batch.is_void or whole_batches):
-                    stop = at + self._most - self.count
-                if batch.is_void:
-                    self.read_bytes += len(batch.data) * (batch.first != void_first)
-                    void_first = batch.first
-                    queue.finish(at, stop)
-                elif not self._add(batch, at, stop, deliveries):
-                    self.is_complete = False
-                    break
-                at = reached = stop
-            if at < end:
-                queue.put_back(at, end)
+            if not self.is_complete:
+                queue.put_back(span.first, span.end)
+                continue
+            first = span.first
+            count = self.count
+            extends_in = log if span is spans[-1] and span.deliveries == 1 else None
+            end = self._read_span(queue, reader, span, on_ready, extends_in, whole_batches)
+            if end > first:
+                reached = end
             if self.count > count:
-                queue.turns[span.lane] = queue.turn = queue.turn + 1
+                queue.turn += 1
+                queue.turns[span.lane] = queue.turn
                 if span.suspicion:
                     self.risk = max(self.risk, queue.risk(span))
         self._parts.sort()
         reader.forget(reached)  # the next fetch probably goes on there
+        failure = self._failure
+        self._failure = None  # its traceback refers to this object
         if failure is not None and not self.count:
             raise failure
 
+    def _read_span(
+        self,
+        queue: ShareQueue,
+        reader: BatchReader,
+        span: Span,
+        on_ready: Callable[[], None],
+        extends_in: LogMoment | None,
+        whole_batches: bool,
+    ) -> int:
+        """Add a span batch by batch, put back what is left of it, and return the offset that was reached.
+
+        With `extends_in`, the span may grow to the end of its last batch."""
+        at = span.first
+        end = span.end
+        deliveries = span.deliveries
+        while at < end and self.count < self._most and self.read_bytes <= READ_BYTES_MAX:
+            try:
+                batch = reader.batch_at(at, end, on_ready)
+            except ShareError as error:
+                self._failure = error
+                break
+            if batch is None:
+                break
+            goes_whole = whole_batches or batch.is_void
+            if goes_whole and extends_in is not None and end < batch.end:
+                end = queue.acquire_following(span, end, batch.end, extends_in)
+            stop = min(end, batch.end)
+            if not goes_whole:
+                stop = min(stop, at + self._most - self.count)
+            if batch.is_void:
+                self._count_void(batch)
+                queue.finish(at, stop)
+            elif not self._add(batch, at, stop, deliveries):
+                break
+            at = stop
+        if at < end:
+            self.is_complete = False
+            queue.put_back(at, end)
+        return at
+
+    def _count_void(self, batch: StoredBatch) -> None:
+        if batch.first != self._void_first:
+            self._void_first = batch.first
+            self.read_bytes += len(batch.data)
+
     def _add(self, batch: StoredBatch, first: int, end: int, deliveries: int) -> bool:
         """Add some records of a batch, unless they do not fit."""
-        known, piece = self._counts.get(batch.first, 0), batch.records_between(first, end)
+        known = self._counts.get(batch.first, 0)
+        piece = batch.records_between(first, end)
         if piece is None:
             size = 0 if known else len(batch.data)
         else:
@@ -129,12 +172,16 @@ class AcquiredBatches:
         return merged
 
     def records(self) -> Buffer:
-        batches, pieces, count = [], [], 0
+        """Return the record batches of the response."""
+        batches = []
+        pieces = []
+        count = 0
         for first, end, _, batch, piece in self._parts:
             count += end - first
             if piece is not None:
                 pieces.append(piece)
             if count == self._counts[batch.first]:
                 batches.append(cut_batch(batch.data, count, pieces) if pieces else batch.data)
-                pieces, count = [], 0
+                pieces = []
+                count = 0
         return batches[0] if len(batches) == 1 else b"".join(batches)

@@ -387,7 +387,8 @@ class SharePartition:
         confirmed = ownership.on_stored(self._timer.monotonic_ms())
         if ownership.waiting or ownership.must_write:  # a repeated WRITE has taken the place of their request
             self._linger(self)
-        self._serve_rest()
+        if self.fetches or self.watchers or ownership.waiting or self.empty_until_ms:
+            self._serve_rest()
         for on_done in confirmed:
             on_done(ErrorCode.NONE, self.key)
 

@@ -11,7 +11,7 @@ from bisect import bisect_right
 from collections.abc import Callable
 from functools import partial
 from operator import attrgetter
-from typing import Final
+from typing import Final, NamedTuple
 
 from odradek.common import slices
 from odradek.common.slices import Steps
@@ -42,7 +42,8 @@ def selection_of(queue: ShareQueue) -> QueueSelection:
 
 def sweep_open(queue: ShareQueue, index: QueueIndex, end: int, now_ms: int) -> Steps[None]:
     """Finish the void records below `end` that are ready or back off, and expire the overdue ones. Raises DiskError."""
-    spans, at = queue.open.spans, 0
+    spans = queue.open.spans
+    at = 0
     while (number := bisect_right(spans, at, key=_END)) < len(spans):
         if (first := max(at, spans[number].first)) >= end:
             return
@@ -58,23 +59,33 @@ def sweep_open(queue: ShareQueue, index: QueueIndex, end: int, now_ms: int) -> S
         yield
 
 
+class _Following(NamedTuple):
+    """The unfinished work of moving a queue's first offset to the log start."""
+
+    queue: ShareQueue
+    steps: Steps[int]
+
+
 class Sweeper:
     """Counts the untaken records of one share partition, and gives up those that have expired or left the log."""
 
+    __slots__ = ("_corrections", "_expiring", "_following", "_partition")
+
     def __init__(self, partition: LocalPartition) -> None:
         self._partition = partition  # a move to another directory replaces its log
-        self._following: tuple[ShareQueue, Steps[int]] | None = None
+        self._following: _Following | None = None
         self._expiring: asyncio.Task[None] | None = None
         self._corrections = 0
 
     def follow_log_start(self, queue: ShareQueue, view: LogMoment) -> int:
         """Work a little on moving the first offset to the log start. Returns the messages that this has lost."""
-        if self._following is None or self._following[0] is not queue:
-            self._following = queue, _follow_log_start(queue, view)
-        following, self._following = self._following, None
+        following = self._following
+        self._following = None
+        if following is None or following.queue is not queue:
+            following = _Following(queue, _follow_log_start(queue, view))
         try:
             for _ in range(_STEPS_AT_ONCE):
-                next(following[1])
+                next(following.steps)
         except StopIteration as end:
             return int(end.value)
         self._following = following
@@ -84,39 +95,41 @@ class Sweeper:
         self, queue: ShareQueue, view: LogMoment, report_loss: Callable[[int], None], *, with_age: bool = True
     ) -> Steps[Backlog]:
         """Count what is untaken at the call. Note a loss that the index has missed. Raises DiskError."""
-        progress, index, end, selection = (
-            queue.progress,
-            view.queue_index,
-            view.end_offset,
-            selection_of(queue),
-        )
+        progress = queue.progress
+        index = view.queue_index
         assert index is not None
-        expected, corrections = end - progress.accounted - progress.lost_untaken, self._corrections
-        first, decided = progress.first_offset, self.decided_end(queue, view)
-        is_behind = first > end or any(one.offset > end for one in queue.cursors.values())
-        backlog = yield from index.backlog(selection, end, view.wall_ms, with_age=with_age)
+        end = view.end_offset
+        first = progress.first_offset
+        expected = end - progress.accounted - progress.lost_untaken
+        corrections = self._corrections
+        decided = self.decided_end(queue, view)
+        is_behind = queue.taken_end > end
+        backlog = yield from index.backlog(selection_of(queue), end, view.wall_ms, with_age=with_age)
         has_moved = max(progress.first_offset, self._partition.log.log_start_offset) != first
         if is_behind or has_moved or corrections != self._corrections or index.end_offset < end:
             return backlog
-        if (missing := expected - backlog.untaken) > 0:
-            if lost := min(missing, max(view.start_offset - progress.waiting_offset, 0)):
-                report_loss(lost)
-            progress.lost_untaken += lost
-            progress.accounted += missing - lost
-            queue.has_progressed, self._corrections = True, corrections + 1
+        if expected > backlog.untaken:
+            self._account_for(queue, expected - backlog.untaken, view.start_offset, report_loss)
         waiting = decided if backlog.first_offset < 0 else min(backlog.first_offset, decided)
-        queue.has_progressed |= backlog.untaken > 0 and waiting != progress.waiting_offset
+        if backlog.untaken > 0 and waiting != progress.waiting_offset:
+            queue.has_progressed = True
         progress.waiting_offset = waiting
-        # Later counts and workers need not walk through void records. Unmatched ones after them stay for new bindings.
-        if first < (passed := min(waiting, backlog.void_end)):
-            cursors = dict(queue.cursors)
-            untaken = (
-                yield from index.backlog(QueueSelection(cursors, first, None, False, Skipped()), passed, 0)
-            ).untaken
-            if (cursors, first) == (queue.cursors, progress.first_offset):
-                progress.accounted += untaken
-                queue.pass_to(passed)
+        # Unmatched records after the void ones stay for new bindings.
+        yield from _pass_void(queue, index, min(waiting, backlog.void_end))
         return backlog
+
+    def _account_for(
+        self, queue: ShareQueue, missing: int, log_start: int, report_loss: Callable[[int], None]
+    ) -> None:
+        """Count records that have left the log untaken. Those from the first waiting one on are lost."""
+        progress = queue.progress
+        lost = min(missing, max(log_start - progress.waiting_offset, 0))
+        if lost:
+            report_loss(lost)
+        progress.lost_untaken += lost
+        progress.accounted += missing - lost
+        queue.has_progressed = True
+        self._corrections += 1
 
     def decided_end(self, queue: ShareQueue, view: LogMoment) -> int:
         """Return the offset below which no open transaction can still add a message to the queue."""
@@ -167,6 +180,18 @@ class Sweeper:
             log.log_dir.on_error(error)
 
 
+def _pass_void(queue: ShareQueue, index: QueueIndex, end: int) -> Steps[None]:
+    """Raise the first offset to `end`, so that later counts and workers need not walk through void records."""
+    first = queue.progress.first_offset
+    if end <= first:
+        return
+    cursors = dict(queue.cursors)
+    passed = yield from index.backlog(QueueSelection(cursors, first, None, False, Skipped()), end, 0)
+    if cursors == queue.cursors and first == queue.progress.first_offset:
+        queue.progress.accounted += passed.untaken
+        queue.pass_to(end)
+
+
 def _expire_some(queue: ShareQueue, index: QueueIndex, offsets: range, now_ms: int) -> Steps[range]:
     """Expire untaken records until many wait for their letters, and return the offsets that are left."""
     at = offsets.start
@@ -194,7 +219,9 @@ def _expire_some(queue: ShareQueue, index: QueueIndex, offsets: range, now_ms: i
 
 def _follow_log_start(queue: ShareQueue, view: LogMoment) -> Steps[int]:
     """Move the first offset to the log start, and return how many messages it passed. No cursor may move meanwhile."""
-    progress, index, first = queue.progress, view.queue_index, queue.progress.first_offset
+    progress = queue.progress
+    index = view.queue_index
+    first = progress.first_offset
     assert index is not None
     yield from sweep_open(queue, index, view.start_offset, 0)
     gone = yield from index.backlog(selection_of(queue), view.start_offset, 0)

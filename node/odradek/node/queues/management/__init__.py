@@ -1,4 +1,6 @@
-"""Carries out an operator's requests on a queue's leader: describe, purge, redrive, cancel and restore.
+"""Carries out an operator's requests on a queue's leader.
 
-Start at `actions`.
+Start at `actions`, which hands each request to `counting`, `peeking`, `purging`, `redrive`, `cancelling` or
+`unbinding`. `looking` has the reads that these share. Two modules run at the coordinator: `restoring` fits the state
+from a backup to its logs, and `resets` tells the leaders of a changed state.
 """

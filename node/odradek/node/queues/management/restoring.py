@@ -8,11 +8,11 @@ from copy import copy
 from random import Random
 
 from odradek.node.metadata.image import TopicImage
-from odradek.node.queues.state.progress import CANCELLED_BASE, REMOVED_MAX, ShareProgress
+from odradek.node.queues.state.progress import CANCELLED_BASE, REMOVED_MAX, DeadLetterPlace, ShareProgress
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.queues.state.settings import ShareSettings
 from odradek.proto.kafka.codec import DecodeError, decode
-from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate, ShareUpdateKind
+from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate, ShareRange, ShareUpdateKind
 
 
 def progress_of(state: SharePartitionUpdate) -> ShareProgress:
@@ -44,35 +44,55 @@ def restored_state(
     if not state.progress:
         return new
     progress = progress_of(state)
-    # The log may have letters that the state does not count yet, and the next ones must not share their series.
-    progress.leader_epoch, progress.series, progress.has_streams = -1, 0, False
+    progress.leader_epoch = -1
+    progress.has_streams = False
+    progress.series = 0  # the log may have letters that the state does not count yet, whose series must end
     for place, letter_topic in zip(progress.letters, letter_topics):
-        omitted = {one for one in omitted_letters.get(place.series, ()) if place.first <= one < place.end}
-        omitted.difference_update(place.removed)
-        place.count -= len(omitted)
-        if letter_topic is not None:  # else the partition's leader counts the letters as lost
-            place.topic_id = letter_topic.topic_id
-            place.end = min(place.end, end_offsets.get((letter_topic.name, place.partition), place.end))
-        # A dead-letter topic that was not restored still has the omitted letters.
-        holes = (*place.removed, *sorted(omitted)[:REMOVED_MAX])
-        place.removed = sorted(one for one in holes if one < place.end)
+        _fit_letters(place, letter_topic, omitted_letters.get(place.series, ()), end_offsets)
     progress.letters = [place for place in progress.letters if place.count > 0]
-    queue = ShareQueue(topic.name, progress, settings, Random(0))
-    pages = {one.first - CANCELLED_BASE: one.due_ms for one in state.ranges if one.first >= CANCELLED_BASE}
-    queue.skipped.cancelled, queue.skipped.changed_pages = pages, set(pages)
+    written = _truncated(ShareQueue(topic.name, progress, settings, Random(0)), state.ranges, end_offset)
+    new.progress = written.progress
+    new.ranges = [_unlocked(stored, end_offset) for stored in state.ranges if stored.first < end_offset]
+    new.ranges += written.ranges
+    return new
+
+
+def _fit_letters(
+    place: DeadLetterPlace,
+    letter_topic: TopicImage | None,
+    omitted_letters: Iterable[int],
+    end_offsets: Mapping[tuple[str, int], int],
+) -> None:
+    omitted = {one for one in omitted_letters if place.first <= one < place.end}
+    omitted.difference_update(place.removed)
+    place.count -= len(omitted)
+    if letter_topic is not None:  # else the partition's leader counts the letters as lost
+        place.topic_id = letter_topic.topic_id
+        place.end = min(place.end, end_offsets.get((letter_topic.name, place.partition), place.end))
+    # A dead-letter topic that was not restored still has the omitted letters.
+    holes = (*place.removed, *sorted(omitted)[:REMOVED_MAX])
+    place.removed = sorted(one for one in holes if one < place.end)
+
+
+def _truncated(queue: ShareQueue, ranges: Sequence[ShareRange], end_offset: int) -> SharePartitionUpdate:
+    """Return the progress and the cancelled records of a queue whose log ends at `end_offset`."""
+    pages = {one.first - CANCELLED_BASE: one.due_ms for one in ranges if one.first >= CANCELLED_BASE}
+    queue.skipped.cancelled = pages
+    queue.skipped.changed_pages = set(pages)
     queue.truncate(end_offset)
-    for stored in state.ranges:
+    for stored in ranges:
         if stored.holder:
             queue.doubt(stored.lane, min(stored.end, end_offset))
     written = SharePartitionUpdate()
     queue.take_update(written)
-    new.progress = written.progress
-    for stored in state.ranges:
-        if stored.first < end_offset:
-            new.ranges.append(kept := copy(stored))
-            kept.end, kept.holder = min(kept.end, end_offset), ""
-    new.ranges += written.ranges
-    return new
+    return written
+
+
+def _unlocked(stored: ShareRange, end_offset: int) -> ShareRange:
+    kept = copy(stored)
+    kept.end = min(kept.end, end_offset)
+    kept.holder = ""
+    return kept
 
 
 def taken_end(state: SharePartitionUpdate | None) -> int:

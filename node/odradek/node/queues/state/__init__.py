@@ -1,4 +1,45 @@
 """The rules of a queue in one partition: which record a member gets next, its lock, and what becomes of it. Pure.
 
-Start at `queue`.
+Start at `queue`. A record is *untaken* until its lane's cursor passes it, then *open* (`open_records`), and at last
+*finished*. Only open records have a state. Of all others, the stored cursors (`progress`) say which they are.
+
+| State       | The record                | What happens                      | Next state  | Stored as             |
+|-------------|---------------------------|-----------------------------------|-------------|-----------------------|
+| untaken     | is only in the log        | its cursor passes it              | READY       | beyond the cursor     |
+|             |                           | ... before it is due              | BACKING_OFF |                       |
+| READY       | waits for a member        | a member acquires it              | ACQUIRED    | its delivery count    |
+| ACQUIRED    | is locked for one member  | ACCEPT                            | finished    | READY, without this   |
+|             |                           | RENEW, HOLD                       | ACQUIRED    | delivery; with the    |
+|             |                           | PUT_BACK, which counts nothing    | READY       | member if the lock    |
+|             |                           | RELEASE, ABANDON, end of the lock | READY       | has a lease           |
+|             |                           | ... with a delay or a back-off    | BACKING_OFF |                       |
+|             |                           | ... after its last delivery       | ARCHIVING   |                       |
+|             |                           | REJECT                            | ARCHIVING   |                       |
+| BACKING_OFF | waits for its due time    | that time comes                   | READY       | its due time          |
+| ARCHIVING   | waits for its dead letter | the letter is written             | finished    | its reason and rank   |
+| finished    | is never delivered again  | an operator redrives it           | REDRIVEN    | below the cursor only |
+| REDRIVEN    | waits for room            | few enough records are open       | READY       | a flag                |
+
+A record that is untaken, READY or BACKING_OFF becomes ARCHIVING when it expires, and finished when it is purged,
+cancelled or deleted from the log. In a group without a destination for dead letters, read finished for ARCHIVING.
+
+A lock ends after the group's lock duration. That of a *stream*, a consumer which a node runs for its client, also has a
+*lease*, by which it outlasts its leader and the client's connection (`claims`, `streams`):
+
+| Lease     | The lock                       | What happens                      | Next lease | Stored          |
+|-----------|--------------------------------|-----------------------------------|------------|-----------------|
+| NO_LEASE  | is a Kafka client's            | its leader or its session ends    | (no lock)  | never           |
+| UNSTORED  | is a stream's, and new         | it lasts for `STORE_AFTER_MS`     | STORED     | with its record |
+|           |                                | the client opens another stream   | UNCLAIMED  |                 |
+| STORED    | is known to the next leader    | another leader, or another stream | UNCLAIMED  | with the member |
+|           |                                | never mentioned for `LEASE_MS`    | (no lock)  |                 |
+| UNCLAIMED | may not have reached its owner | the stream claims it              | STORED     | with the member |
+|           |                                | the stream does not claim it      | (put back) |                 |
+
+Around these:
+
+* `acknowledgements` has a member's answers, and `settings` the group's settings and behaviours.
+* `accepted` recognises an accept that is repeated.
+* `suspects` finds a message that kills its worker, and `failing` one that its consumers keep returning.
+* `unsure` has the records that a consumer may have had, and `horizon` limits them after a crash.
 """

@@ -76,7 +76,9 @@ def parse_acknowledgements(
     """Return the ranges of a request's `AcknowledgementBatch` list. Raises ShareError."""
     parsed: list[Acknowledgement] = []
     for batch in batches:
-        first, end, kinds = batch.first_offset, batch.last_offset + 1, batch.acknowledge_types
+        first = batch.first_offset
+        end = batch.last_offset + 1
+        kinds = batch.acknowledge_types
         if not (parsed[-1].end if parsed else 0) <= first < end:
             raise invalid(f"The acknowledged offsets must ascend, but {first} to {end - 1} do not.")
         if end > log.offsets.log_end:
@@ -109,8 +111,10 @@ def _add_own_fields(
         raise invalid(f"The delay of {batch.delay_ms} ms is above odradek.queue.max.delay.ms={delay_ms_max}.")
     if KAFKA_TYPES.get(batch.own_type) == parsed.kind:
         parsed.kind = batch.own_type
-    parsed.delay_ms, parsed.reason = min(batch.delay_ms, delay_ms_max), batch.reason[:_REASON_CHARACTERS_MAX]
-    parsed.claimed_count, parsed.claimed_epoch = batch.claimed_count, batch.claimed_epoch
+    parsed.delay_ms = min(batch.delay_ms, delay_ms_max)
+    parsed.reason = batch.reason[:_REASON_CHARACTERS_MAX]
+    parsed.claimed_count = batch.claimed_count
+    parsed.claimed_epoch = batch.claimed_epoch
     parsed.rank = batch.rank
 
 

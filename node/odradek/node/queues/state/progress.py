@@ -44,7 +44,8 @@ def recent_deaths(place: DeadLetterPlace, retention_ms: int, now_ms: int) -> lis
 
 
 def note_death(place: DeadLetterPlace, offset: int, retention_ms: int, now_ms: int) -> None:
-    deaths, period_ms = recent_deaths(place, retention_ms, now_ms), retention_ms // _DEATHS_PER_RETENTION
+    deaths = recent_deaths(place, retention_ms, now_ms)
+    period_ms = retention_ms // _DEATHS_PER_RETENTION
     if deaths and (period_ms <= 0 or deaths[-1][1] // period_ms >= now_ms // period_ms):
         offset = min(offset, deaths.pop()[0])
     place.deaths = [*chain.from_iterable(deaths), offset, now_ms]
