@@ -17,7 +17,7 @@ _BUSY_MS: Final = 20
 """The reader reads ahead while the fetches are no further apart than this."""
 
 
-class LogView:
+class ShareLogView:
     """The log of one share partition. `lock_ms` is the clock of its locks."""
 
     __slots__ = (

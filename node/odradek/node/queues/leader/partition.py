@@ -39,7 +39,7 @@ from odradek.node.partition.waiters import APPENDED
 from odradek.node.queues.leader import loading
 from odradek.node.queues.leader.acquired import READ_BYTES_MAX, AcquiredBatches
 from odradek.node.queues.leader.handover import LastWrite
-from odradek.node.queues.leader.log_view import LogView
+from odradek.node.queues.leader.log_view import ShareLogView
 from odradek.node.queues.leader.ownership import OnConfirmed, Ownership
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.sweeping import Sweeper
@@ -175,7 +175,9 @@ class SharePartition:
         self._used_ms = self._timer.monotonic_ms()
         self._is_kept_by_waiters = False  # the timer does not wait for `_IDLE_MS`
 
-        self.log = LogView(partition, settings.reads_committed, ports.wall_ms, self._lock_timer.monotonic_ms)
+        self.log = ShareLogView(
+            partition, settings.reads_committed, ports.wall_ms, self._lock_timer.monotonic_ms
+        )
         self.queue: ShareQueue | None = None
         self.ownership = Ownership(self.key, self._used_ms)
         self.streams = StreamLocks()
