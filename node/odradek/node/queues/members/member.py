@@ -45,6 +45,7 @@ class QueueMember:
         "_new_until_s",
         "_on_change",
         "_roster",
+        "_sent",
         "_timer",
         "_told_topics",
         "_topics",
@@ -89,6 +90,8 @@ class QueueMember:
         self._new_until_s = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._asking: asyncio.Task[None] | None = None
+        self._sent: asyncio.Task[None] | None = None
+        """The last heartbeat that has got its turn. None if the group cannot have this member."""
         self._on_change: Callable[[], None] | None = None
         """None before `join` and after `withdraw`, when the member sends no heartbeats."""
         self.group_topic_ids: list[bytes] = []
@@ -148,10 +151,10 @@ class QueueMember:
     async def leave(self) -> Leave | None:
         """Leave the group. If the coordinator cannot be reached, return the leave, which the roster repeats."""
         self.withdraw()
-        if self._asking is None:
+        if self._sent is None:
             return None
-        await asyncio.shield(self._asking)  # a join that arrived after the leave would last for a session
-        self._asking = None
+        await asyncio.shield(self._sent)  # a join that arrived after the leave would last for a session
+        self._sent = None
         leave = self._roster.leave(self)
         await leave.tried.wait()
         return None if leave.done.is_set() else leave
@@ -196,6 +199,7 @@ class QueueMember:
         async with self._roster.heartbeat_slots:
             if self._on_change is None:
                 return
+            self._sent = self._asking
             request = self._request()
             sent_s = after(0)
             response = await self._roster.router.send(self.context, request, after(REQUEST_TIMEOUT_S))

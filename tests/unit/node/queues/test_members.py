@@ -1,0 +1,62 @@
+"""gRPC workers stay in their groups without heartbeats, and hear of changes through their node's roster."""
+
+import asyncio
+
+from tests.support.in_process.queue_worker import Queue
+from tests.support.in_process.stream_node import on_node
+
+from odradek.node.queues.members.member import QueueMember
+from odradek.node.queues.members.roster import Rosters
+from odradek.node.requests.router import after
+from odradek.proto.kafka.messages.topics import CreatePartitionsRequest
+
+INTERVAL_S = 5
+SESSION_S = 45
+
+
+async def partition_counts(queue):
+    return sorted(len(one.partitions) for one in (await queue.ask("describe")).queue.workers)
+
+
+@on_node
+async def test_an_idle_worker_sends_a_heartbeat_only_for_a_new_assignment(node):
+    queue = await Queue(node.services).create(partition_count=2)
+    await queue.worker()
+    await asyncio.sleep(INTERVAL_S + 1)
+    node.sent.clear()
+    await Queue(node.services, "other").create()
+    await asyncio.sleep(2 * SESSION_S)
+    assert await partition_counts(queue) == [2] and not node.sent["ShareGroupHeartbeat"]
+
+    more = CreatePartitionsRequest.CreatePartitionsTopic(name="q", count=4, assignments=None)
+    router = node.services.router
+    await router.send(router.own, CreatePartitionsRequest(topics=[more], timeout_ms=1000), after(1))
+    await asyncio.sleep(INTERVAL_S + 0.1)
+    assert await partition_counts(queue) == [4]
+
+    await asyncio.sleep(INTERVAL_S)
+    await queue.worker()
+    await asyncio.sleep(INTERVAL_S + 0.1)
+    assert await partition_counts(queue) == [2, 2]
+
+
+@on_node
+async def test_a_worker_that_has_moved_outlasts_the_roster_of_its_earlier_node(node):
+    queue = await Queue(node.services).create()
+    ports = node.services.queues.ports
+    earlier = Rosters(ports, "earlier")
+    later = Rosters(ports, "later")
+    for rosters in earlier, later:
+        member = QueueMember(rosters.of("q"), ports.router.own, "q", "worker", ["q"])
+        await member.join(only_existing=True)
+        await asyncio.sleep(2 * INTERVAL_S + 1)
+    earlier.stop()
+    node.sent.clear()
+    await asyncio.sleep(2 * SESSION_S)
+    assert await partition_counts(queue) == [1] and not node.sent["ShareGroupHeartbeat"]
+
+    member.withdraw()
+    await asyncio.sleep(SESSION_S - 1)
+    assert await partition_counts(queue) == [1]
+    await asyncio.sleep(INTERVAL_S + 2)
+    assert await partition_counts(queue) == []
