@@ -341,7 +341,7 @@ class Node:
             self.coordinators,
             self.replicas,
             self.lease,
-            lambda: self.image,
+            lambda: self.controller.machine.image,
             lambda: self.node_config,
             self.log_config,
             ports.wall_ms,

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from functools import partial
 from itertools import groupby, takewhile
 from operator import itemgetter
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from pamqp import commands
 
@@ -44,6 +44,21 @@ Basic = commands.Basic
 _Unacked = tuple[QueueSubscription, Consumer | None, int]
 """A delivery's subscription, the consumer whose credit it uses, and its id in the subscription."""
 _COUNT_MAX: Final = 2**32 - 1
+_KEPT_PROPERTIES_BYTES_MAX: Final = 64
+"""A consumer remembers no larger ones. They would hardly come again, and it may be idle for long."""
+
+
+class _FramesAround(NamedTuple):
+    """The bytes of a delivery's method and header frames, except for its tag and the size of its body."""
+
+    headers: object = None
+    """Those of the records that it fits. None if it fits no other record."""
+    before_tag: bytes = b""
+    before_size: bytes = b""
+    after_size: bytes = b""
+
+
+_NO_FRAMES: Final = _FramesAround()
 
 
 class _Consuming:
@@ -55,6 +70,7 @@ class _Consuming:
         self.tag: str = method.consumer_tag
         self.no_ack: bool = method.no_ack
         self.consumer: Consumer
+        self.last_frames = _NO_FRAMES
 
 
 class Deliveries:
@@ -210,37 +226,45 @@ class Deliveries:
 
     def _deliver(self, consuming: _Consuming, deliveries: list[Delivery]) -> None:
         """Send messages. Most have the exchange, the routing key and the properties of the one before."""
-        number, subscription, consumer = self._number, consuming.subscription, consuming.consumer
-        most, unacked = self._link.frame_bytes_max - frames.FRAME_OVERHEAD, self._unacked
+        number = self._number
+        body_bytes_max = self._link.frame_bytes_max - frames.FRAME_OVERHEAD
+        consumer = consuming.consumer
+        around = consuming.last_frames
         parts: list[bytes] = []
-        headers: object = None
-        before = between = behind = b""
         for held_id, record, count, is_redelivered in deliveries:
-            self._last_tag = tag = self._last_tag + 1
-            if record.headers != headers or record.key is not None or count > 1:
-                exchange, routing_key, content, _ = _message(subscription, record, count)
-                headers = record.headers if record.key is None and count == 1 else None
-                head, names = (
-                    frames.DELIVER + short(consuming.tag.encode()),
-                    short(exchange) + short(routing_key),
-                )
-                before = FRAME_HEAD.pack(METHOD, number, len(head) + TAG_AND_BIT.size + len(names)) + head
-                between = names + FRAME_END + FRAME_HEAD.pack(HEADER, number, 12 + len(content.encoded))
-                behind = content.encoded + FRAME_END
+            self._last_tag += 1
+            if record.headers != around.headers or record.key is not None or count > 1:
+                around = self._frames_around(consuming, record, count)
             body = record.value or b""
+            tag = TAG_AND_BIT.pack(self._last_tag, is_redelivered)
             size = CONTENT_HEAD.pack(BASIC_CLASS, 0, len(body))
-            parts += before, TAG_AND_BIT.pack(tag, is_redelivered), between, size, behind
-            if 0 < len(body) <= most:
+            parts += around.before_tag, tag, around.before_size, size, around.after_size
+            if 0 < len(body) <= body_bytes_max:
                 parts += FRAME_HEAD.pack(BODY, number, len(body)), body, FRAME_END
             else:
                 parts += frames.body_frames(number, body, self._link.frame_bytes_max)
             if not consuming.no_ack:
-                unacked[tag] = subscription, consumer, held_id
+                self._unacked[self._last_tag] = consuming.subscription, consumer, held_id
+        if len(around.after_size) <= _KEPT_PROPERTIES_BYTES_MAX:
+            consuming.last_frames = around
         self._link.service.counts["delivered"] += len(deliveries)
         self._link.send_deliveries(b"".join(parts))
         if consuming.no_ack:
-            subscription.settle([one[0] for one in deliveries], ACCEPT)
+            consuming.subscription.settle([held_id for held_id, *_ in deliveries], ACCEPT)
             consumer.return_credit(len(deliveries))
+
+    def _frames_around(self, consuming: _Consuming, record: Record, count: int) -> _FramesAround:
+        exchange, routing_key, content, _ = _message(consuming.subscription, record, count)
+        head = frames.DELIVER + short(consuming.tag.encode())
+        names = short(exchange) + short(routing_key)
+        method_bytes = len(head) + TAG_AND_BIT.size + len(names)
+        header_bytes = CONTENT_HEAD.size + len(content.encoded)
+        return _FramesAround(
+            record.headers if record.key is None and count == 1 else None,
+            FRAME_HEAD.pack(METHOD, self._number, method_bytes) + head,
+            names + FRAME_END + FRAME_HEAD.pack(HEADER, self._number, header_bytes),
+            content.encoded + FRAME_END,
+        )
 
     async def basic_get(self, method: Any) -> None:
         def deliver(subscription: QueueSubscription, delivery: Delivery, left: int) -> None:

@@ -131,6 +131,7 @@ class Feed:
         self._cancel = self._subscription.loop.call_soon(self._ask).cancel
 
     def _ask(self) -> None:
+        self._state = _State.PAUSED
         verdicts = self._subscription.verdicts
         if not verdicts.returning:
             self._acquire()
@@ -149,24 +150,31 @@ class Feed:
         if not self.partitions:
             subscription.drop_feed(self._node_id)
             return
-        grant = subscription.dealer.grant(_MESSAGES_MAX)
-        if not grant.count:
+        most = self._count_credit()
+        if not most:
             self._state = _State.NO_CREDIT
             return
         self._state = _State.ACQUIRING
-        if self._has_backlog and (grant.is_shared or len(subscription.feeds) > 1):
-            self._grant = grant
-            wait_ms = 0
-        else:
-            grant.give_back()
-            wait_ms = self._wait_ms()
+        wait_ms = self._wait_ms()
         max_bytes = SMALL_BYTES if subscription.memory.is_tight else _BYTES_MAX
-        demand = Demand(self.partitions, grant.count, max_bytes, wait_ms)
+        demand = Demand(self.partitions, most, max_bytes, wait_ms)
         answer = self._leader.acquire(demand)
         self._cancel = answer.abandon
         answer.then(partial(self._on_acquired, demand))
 
+    def _count_credit(self) -> int:
+        """Return how many messages to ask for. Reserve that credit if there is a backlog, and others could use it."""
+        subscription = self._subscription
+        grant = subscription.dealer.grant(_MESSAGES_MAX)
+        if grant.count and self._has_backlog and (grant.is_shared or len(subscription.feeds) > 1):
+            self._grant = grant
+        else:
+            grant.give_back()
+        return grant.count
+
     def _wait_ms(self) -> int:
+        if self._grant is not None:
+            return 0
         if self._node_id == self._subscription.leaders.own_id:
             return FOREVER_MS
         if not self._subscription.watches.allows_several(self._node_id):
@@ -206,7 +214,9 @@ class Feed:
             self._on_error(acquired.result.error)
             return
         self._pause_s = _PAUSE_MIN_S
-        if self._is_busy or demand.wait_ms > _BUSY_MS or not self.partitions:
+        if acquired.keeps_place:
+            self._ask()
+        elif self._is_busy or demand.wait_ms > _BUSY_MS or not self.partitions:
             self._ask_soon()
         else:
             self._sleep()
@@ -225,7 +235,6 @@ class Feed:
             self._on_error(error)
         else:
             self._is_busy = True
-            self._state = _State.PAUSED
             self._ask()
 
     def _on_error(self, error: ErrorCode) -> None:

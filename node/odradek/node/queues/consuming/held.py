@@ -15,6 +15,9 @@ from odradek.node.queues.state.queue import LEASE_MS
 PartitionId = tuple[bytes, int]
 """A topic id and the index of a partition."""
 LEASE_S: Final = LEASE_MS / 1000
+_JOIN_S: Final = 0.02
+"""Far below the time after which a lock is first renewed."""
+_KIND: Final = attrgetter("partition", "delivery_count", "epoch", "known_epoch", "lock_s", "settlement")
 _FIRST_ID: Final = attrgetter("first_id")
 _RECEIPT: Final = Struct(">16siihB")
 
@@ -101,6 +104,25 @@ class HeldMessages:
         self.next_id += run.count
         self.count += run.count
         self.size += run.size
+
+    def join(self, run: HeldRun) -> bool:
+        """Add a run to the last one, if it continues that, and was locked at almost the same time."""
+        assert run.first_id == self.next_id, (run.first_id, self.next_id)
+        if not self.runs:
+            return False
+        last = self.runs[-1]
+        follows = (
+            last.first_id + last.count == run.first_id and last.first_offset + last.count == run.first_offset
+        )
+        is_alike = _KIND(last) == _KIND(run) and run.delivered_s < last.delivered_s + _JOIN_S
+        if not (follows and is_alike):
+            return False
+        last.count += run.count
+        last.size += run.size
+        self.next_id += run.count
+        self.count += run.count
+        self.size += run.size
+        return True
 
     def remove(self, run: HeldRun) -> None:
         del self.runs[bisect_left(self.runs, run.first_id, key=_FIRST_ID)]

@@ -74,6 +74,8 @@ class Acquired:
     """The answer to a demand for no messages."""
     ready_count: int = -1
     """How many messages `take` has left. -1 if the leader cannot say."""
+    keeps_place: bool = False
+    """Whether the member is still in line at the leader. An acquisition that follows at once only renews its demand."""
     result: Result = DONE
 
     def fail(self, error: ErrorCode, message: str | None = None) -> None:

@@ -31,15 +31,16 @@ from odradek.node.queues.consuming.share_requests import (
     fetch_request,
     set_limits,
 )
-from odradek.node.queues.leader.fetch import ShareRequest
+from odradek.node.queues.leader.fetch import FOREVER_MS, ShareRequest
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.sessions import CLOSING
+from odradek.node.queues.leader.standing_fetch import StandingFetch
 from odradek.node.queues.management.counted_fetch import fetch_and_count
 from odradek.node.queues.state.acknowledgements import Acknowledgement, ShareError
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.share import ShareAcknowledgeRequest, ShareFetchRequest
+from odradek.proto.kafka.messages.share import ShareAcknowledgeRequest
 
 T = TypeVar("T")
 
@@ -50,31 +51,33 @@ _DISABLED: Final = Result(ErrorCode.UNSUPPORTED_VERSION, f"The feature {SHARE_VE
 class LocalLeader:
     """The `Leader` of this node. An acquisition that waits stands in the line of its share partitions."""
 
-    __slots__ = ("_fetch", "_fetched", "_member", "_shares")
+    __slots__ = ("_fetch", "_member", "_partitions", "_shares")
 
     def __init__(self, member: ShareMember, shares: ShareService) -> None:
         self._member = member
         self._shares = shares
-        self._fetch: ShareFetchRequest | None = None
-        """The request of an acquisition that is over. The next one for the same partitions uses it again."""
-        self._fetched: Sequence[PartitionId] = ()
+        self._fetch: ShareRequest | None = None
+        """The last one. The next acquisition for the same `_partitions` goes on with it, or with its request."""
+        self._partitions: Sequence[PartitionId] = ()
 
     def acquire(self, demand: Demand) -> Deferred[Acquired]:
+        last = self._fetch if demand.partitions is self._partitions else None
+        is_standing = demand.wait_ms == FOREVER_MS
+        if is_standing and isinstance(last, StandingFetch) and last.may_stay:
+            set_limits(last.request, demand)
+            return _answer(last, self._acquired_of)
         if refusal := self._refusal("SHARE_FETCH"):
             return Deferred.resolved(Acquired(result=refusal))
-        request = self._fetch
-        self._fetch = None
-        if request is not None and demand.partitions is self._fetched:
+        if last is not None and last.is_over:
+            request = last.request
             set_limits(request, demand)
         else:
             request = fetch_request(demand)
             self._member.sign(request)
-        return self._serve(request, partial(self._on_fetched, demand.partitions))
-
-    def _on_fetched(self, partitions: Sequence[PartitionId], served: ShareRequest) -> Acquired:
-        self._fetch = served.request
-        self._fetched = partitions
-        return self._acquired_of(served)
+        kind = StandingFetch if is_standing else ShareRequest
+        self._fetch = kind(self._shares, self._member.context, request, set())
+        self._partitions = demand.partitions
+        return _answer(self._fetch, self._acquired_of)
 
     async def take(self, demand: Demand) -> Acquired:
         if refusal := self._refusal("SHARE_FETCH"):
@@ -98,7 +101,8 @@ class LocalLeader:
     ) -> Steps[None]:
         request = yield from acknowledge_request(acknowledgements)
         self._member.sign(request)
-        self._serve(request, partial(self._settled_of, acknowledgements)).then(answer.resolve)
+        served = ShareRequest(self._shares, self._member.context, request, set())
+        _answer(served, partial(self._settled_of, acknowledgements)).then(answer.resolve)
 
     def open(self) -> Deferred[Result]:
         return self._set_session(ANY_EPOCH)
@@ -111,7 +115,7 @@ class LocalLeader:
             return Deferred.resolved(refusal)
         request = ShareAcknowledgeRequest(share_session_epoch=epoch)
         self._member.sign(request)
-        return self._serve(request, self._result_of)
+        return _answer(ShareRequest(self._shares, self._member.context, request, set()), self._result_of)
 
     def _refusal(self, api: str) -> Result | None:
         """Return why the member may not use its group. `api` is the name for the audit log."""
@@ -123,16 +127,6 @@ class LocalLeader:
                 return Result(denial.error, denial.message)
         return None if self._shares.ports.image().features.get(SHARE_VERSION) else _DISABLED
 
-    def _serve(
-        self, request: ShareFetchRequest | ShareAcknowledgeRequest, answer_of: Callable[[ShareRequest], T]
-    ) -> Deferred[T]:
-        served = ShareRequest(self._shares, self._member.context, request, set())
-        if served.is_over:
-            return Deferred.resolved(answer_of(served))
-        answer: Deferred[T] = Deferred(served.abandon)
-        served.on_answer = lambda: answer.resolve(answer_of(served))
-        return answer
-
     # -- answers
 
     def _result_of(self, served: ShareRequest) -> Result:
@@ -142,9 +136,10 @@ class LocalLeader:
         return _result(served.failure)
 
     def _acquired_of(self, served: ShareRequest) -> Acquired:
+        """Take the records and the errors out of a fetch."""
         if served.failure is not None:
             return Acquired(result=self._result_of(served))
-        acquired = Acquired(lock_ms=served.lock_ms)
+        acquired = Acquired(lock_ms=served.lock_ms, keeps_place=not served.is_over)
         for key, remark in served.remarks.items():
             acquired.has_ready |= remark.has_records
             if remark.failure is not None:
@@ -155,6 +150,8 @@ class LocalLeader:
                     key, batches.records(), ranges, remark.lock_epoch, batches.risk, batches.unsure_end
                 )
                 acquired.parts.append(part)
+        served.answered.clear()
+        served.remarks.clear()
         return acquired
 
     def _settled_of(
@@ -165,6 +162,14 @@ class LocalLeader:
             if remark.acknowledge_failure is not None:
                 results[key] = _result(remark.acknowledge_failure)
         return Settled(results, served.lock_ms)
+
+
+def _answer(served: ShareRequest, answer_of: Callable[[ShareRequest], T]) -> Deferred[T]:
+    if served.is_over:
+        return Deferred.resolved(answer_of(served))
+    answer: Deferred[T] = Deferred(served.abandon)
+    served.on_answer = lambda: answer.resolve(answer_of(served))
+    return answer
 
 
 def _result(failure: ShareError) -> Result:

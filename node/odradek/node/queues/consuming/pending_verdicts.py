@@ -1,9 +1,11 @@
 """Collects the verdicts of a subscription's consumers for its settler, and knows which have no result yet.
 
-The verdicts of one turn of the event loop are passed on together. Those that can make dead letters keep their order.
-The settler does that for one leader. But while it repeats some of them after a change of leader, it would send later
-ones straight to the new leader. So later ones wait here until the earlier ones have their results. That costs no time,
-because only one call is in flight to a leader.
+No consumer waits for the result of an accept, so those of `_LINGER_S` are passed on together, and share one write. Any
+other verdict takes them along in the next turn of the event loop.
+
+Verdicts that can make dead letters keep their order. The settler does that for one leader. But while it repeats some of
+them after a change of leader, it would send later ones straight to the new leader. So later ones wait here until the
+earlier ones have their results. That costs no time, because only one call is in flight to a leader.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ from odradek.node.queues.consuming.settler import Settler
 from odradek.node.queues.state.acknowledgements import KEEPING, Answer
 from odradek.node.runtime.deferred import Deferred
 
+_LINGER_S: Final = 0.005
 _MAKE_LETTERS: Final = (Answer.REJECT, Answer.RELEASE)
 
 
@@ -39,6 +42,7 @@ class PendingVerdicts:
     """The verdicts of one subscription that have no result. Messages are named by the settler's ids."""
 
     __slots__ = (
+        "_is_urgent",
         "_keeps_order",
         "_ordered",
         "_ordered_sent",
@@ -57,6 +61,8 @@ class PendingVerdicts:
         self._ordered: list[_Ordered] = []
         self._ordered_sent: set[int] = set()
         self._sending: asyncio.Handle | None = None
+        self._is_urgent = False
+        """Whether `_sending` is due in the next turn."""
         self._waits: dict[Deferred[None], _Wait] = {}
         self.unsettled: set[int] = set()
         self.returning: set[int] = set()
@@ -70,8 +76,17 @@ class PendingVerdicts:
         self.unsettled.update(ids)
         if verdict.answer is not Answer.ACCEPT:
             self.returning.update(ids)
-        if self._sending is None:
-            self._sending = asyncio.get_running_loop().call_soon(self._send)
+            self._send_soon()
+        elif self._sending is None:
+            self._sending = asyncio.get_running_loop().call_later(_LINGER_S, self._send)
+
+    def _send_soon(self) -> None:
+        if self._is_urgent:
+            return
+        if self._sending is not None:
+            self._sending.cancel()
+        self._sending = asyncio.get_running_loop().call_soon(self._send)
+        self._is_urgent = True
 
     def _add_in_order(self, ids: list[int], verdict: Verdict) -> None:
         for one in ids:
@@ -83,6 +98,7 @@ class PendingVerdicts:
 
     def _send(self) -> None:
         self._sending = None
+        self._is_urgent = False
         due = [*self._unordered.items()]
         self._unordered.clear()
         if self._ordered and not self._ordered_sent:
@@ -104,14 +120,15 @@ class PendingVerdicts:
                 wait.ids.difference_update(ids)
                 if not wait.ids:
                     self._end_wait(done)
-        if self._ordered and not self._ordered_sent and self._sending is None:
-            self._sending = asyncio.get_running_loop().call_soon(self._send)
+        if self._ordered and not self._ordered_sent:
+            self._send_soon()
 
     def settled(self, timeout_s: float, *, with_accepts: bool) -> Deferred[None]:
         """Resolves when the verdicts so far have their results, or after the timeout."""
         ids = self.unsettled if with_accepts else self.returning
         if not ids:
             return Deferred.resolved(None)
+        self._send_soon()
         done: Deferred[None] = Deferred()
         timeout = asyncio.get_running_loop().call_later(timeout_s, partial(self._end_wait, done))
         self._waits[done] = _Wait(ids.copy(), timeout)

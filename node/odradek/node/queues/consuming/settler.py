@@ -68,9 +68,9 @@ class Settler:
         "_outbox",
         "_pending_max",
         "_renewal",
+        "_results",
         "_wake",
         "backlog",
-        "results",
     )
 
     def __init__(
@@ -84,8 +84,7 @@ class Settler:
         self._outbox = Outbox(leaders, held, pipelining.linger_s, self._on_result)
         self._accepting = 0
         """How many of the held messages the consumer has accepted."""
-        self.results: Results = defaultdict(list)
-        """Those that have not been taken."""
+        self._results: Results = defaultdict(list)
         self.backlog = 0
         """How many ids the consumer has named without having taken their results."""
         self._renewal: asyncio.TimerHandle | None = None
@@ -137,21 +136,22 @@ class Settler:
 
     def take_results(self) -> Results:
         """Return the results that have come, and forget them."""
-        results = self.results
-        self.results = defaultdict(list)
+        results = self._results
+        self._results = defaultdict(list)
         self.backlog -= sum(map(len, results.values()))
         return results
 
     # -- what the node decides
 
-    def hold(self, run: HeldRun) -> None:
-        """Hold messages that were just acquired, and keep them locked."""
+    def hold(self, run: HeldRun, *, may_join: bool = False) -> None:
+        """Hold messages that were just acquired, and keep them locked. With `may_join`, perhaps as part of a run."""
+        partition = self._leaders.partition(run.partition)
+        is_outdated = partition is not None and partition.leader_epoch > run.epoch
+        if may_join and not is_outdated and self._held.join(run):
+            return
         self._held.add(run)
         self.keep_locked(run)
-        partition = self._leaders.partition(run.partition)
-        if (
-            partition is not None and partition.leader_epoch > run.epoch
-        ):  # the answer has outlasted its leader
+        if is_outdated:  # the answer has outlasted its leader
             self.keep(run)
 
     def skip(self, gap: HeldRun) -> None:
@@ -284,7 +284,7 @@ class Settler:
                 self._report(run.ids, Answer.RENEW, result)
 
     def _report(self, ids: range, answer: Answer, result: Result) -> None:
-        self.results[answer, result] += ids
+        self._results[answer, result] += ids
         self._wake()
 
 

@@ -42,8 +42,8 @@ REQUEUE: Final = Verdict(Answer.RELEASE)
 RETURN: Final = Verdict(Answer.RELEASE, 0)
 PUT_BACK: Final = Verdict(Answer.PUT_BACK)
 """For a message that no consumer has seen."""
-_ACCEPTS: Final = Pipelining(10_000, 0.005)
-"""No consumer waits for the result of an accept, so those of 5 ms can share one write."""
+_NO_PIPELINING: Final = Pipelining(pending_max=0, linger_s=0.0)
+"""A consumer gets its credit back with its verdict, and accepts have lingered before they reach the settler."""
 _LAST_ANSWER_S: Final = 1.0
 """How long a feed goes on at a leader that was replaced. Its answer may be on its way, with locks that outlast it."""
 _RECALL_S: Final = 0.05
@@ -107,7 +107,7 @@ class QueueSubscription:
         self.feeds: dict[int, Feed] = {}
         """By the node id of their leader."""
         self._held = HeldMessages()
-        self._settler = Settler(leaders, self._held, _ACCEPTS, self._on_results)
+        self._settler = Settler(leaders, self._held, _NO_PIPELINING, self._on_results)
         self.verdicts = PendingVerdicts(self._settler, keeps_order=queue.has_dead_letters)
         self._takers = 0
         self.takes = 0
@@ -195,10 +195,11 @@ class QueueSubscription:
             if not has_records:
                 self._settler.skip(run)
                 continue
-            self._settler.hold(run)
+            ids = run.ids
+            self._settler.hold(run, may_join=True)
             records = map(by_offset.__getitem__, offsets)
             are_repeats = repeat(True) if run.delivery_count > 1 else map(part.unsure_end.__gt__, offsets)
-            deliveries += zip(run.ids, records, repeat(run.delivery_count), are_repeats)
+            deliveries += zip(ids, records, repeat(run.delivery_count), are_repeats)
         return deliveries
 
     def deal(self, deliveries: list[Delivery]) -> None:
@@ -236,9 +237,8 @@ class QueueSubscription:
             feed.stop_waiting()
 
     def _on_results(self) -> None:
-        if self._settler.results:
-            self.verdicts.take_results()
-            self._end_when_idle()
+        self.verdicts.take_results()
+        self._end_when_idle()
 
     # -- leaders
 

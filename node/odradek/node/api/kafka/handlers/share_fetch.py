@@ -18,6 +18,7 @@ from odradek.node.partition.replica import LED_ELSEWHERE
 from odradek.node.queues.leader.acquired import AcquiredBatches
 from odradek.node.queues.leader.fetch import ShareRemark, ShareRequest
 from odradek.node.queues.management.actions import manage
+from odradek.node.queues.management.counted_fetch import fetch_and_count
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
@@ -67,11 +68,20 @@ def share_request(
 ) -> Any:
     if not node.image.features.get(SHARE_VERSION):
         return error_response(request, ErrorCode.UNSUPPORTED_VERSION, f"The feature {SHARE_VERSION} is 0.")
+    if isinstance(request, ShareFetchRequest) and request.is_counted and request.stream_number:
+        return _counted_response(node, context, request)
     served = ShareRequest(node.shares, context, request, set())
     if served.is_over:
         return _response(node, served)
     response: Deferred[Any] = Deferred(served.abandon)
     served.on_answer = lambda: response.resolve(_response(node, served))
+    return response
+
+
+async def _counted_response(node: Node, context: RequestContext, request: ShareFetchRequest) -> Any:
+    served, ready_count = await fetch_and_count(node.shares, context, request)
+    response = _response(node, served)
+    response.ready_count = ready_count
     return response
 
 
@@ -85,6 +95,8 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath:
         if len(frame) > _DECODED_AT_ONCE_BYTES_MAX:
             return None
         request, image = decode(frame.tobytes(), route.body_at)[0], metadata.image
+        if request.stream_number and getattr(request, "is_counted", False):
+            return None
         if request.group_id != allowed_group or image.applied_index != allowed_at:
             is_valid = request.group_id and image.features.get(SHARE_VERSION)
             if not (is_valid and node.access.fast_path_allows(route.api, route.context, request.group_id)):

@@ -1,0 +1,126 @@
+"""Consumers at any node get their turns, also after they have slept, and cost nothing when idle."""
+
+from itertools import count
+
+import pytest
+from tests.sim.amqp.letters import led_by, publish_numbers, three_nodes
+from tests.sim.amqp.staged import StagedClient
+
+from odradek.node.queues.leader.fetch import ShareRequest
+
+_NAMES = (f"dealt-{number}" for number in count())
+_QUIET_S = 2
+
+
+@pytest.fixture(scope="module")
+def stage():
+    with three_nodes() as started:
+        yield started
+
+
+class Consumed:
+    """A queue that node 1 leads, with an idle consumer at each of some nodes."""
+
+    def __init__(self, stage, node_ids, arguments=None):
+        self._stage = stage
+        self.name = next(_NAMES)
+        self.publisher = StagedClient(stage)
+        self.publisher.declare(self.name, arguments)
+        led_by(stage, self.name, 1)
+        self.consumers = [StagedClient(stage, stage.cluster.brokers[one - 1]) for one in node_ids]
+        for consumer in self.consumers:
+            consumer.consume(self.name)
+        stage.wait(_QUIET_S)
+
+    def publish(self, numbers, pause_s=0.1):
+        publish_numbers(self._stage, self.publisher, self.name, numbers)
+        self._stage.wait(pause_s)
+
+    def got(self):
+        return [[int(one.body) for one in consumer.deliveries] for consumer in self.consumers]
+
+    def close(self):
+        for client in self.publisher, *self.consumers:
+            client.close()
+
+
+@pytest.fixture
+def fetches(monkeypatch):
+    """The fetches and acknowledgements that leaders begin to serve."""
+    seen = []
+    begin = ShareRequest.__init__
+
+    def noting(served, shares, context, request, readable):
+        seen.append(request)
+        begin(served, shares, context, request, readable)
+
+    monkeypatch.setattr(ShareRequest, "__init__", noting)
+    return seen
+
+
+def test_a_burst_is_dealt_to_sleeping_consumers_too(stage):
+    queue = Consumed(stage, [1, 2, 3])
+    queue.publish(range(90))
+    assert sorted(number for got in queue.got() for number in got) == list(range(90))
+    assert all(15 <= len(got) <= 45 for got in queue.got()), queue.got()
+    queue.close()
+
+
+def test_rare_messages_go_round_and_the_queue_sleeps_between_them(stage, fetches):
+    queue = Consumed(stage, [1, 2, 3])
+    for number in range(3):
+        queue.publish([number], _QUIET_S)
+    assert sorted(queue.got()) == [[0], [1], [2]]
+    for consumer in queue.consumers:
+        consumer.ack(consumer.deliveries[0])
+    fetches.clear()
+    stage.wait(3)
+    shares = stage.node.broker.node.shares
+    assert not fetches and not list(shares.deadlines)
+    queue.close()
+
+
+@pytest.mark.parametrize("node_id", [1, 2])
+def test_an_idle_consumer_gets_a_message_with_a_ttl_of_0(stage, node_id):
+    queue = Consumed(stage, [node_id], {"x-message-ttl": 0})
+    queue.publish([7])
+    assert queue.got() == [[7]]
+    queue.close()
+
+
+def test_a_sleeper_whose_node_hangs_delays_the_others_only_briefly(stage, monkeypatch):
+    queue = Consumed(stage, [2, 1])
+    (subscription,) = (
+        one
+        for one in stage.cluster.brokers[1].broker.node.queues.subscriptions
+        if one.queue.name == queue.name
+    )
+    monkeypatch.setattr(subscription.verdicts, "returning", {0})  # so it waits a second before it acquires
+    queue.publish([1, 2], pause_s=0.4)
+    assert queue.got() == [[], [1, 2]]
+    monkeypatch.undo()
+    queue.close()
+
+
+def test_a_local_consumer_stays_in_line_between_messages(stage, fetches):
+    queue = Consumed(stage, [1])
+    fetches.clear()
+    for number in range(5):
+        queue.publish([number], pause_s=0.01)
+    assert queue.got() == [[0, 1, 2, 3, 4]] and not fetches
+    queue.close()
+
+
+def test_locks_and_the_wait_follow_a_leader_away_and_back(stage):
+    queue = Consumed(stage, [1])
+    (consumer,) = queue.consumers
+    for number, leader in enumerate([2, 1]):
+        queue.publish([number], pause_s=0.5)
+        led_by(stage, queue.name, leader)
+        stage.wait(_QUIET_S)
+        consumer.ack(consumer.deliveries[-1])
+    queue.publish([2], pause_s=0.5)
+    assert queue.got() == [[0, 1, 2]]
+    consumer.ack(consumer.deliveries[-1])
+    consumer.close()
+    assert queue.publisher.get(queue.name) is None
