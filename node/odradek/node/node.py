@@ -552,8 +552,9 @@ class Node:
         if len(self.consume) and (delta.changed_topics or delta.deleted_topics or delta.restored_topics):
             topics = (*delta.changed_topics.values(), *delta.deleted_topics.values())
             self.consume.on_image({topic.name for topic in topics} | delta.restored_topics)
-        if delta.changed_brokers or delta.changed_configs:
+        if delta.changed_brokers or delta.changes_broker_configs:
             self._apply_settings(self._effective.node(image), image)
+        if delta.changed_brokers or delta.changed_configs:
             self.returning_topics.wake()
         self.coordinators.on_image(delta, image)
         self.queues.on_image(delta, image)

@@ -57,5 +57,3 @@ class AdvancedServer(Server):
             (), [topic.name for topic in self._node.image.topics_by_id.values()]
         )
         self._node.shares.ports.wakeups.on_clock_set()
-        if self._node.loaded_amqp is not None:
-            self._node.loaded_amqp.upkeep.visit_all()

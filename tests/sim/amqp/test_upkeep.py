@@ -61,7 +61,7 @@ def test_idle_queues_are_not_visited(stage, client, visits):
 
 def test_small_logs_are_trimmed_late_and_one_after_the_other(stage, client, monkeypatch):
     monkeypatch.setattr(trimming, "SMALL_LOG_WAIT_MS", 20_000)
-    monkeypatch.setattr(trimming, "_SMALL_LOG_PAUSE_MS", 10_000)
+    monkeypatch.setattr(trimming, "_SMALL_LOGS_AT_ONCE", 1)
     for name in "a", "b":
         client.declare(name)
         client.publish("", name, b"x")

@@ -34,7 +34,7 @@ async def keep_earlier_rule(ports: CallPorts, first_image: MetadataImage) -> Non
     `controller/amqp_authorization` would do so at the next change, but the controller may still run 0.4.0."""
     if ports.config().amqp_authorization != UNDECIDED:
         return
-    if not await slices.run(has_acls_and_routes(first_image)):
+    if not has_acls_and_routes(first_image):
         return
     request = IncrementalAlterConfigsRequest()
     config = request.AlterableConfig(name=AMQP_AUTHORIZATION, value=AT_EACH_QUEUE, only_missing=True)

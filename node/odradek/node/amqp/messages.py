@@ -31,7 +31,6 @@ from odradek.proto.kafka.record_batch import Entry, Header, Record
 from odradek.proto.queue_headers import LANES_PER_PRIORITY, MAX_PRIORITY, lane_of, valid_queue_headers
 from odradek.storage.log_config import LogConfig
 
-BODY_BYTES_MAX: Final = 16 * 1024 * 1024
 PUBLISHER_HEADER: Final = "amqp.publisher"
 """Has the host and the principal of the publisher, for the permissions of a dead letter (`permissions`)."""
 _TTL_0_MS: Final = 100

@@ -49,7 +49,6 @@ class AmqpService:
         self.copier = MessageCopier(ports)
         revoked = RevocationMemory()
         upkeep = queues.upkeep.declared
-        self.upkeep = upkeep
         task_ports = HeldTaskPorts(
             shares, revoked, partial(may_write, ports), asyncio.Lock(), upkeep.visit_in
         )

@@ -220,7 +220,8 @@ class ClientTopology:
         if queue.owner:
             self._owned[queue.key] = False
         await self._throttle()
-        await self._audited("queue.declare", queue, self._catalog.create(queue))
+        is_generated = queue.name.startswith(_RESERVED)
+        await self._audited("queue.declare", queue, self._catalog.create(queue, is_name_fresh=is_generated))
         if queue.owner:
             self._owned[queue.key] = True
             if len(self._owned) > self._owned_max:
@@ -256,10 +257,14 @@ class ClientTopology:
         """Return the numbers of ready messages, of other waiting ones and of consumers. That counts as a use."""
         if queue.target_group:
             self.require("queue.declare", Operation.DESCRIBE, queue.group, Resource.GROUP)
+        ready, waiting = await self._message_counts(queue)
+        return ready, waiting, len(await self._catalog.consumers(queue))
+
+    async def _message_counts(self, queue: AmqpQueueRecord) -> tuple[int, int]:
         await self.service.queues.caught_up(queue)
         counts = await self._catalog.count(queue, is_use=True)
         stuck_letters = counts.archiving if counts.problem else 0
-        return counts.ready, counts.delayed + stuck_letters, len(await self._catalog.consumers(queue))
+        return counts.ready, counts.delayed + stuck_letters
 
     async def purge_queue(self, name: str) -> int:
         queue = self.queue("queue.purge", Operation.READ, name)
@@ -272,19 +277,26 @@ class ClientTopology:
         """Return how many messages the queue had. An alias has none, and leaves its target as it is."""
         if (queue := self._find_queue("queue.delete", Operation.DELETE, name)) is None:
             return 0
-        topic_id, ready, delayed, consumers = self._catalog.topic_id(queue), 0, 0, 0
+        topic_id = self._catalog.topic_id(queue)
+        messages = 0
         try:
             if not queue.target_topic:
-                ready, delayed, consumers = await self.counts(queue)
+                messages = await self._check_deletion(queue, if_unused=if_unused, if_empty=if_empty)
         except QueueError as failure:
             if failure.kind is not ErrorKind.NOT_FOUND:
                 raise
-        if (if_unused and consumers) or (if_empty and ready + delayed):
-            state = "in use" if if_unused and consumers else "not empty"
-            raise precondition_failed(f"{named('queue', name, self.vhost)} {state}")
         await self._throttle()
         await self._audited("queue.delete", queue, self._catalog.delete(queue, topic_id))
-        return ready + delayed
+        return messages
+
+    async def _check_deletion(self, queue: AmqpQueueRecord, *, if_unused: bool, if_empty: bool) -> int:
+        """Return the number of waiting messages, if the client's conditions allow the deletion."""
+        messages = sum(await self._message_counts(queue))
+        if if_unused and await self._catalog.consumers(queue):
+            raise precondition_failed(f"{named('queue', queue.name, self.vhost)} in use")
+        if if_empty and messages:
+            raise precondition_failed(f"{named('queue', queue.name, self.vhost)} not empty")
+        return messages
 
     async def delete_exclusive(self) -> None:
         """Delete the connection's exclusive queues, however long the cluster needs for that."""

@@ -9,16 +9,14 @@ both. A cluster that has both without a stored value got them from release 0.4.0
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from itertools import chain
 from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.node.config import NodeConfig
-from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord
+from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord, is_route
 from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.metadata.records import ConfigRecord, Record
 from odradek.node.metadata.tables import AclAction, AclsRecord
-from odradek.proto.amqp.tables import read_table, value_of
 
 AMQP_AUTHORIZATION: Final = "odradek.amqp.authorization"
 UNDECIDED: Final = "auto"
@@ -35,10 +33,10 @@ def decision(
     `for_new` is the value for a cluster that has both ACLs and routes only with `records`."""
     if config.amqp_authorization != UNDECIDED or not any(isinstance(one, _DECIDING) for one in records):
         return []
-    if (yield from has_acls_and_routes(image)):
+    if has_acls_and_routes(image):
         value = AT_EACH_QUEUE
     elif (image.acls or any(map(_adds_acl, records))) and (
-        yield from _has_route(chain(records, _rows(image)))
+        image.amqp_route_count or (yield from _has_route(records))
     ):
         value = for_new
     else:
@@ -46,12 +44,8 @@ def decision(
     return [ConfigRecord.of(ResourceType.BROKER, "", {AMQP_AUTHORIZATION: value})]
 
 
-def has_acls_and_routes(image: MetadataImage) -> Steps[bool]:
-    return bool(image.acls) and (yield from _has_route(_rows(image)))
-
-
-def _rows(image: MetadataImage) -> Iterable[Record]:
-    return chain(image.amqp_bindings.values(), image.amqp_queues.values(), image.amqp_exchanges.values())
+def has_acls_and_routes(image: MetadataImage) -> bool:
+    return bool(image.acls) and image.amqp_route_count > 0
 
 
 def _adds_acl(record: Record) -> bool:
@@ -60,15 +54,7 @@ def _adds_acl(record: Record) -> bool:
 
 def _has_route(records: Iterable[Record]) -> Steps[bool]:
     for record in records:
-        if _is_route(record):
+        if is_route(record):
             return True
         yield
     return False
-
-
-def _is_route(record: Record) -> bool:
-    if isinstance(record, AmqpQueueRecord):
-        return record.has_dead_letters
-    if isinstance(record, AmqpExchangeRecord):
-        return bool(value_of(read_table(record.arguments).get("alternate-exchange")))
-    return isinstance(record, AmqpBindingRecord) and not record.is_removed

@@ -92,7 +92,7 @@ class OffsetCleanup:
         for topic, topic_id in topics:
             ids.setdefault(topic, {ZERO_UUID}).add(topic_id)
             yield 1
-        for group in list(self._groups.values()):
+        for group in list(self._groups.with_offsets.values()):
             yield from self._delete_pending(group, ids)
             offsets = self._stored.offsets_of(group.group_id)
             may_grow = may_be_in_flight and group.commits.in_flight

@@ -471,5 +471,5 @@ def _resized_topics(delta: MetadataDelta) -> Iterator[str]:
 
 def _emptied(groups: GroupTable) -> Steps[None]:
     while groups:
-        groups.popitem()
+        groups.with_offsets.pop(groups.popitem()[0], None)
         yield

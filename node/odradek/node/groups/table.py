@@ -29,6 +29,8 @@ class GroupTable(dict[str, AnyGroup]):
         super().__init__()
         self._config = config
         self.timers: Timers[TimerKey] = Timers()
+        self.with_offsets: dict[str, AnyGroup] = {}
+        """The groups that may have committed offsets. Share groups have none, and there is one for each queue."""
 
     def of_type(self, kind: type[G], group_id: str) -> G | None:
         group = self.get(group_id)
@@ -40,6 +42,8 @@ class GroupTable(dict[str, AnyGroup]):
             group.commits, group.rebalance, group.rebalances = old.commits, old.rebalance, old.rebalances
             old.is_dead = True
         self[group.group_id] = group
+        if group.TYPE != SHARE:
+            self.with_offsets[group.group_id] = group
         self.schedule_expiry_check(group, now)
         return group
 
@@ -49,6 +53,7 @@ class GroupTable(dict[str, AnyGroup]):
         group.is_dead = group.commits.is_deleted = True
         self.timers.cancel((EXPIRY, group.group_id, ""))
         del self[group.group_id]
+        self.with_offsets.pop(group.group_id, None)
 
     def schedule_expiry_check(self, group: AnyGroup, now: MachineContext) -> None:
         """Schedule the group's next check for expired offsets. Each group has one in every check interval."""

@@ -11,6 +11,7 @@ from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.node.metadata.persistent_map import PersistentMap
+from odradek.proto.amqp.tables import read_table, value_of
 from odradek.proto.kafka.schema import Message, array, boolean, octets, string
 
 FROM_EXCHANGE: Final = "from "
@@ -83,6 +84,15 @@ class AmqpBindingRecord(Message, versions="0", flexible="0+"):
     @property
     def key(self) -> BindingKey:
         return self.source, self.is_to_exchange, self.destination, self.routing_key, self.arguments
+
+
+def is_route(row: object) -> bool:
+    """Whether a row leads messages on: a binding, an alternate exchange or a dead-letter exchange."""
+    if isinstance(row, AmqpQueueRecord):
+        return row.has_dead_letters
+    if isinstance(row, AmqpExchangeRecord):
+        return bool(value_of(read_table(row.arguments).get("alternate-exchange")))
+    return isinstance(row, AmqpBindingRecord) and not row.is_removed
 
 
 BindingIndex = PersistentMap[str, PersistentMap[BindingKey, AmqpBindingRecord]]

@@ -18,7 +18,7 @@ from typing import Any, Final
 from odradek.common.slices import Steps
 from odradek.node.config.definitions import is_password
 from odradek.node.metadata.acl_table import AclEdits
-from odradek.node.metadata.amqp_tables import updated_index
+from odradek.node.metadata.amqp_tables import is_route, updated_index
 from odradek.node.metadata.image import (
     NO_LEADER,
     PARTITIONS_PER_STEP,
@@ -126,6 +126,20 @@ class MetadataDelta:
         """The ids of the deleted topics by name. It is cached, so read it only after all records are replayed."""
         return {topic.name: topic_id for topic_id, topic in self.deleted_topics.items()}
 
+    @cached_property
+    def changes_broker_configs(self) -> bool:
+        return any(kind == ResourceType.BROKER for kind, _ in self.changed_configs)
+
+    @cached_property
+    def reconfigures_topics(self) -> bool:
+        """Whether the configs of a topic have changed that was there before and still is."""
+        return any(
+            kind == ResourceType.TOPIC
+            and name not in self.deleted_ids
+            and self.before.topic(name) is not None
+            for kind, name in self.changed_configs
+        )
+
     def replay(self, record: Record, index: int) -> Steps[None]:
         """Apply one record of the log entry `index` to this delta."""
         yield from _REPLAY[type(record)](self, record, index) or ()
@@ -157,8 +171,17 @@ class MetadataDelta:
             acls=(yield from self._acls.build()),
             has_had_scram_users=before.has_had_scram_users or "scram" in self._changed_rows,
             amqp_binding_index=binding_index,
+            amqp_route_count=(yield from self._count_routes()),
             **tables,
         )
+
+    def _count_routes(self) -> Steps[int]:
+        count = self.before.amqp_route_count
+        for table in "amqp_queues", "amqp_exchanges", "amqp_bindings":
+            for key, row in self._changed_rows.get(table, {}).items():
+                count += is_route(row) - is_route(getattr(self.before, table).get(key))
+                yield
+        return count
 
     def _build_names(self) -> Steps[tuple[dict[str, TopicImage | None], dict[str, tuple[str, ...] | None]]]:
         """Return the changes to the image's two indexes of topics: by name, and by name with '.' replaced by '_'."""

@@ -212,6 +212,8 @@ class MetadataImage:
     amqp_exchanges: PersistentMap[str, AmqpExchangeRecord] = field(default_factory=PersistentMap)
     amqp_bindings: PersistentMap[BindingKey, AmqpBindingRecord] = field(default_factory=PersistentMap)
     amqp_binding_index: BindingIndex = field(default_factory=PersistentMap)
+    amqp_route_count: int = 0
+    """The number of rows that are routes (`amqp_tables.is_route`)."""
 
     def topic(self, name: str) -> TopicImage | None:
         return self.topics_by_name.get(name)

@@ -11,7 +11,7 @@ from odradek.node.metadata.image import TopicImage
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replicas import Replicas
-from odradek.node.replication.assignments import BROKER, ReplicaAssignments
+from odradek.node.replication.assignments import ReplicaAssignments
 from odradek.node.replication.config import ReplicationConfig
 from odradek.node.replication.follower.catch_up import CatchUp
 from odradek.node.replication.follower.fetchers import ReplicaFetchers
@@ -73,11 +73,10 @@ class Replication:
     def on_image(self, delta: MetadataDelta, image: object) -> None:
         """Apply a metadata change to throttles and replicas. Called for every image, in order."""
         is_first, self._is_first = self._is_first, False
-        is_news = is_first or any(kind == BROKER for kind, _ in delta.changed_configs)
-        if is_news:
+        if is_first or delta.changes_broker_configs:
             self.throttle.set_rates(*self._ports.throttle_rates())
         self.assignments.on_image(delta, image)
-        if delta.changed_configs:
+        if delta.changes_broker_configs or delta.reconfigures_topics:
             self.fetchers.on_throttle_changed()
 
     def on_damage(self, name: str) -> None:

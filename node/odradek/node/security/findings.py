@@ -12,7 +12,6 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from odradek.common.addresses import is_loopback
-from odradek.common.slices import finish
 from odradek.node.config import ListenerSecurity, NodeConfig
 from odradek.node.config.definitions import is_password, plain_name
 from odradek.node.config.listeners import (
@@ -81,7 +80,7 @@ def findings(
 def amqp_findings(config: NodeConfig, image: MetadataImage) -> Iterator[SecurityFinding]:
     """Yields a finding if AMQP has the rule for permissions of release 0.4.0."""
     rule = config.amqp_authorization
-    if rule == UNDECIDED and finish(has_acls_and_routes(image)):
+    if rule == UNDECIDED and has_acls_and_routes(image):
         rule = AT_EACH_QUEUE
     if rule == AT_EACH_QUEUE and config.is_broker and config.value("authorizer.class.name"):
         yield SecurityFinding(

@@ -146,7 +146,8 @@ class Deliveries:
         self._consumers[tag] = consuming
         self._link.consumer_count += 1
         consuming.subscription.add(consuming.consumer)
-        self.check_permissions()  # they may have changed meanwhile
+        # The permissions may have changed meanwhile.
+        self._topology.check_readable("basic.consume", membership.queue, membership.topics)
         if not method.nowait:
             self._reply(Basic.ConsumeOk, tag)
 

@@ -11,7 +11,6 @@ from pamqp import commands
 
 from odradek.node.amqp.errors import AmqpError, ReplyCode, named, not_found, precondition_failed, unavailable
 from odradek.node.amqp.messages import (
-    BODY_BYTES_MAX,
     AmqpMessage,
     Destination,
     MessageContent,
@@ -27,6 +26,7 @@ from odradek.node.api.amqp.deliveries import Deliveries
 from odradek.node.api.amqp.frames import BODY, CONTENT_HEAD, HEADER, METHOD, TAG_AND_BIT, method_frame
 from odradek.node.api.amqp.link import ClientLink
 from odradek.node.api.amqp.topology_methods import REPLY_TO
+from odradek.node.queues.catalog.declared_configs import BODY_BYTES_MAX
 from odradek.node.queues.publishing.batch import RecordCopy
 from odradek.proto.amqp.tables import MalformedError
 

@@ -61,6 +61,20 @@ class ShareStates(Machine):
         self.groups: dict[str, TopicStates] = {}
         self.ends: dict[str, dict[bytes, QueueEnd]] = {}
         """Where deleted queues ended, by group id and topic id. The next group of that name begins there."""
+        self._readers: dict[bytes, set[str]] = {}
+        """By topic id, the groups that have it in `groups` or `ends`."""
+
+    def readers_of(self, topic_ids: Iterable[bytes]) -> list[str]:
+        """Return the groups that have a state or an end in any of these topics, in the order of their ids."""
+        return sorted({group_id for topic_id in topic_ids for group_id in self._readers.get(topic_id, ())})
+
+    def _topics_of(self, group_id: str) -> dict[bytes, None]:
+        return dict.fromkeys(chain(self.groups.get(group_id, ()), self.ends.get(group_id, ())))
+
+    def _remove_reader(self, topic_id: bytes, group_id: str) -> None:
+        self._readers[topic_id].remove(group_id)
+        if not self._readers[topic_id]:
+            del self._readers[topic_id]
 
     # The replicated state
 
@@ -71,6 +85,17 @@ class ShareStates(Machine):
             return
         assert isinstance(record, ShareStateTombstone), record
         self._on_topics(record.group_id)
+        for topic_id in self._topics_of(record.group_id):
+            self._remove_reader(topic_id, record.group_id)
+        self._remove(record)
+        for topic_id in self._topics_of(record.group_id):
+            self._readers.setdefault(topic_id, set()).add(record.group_id)
+        if len(self.ends) > _DELETED_QUEUES_MAX:
+            oldest = next(iter(self.ends))
+            for topic_id in self.ends.pop(oldest).keys() - self.groups.get(oldest, {}).keys():
+                self._remove_reader(topic_id, oldest)
+
+    def _remove(self, record: ShareStateTombstone) -> None:
         topics = self.groups.get(record.group_id, {})
         for topic_id in record.topic_ids or ():
             topics.pop(topic_id, None)
@@ -81,8 +106,6 @@ class ShareStates(Machine):
             ends.pop(topic_id, None)
         if ends := ends | {one.topic_id: one for one in record.ends}:
             self.ends[record.group_id] = ends
-        if len(self.ends) > _DELETED_QUEUES_MAX:
-            del self.ends[next(iter(self.ends))]
 
     def _apply(self, group_id: str, update: SharePartitionUpdate) -> None:
         partitions = self.groups.get(group_id, {}).get(update.topic_id, {})
@@ -106,6 +129,7 @@ class ShareStates(Machine):
         else:
             return
         new.partition_count = first_count
+        self._readers.setdefault(update.topic_id, set()).add(group_id)
         if not partitions:
             self._on_topics(group_id)
         self.groups.setdefault(group_id, {}).setdefault(update.topic_id, partitions)[update.partition] = new
@@ -199,10 +223,9 @@ class ShareStates(Machine):
 
     def _forget(self, deleted: Mapping[bytes, object]) -> Result[None]:
         out: Result[None] = Result()
-        known: Iterable[tuple[str, Iterable[bytes]]] = chain(self.groups.items(), self.ends.items())
-        for group_id, topics in known if deleted else ():
-            if gone := [topic_id for topic_id in topics if topic_id in deleted]:
-                out.records.append(ShareStateTombstone(group_id=group_id, topic_ids=gone))
+        for group_id in self.readers_of(deleted):
+            gone = [topic_id for topic_id in self._topics_of(group_id) if topic_id in deleted]
+            out.records.append(ShareStateTombstone(group_id=group_id, topic_ids=gone))
         return out
 
     def resign(self) -> Iterable[None]:

@@ -52,11 +52,11 @@ class QueueCatalog:
 
     # -- the metadata
 
-    async def create(self, queue: AmqpQueueRecord) -> None:
-        """Create a queue, unless another client has just done so."""
+    async def create(self, queue: AmqpQueueRecord, *, is_name_fresh: bool = False) -> None:
+        """Create a queue, unless another client has just done so. No group can have a name that `is_name_fresh`."""
         if not self._ports.image().features.get(SHARE_VERSION):
             raise refused(f"queues need the feature {SHARE_VERSION}: run `odradek cluster features upgrade`")
-        if not queue.target_topic:
+        if not (queue.target_topic or is_name_fresh):
             await self._is_share_group(queue.key)  # which refuses a group of another type
         await self.change(
             AmqpChange.CREATE_QUEUE,

@@ -32,6 +32,8 @@ from odradek.storage.log_config import LogConfig
 
 _AGAIN_MS: Final = 2_000
 """A change of configs is checked again after so long, because a new queue gets its topics after its configs."""
+_QUEUES_PER_MS: Final = 10
+"""A check looks at all queues. It waits the longer the more there are, so that it serves more changes."""
 _NOTES_AT_ONCE_MAX: Final = 1_000
 _INHERITED: Final = (97, "")
 """The resource whose configs note the inherited limits, by topic id and name. No request can name its type."""
@@ -99,13 +101,17 @@ class DeadLetterLimits:
         self._is_stopped = False
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        if delta.changed_configs:
+        # A declared queue has no dead-letter topic, and no other queue reads its topic.
+        names = (name for _, name in delta.changed_configs)
+        if not all(image.amqp_queue_of(name) or delta.before.amqp_queue_of(name) for name in names):
             self.wake(delta.before)
 
     def wake(self, before: MetadataImage) -> None:
         if not self._is_stopped:
             self._before = self._before or before
-            self._timer.schedule(self._timer.monotonic_ms())
+            shards = self._coordinators.state_machines()
+            queues = sum(len(shard.machine(ShareStates).groups) for shard in shards)
+            self._timer.schedule(self._timer.monotonic_ms() + queues // _QUEUES_PER_MS)
 
     def stop(self) -> None:
         self._is_stopped = True

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any, Final, NamedTuple
+from functools import lru_cache
+from typing import Any, Final, NamedTuple, cast
 
 from odradek.node.config import NodeConfig
 from odradek.node.config.group_configs import CoordinatorSettings
@@ -53,8 +54,22 @@ class ShareSettings(NamedTuple):
 
 
 def share_settings(config: NodeConfig, image: MetadataImage, group_id: str) -> ShareSettings:
-    broker = CoordinatorSettings(config, {})
     own = image.config(ResourceType.GROUP, group_id)
+    settings = _of_configs(config, tuple(own.items()), image.features.get(SHARE_VERSION, 0) >= 2)
+    amqp = image.amqp_queue_of(group_id)
+    if amqp is None:
+        return settings
+    delivery_limit = CoordinatorSettings(config, {}).of_group(own, "odradek.share.max.deliveries")
+    return _as_in_rabbitmq(settings, amqp, cast(int, delivery_limit))
+
+
+@lru_cache(16)
+def _of_configs(
+    config: NodeConfig, configs: tuple[tuple[str, str], ...], has_dead_letters: bool
+) -> ShareSettings:
+    """It is cached, because nearly all declared queues have the same configs."""
+    broker = CoordinatorSettings(config, {})
+    own = dict(configs)
 
     def value(name: str) -> Any:
         return broker.of_group(own, name)
@@ -62,12 +77,11 @@ def share_settings(config: NodeConfig, image: MetadataImage, group_id: str) -> S
     bindings: Mapping[str, Bindings] = {}
     with suppress(ValueError):  # the controller has validated them
         bindings = parse_bindings(value("odradek.share.bindings") or ())
-    has_dead_letters = image.features.get(SHARE_VERSION, 0) >= 2
     backoff_ms = value("odradek.share.backoff.ms")
     backoff_max_ms = value("odradek.share.backoff.max.ms")
     if "odradek.share.backoff.max.ms" not in own:
         backoff_max_ms = max(backoff_max_ms, backoff_ms)
-    settings = ShareSettings(
+    return ShareSettings(
         lock_ms=value("share.record.lock.duration.ms"),
         max_deliveries=value("odradek.share.max.deliveries") or value("share.delivery.count.limit"),
         max_locks=value("share.partition.max.record.locks"),
@@ -82,10 +96,6 @@ def share_settings(config: NodeConfig, image: MetadataImage, group_id: str) -> S
         bindings=bindings,
         is_queue=is_queue(own),
     )
-    amqp = image.amqp_queue_of(group_id)
-    if amqp is None:
-        return settings
-    return _as_in_rabbitmq(settings, amqp, value("odradek.share.max.deliveries"))
 
 
 def _as_in_rabbitmq(settings: ShareSettings, amqp: AmqpQueueRecord, delivery_limit: int) -> ShareSettings:

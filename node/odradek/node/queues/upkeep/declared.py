@@ -145,10 +145,6 @@ class DeclaredUpkeep:
         if name in self._led:
             self._visits.add(name, wait_ms)
 
-    def visit_all(self) -> None:
-        for name in self._led:
-            self._visits.add(name, 0)
-
     def _wait_for_consumers(self) -> None:
         for name, led in self._led.items():
             if led.use is not None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable
+from itertools import islice
 from typing import Final
 
 from odradek.node.partition.partition import LocalPartition
@@ -18,8 +19,10 @@ from odradek.storage.log.partition_log import PartitionLog
 
 LARGE_LOG_BYTES: Final = 256 * 1024
 SMALL_LOG_WAIT_MS: Final = 300_000
-_SMALL_LOG_PAUSE_MS: Final = 500
-"""The time between two small logs of a node, so that thousands of them take under a percent of a core."""
+_SMALL_LOGS_AT_ONCE: Final = 8
+"""These share one write of the checkpoint, which lists the start offsets of all logs."""
+_SMALL_LOG_PAUSE_MS: Final = 10_000
+"""The time between two such batches, so that thousands of small logs take under a percent of a core."""
 
 
 def is_large(log: PartitionLog) -> bool:
@@ -50,7 +53,7 @@ class Trimmer:
 
 
 class SmallLogs:
-    """The small logs of a node that wait to be trimmed. `on_turn` is called with their names, one after the other."""
+    """The small logs of a node that wait to be trimmed. `on_turn` is called with their names, a few at a time."""
 
     def __init__(self, new_timer: NewTimer, on_turn: Callable[[str], None]) -> None:
         self._on_turn = on_turn
@@ -73,9 +76,10 @@ class SmallLogs:
     def _on_due(self, now_ms: int) -> int | None:
         if not self._due_ms:
             return None
-        name, due_ms = next(iter(self._due_ms.items()))
-        if due_ms > now_ms:
-            return due_ms
-        del self._due_ms[name]
-        self._on_turn(name)
+        if (first_ms := next(iter(self._due_ms.values()))) > now_ms:
+            return first_ms
+        for name in list(islice(self._due_ms, _SMALL_LOGS_AT_ONCE)):
+            if self._due_ms[name] <= now_ms + _SMALL_LOG_PAUSE_MS:
+                del self._due_ms[name]
+                self._on_turn(name)
         return now_ms + _SMALL_LOG_PAUSE_MS

@@ -116,7 +116,9 @@ async def _groups(shard: Shard) -> ExportShardResponse:
 
 def _share_groups(shard: Shard, topic_ids: set[bytes]) -> Steps[ExportShardResponse]:
     response = ExportShardResponse()
-    for group_id, topics in list(shard.machine(ShareStates).groups.items()):
+    machine = shard.machine(ShareStates)
+    for group_id in machine.readers_of(topic_ids):
+        topics = machine.groups.get(group_id, {})
         if found := [
             one for topic_id in topics if topic_id in topic_ids for one in topics[topic_id].values()
         ]:
