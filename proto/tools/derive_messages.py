@@ -44,6 +44,7 @@ OWN_APIS = {
     10017: "RevokeTasks",
     10018: "WatchQueues",
     10019: "ShareRoster",
+    10020: "ForwardReplies",
     10021: "OpenLink",
     10022: "UpdateShareStates",
     10023: "CompactQueue",

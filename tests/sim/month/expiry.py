@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from tests.sim.month.rounds import HOUR, LATE, NEVER, in_words
 
-_NAME = re.compile(r"amq\.(?:gen-|rabbitmq\.reply-to\.)[\w-]{22}|[a-z]+_\d+")
+_NAME = re.compile(r"amq\.(?:gen-|rabbitmq\.reply-to\.\d+\.)[\w-]{22}|[a-z]+_\d+")
 
 
 class Lifetime(NamedTuple):

@@ -7,6 +7,7 @@ Start at `service`, which holds the parts. A queue is a topic of one partition w
 * Publishing: `routing` finds the queues, `permissions` checks them, and `copies` makes a record for each, in the
   format of `messages`. `queues/publishing` stores the records.
 * Consuming: each `consumer` of a node gets its messages from that node's one `subscription` of the queue.
+* Direct reply-to, which needs no queue: `replies`.
 * Celery's delayed tasks: `messages` holds them, and `revocations` ends that for a revoked one.
 * Without a client: `upkeep`, `dead_lettering` and `orphans`.
 
@@ -34,7 +35,7 @@ docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the small
   timeout. It is cancelled if a consumer that excludes it has begun meanwhile.
 * An exclusive consumer of an alias is refused beside other workers, but keeps out only AMQP consumers. A message that a
   Kafka client held when the leader crashed may come to an alias without `redelivered`.
-* A mandatory direct reply is returned if its receiver has gone.
+* Direct replies that wait for a slow client ignore their `expiration`.
 * A transaction commits even if a message's queue has been deleted meanwhile.
 * Names keep their line breaks, a void argument counts as missing, and an expiration with a sign gets 406. If a method
   has two mistakes, the error may name either.

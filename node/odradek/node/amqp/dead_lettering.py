@@ -18,8 +18,9 @@ from typing import Final, NamedTuple
 from odradek.node.amqp.copies import MessageCopier
 from odradek.node.amqp.errors import AmqpError
 from odradek.node.amqp.messages import PUBLISHER_HEADER, AmqpMessage, Destination, changed, message_of
-from odradek.node.amqp.permissions import RefusedQueue
+from odradek.node.amqp.permissions import LetterPermissions, RefusedQueue
 from odradek.node.amqp.publishing import destinations_of_letter
+from odradek.node.amqp.replies.addresses import ReplyAddresses, addresses_among
 from odradek.node.amqp.routing import ExchangeRouter, ReachedQueue, find_exchange
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
@@ -28,6 +29,7 @@ from odradek.node.queues.options import queue_options
 from odradek.node.queues.publishing.batch import RecordCopy
 from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.node.queues.state.queue import EXCEEDED, EXPIRED
+from odradek.proto.amqp.names import resource_name
 from odradek.proto.amqp.tables import (
     Table,
     array_field,
@@ -59,13 +61,14 @@ class _Letter(NamedTuple):
 async def publish_dead(
     ports: CallPorts,
     router: ExchangeRouter,
+    replies: ReplyAddresses,
     writer: MessageWriter,
     queue: AmqpQueueRecord,
     dead: list[DeadMessage],
     this_round: LetterRound,
 ) -> None:
     """Write letters in their order, and note in the state of each where it is, and why it must wait."""
-    batch = _LetterBatch(ports, router, writer, queue, this_round)
+    batch = _LetterBatch(ports, router, replies, writer, queue, this_round)
     for one in dead:
         batch.add(one)
     await batch.write()
@@ -78,6 +81,7 @@ class _LetterBatch:
         self,
         ports: CallPorts,
         router: ExchangeRouter,
+        replies: ReplyAddresses,
         writer: MessageWriter,
         queue: AmqpQueueRecord,
         this_round: LetterRound,
@@ -85,6 +89,7 @@ class _LetterBatch:
         options = queue_options(queue.arguments)
         self._ports = ports
         self._router = router
+        self._replies = replies
         self._copier = MessageCopier(ports)
         self._writer = writer
         self._queue = queue
@@ -101,6 +106,8 @@ class _LetterBatch:
         message = message_of(record, self._queue.name)
         letter, keys = letter_of(message, self._queue, reason, self._ports.wall_ms())
         passed = [] if reason == _REJECTED else _passed(record, self._queue)
+        if not self._exchange_name:
+            self._send_as_reply(letter, keys, state)
         reached = self._route(letter, keys)
         onward = [found for found in reached if found.queue.key.encode() not in passed]
         if not onward:
@@ -125,6 +132,19 @@ class _LetterBatch:
             state.problem = (
                 f"each queue behind the dead-letter exchange '{self._exchange_name}' refuses a letter"
             )
+
+    def _send_as_reply(self, letter: AmqpMessage, keys: list[str], state: LetterState) -> None:
+        """Pass a letter of the default exchange to the consumers of direct replies that it names, once."""
+        assert self._exchange is not None
+        vhost = self._queue.vhost
+        for address in addresses_among(keys):
+            key = resource_name(vhost, address)
+            if key in state.written_to:
+                continue
+            permissions = LetterPermissions(self._ports, self._queue, self._exchange)
+            if permissions.allows_name(AmqpQueueRecord(key=key, vhost=vhost, name=address)):
+                self._replies.publish_dead(vhost, address, letter)
+                state.written_to.add(key)
 
     def _route(self, letter: AmqpMessage, keys: list[str]) -> list[ReachedQueue]:
         if self._exchange is None:

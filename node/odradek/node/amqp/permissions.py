@@ -124,6 +124,11 @@ class LetterPermissions:
                 awaited.append(alias)
         return permitted, awaited
 
+    def allows_name(self, queue: AmqpQueueRecord) -> bool:
+        """Whether a letter may reach a queue by its name. It must be no alias, so the publisher does not count."""
+        permitted, _ = self.decide([ReachedQueue(queue, False, False)], self.declarer, has_expired=False)
+        return bool(permitted)
+
     def _is_place(self, reached: ReachedQueue) -> bool:
         """Whether a queue is where the letters are meant to go, and not another team's subscription to them."""
         is_of_declarer = reached.queue.principal == self._source.principal and not reached.queue.target_topic

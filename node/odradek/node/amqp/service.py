@@ -12,6 +12,7 @@ from odradek.common.slices import Steps
 from odradek.node.amqp.copies import MessageCopier
 from odradek.node.amqp.dead_lettering import publish_dead
 from odradek.node.amqp.earlier_rule import keep_earlier_rule, note_declarers
+from odradek.node.amqp.replies.addresses import ReplyAddresses
 from odradek.node.amqp.revocations.held_tasks import HeldTaskPorts
 from odradek.node.amqp.revocations.led_queues import LedHeldTasks
 from odradek.node.amqp.revocations.memory import RevocationMemory
@@ -46,6 +47,7 @@ class AmqpService:
         self.spawn = queues.spawn
         self.quotas = quotas
         self.router = ExchangeRouter()
+        self.replies = ReplyAddresses(ports, node_id, shares.memory, queues.spawn)
         self.copier = MessageCopier(ports)
         revoked = RevocationMemory()
         upkeep = queues.upkeep.declared
@@ -66,7 +68,7 @@ class AmqpService:
     ) -> None:
         if (now := self.ports.image().amqp_queue_of(queue.key)) and now.arguments == queue.arguments:
             queue = now  # which may have another declarer
-        await publish_dead(self.ports, self.router, self.queues.writer, queue, dead, this_round)
+        await publish_dead(self.ports, self.router, self.replies, self.queues.writer, queue, dead, this_round)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         if self._is_stopped:

@@ -14,6 +14,7 @@ from pamqp import commands
 from odradek.node.amqp import arguments
 from odradek.node.amqp.errors import AmqpError, ReplyCode, named, precondition_failed
 from odradek.node.amqp.messages import AmqpMessage, changed, message_of
+from odradek.node.amqp.replies.addresses import REPLY_TO
 from odradek.node.api.amqp import frames
 from odradek.node.api.amqp.frames import (
     BASIC_CLASS,
@@ -27,7 +28,8 @@ from odradek.node.api.amqp.frames import (
     method_frame,
 )
 from odradek.node.api.amqp.link import CONSUMERS_MAX, ClientLink
-from odradek.node.api.amqp.topology_methods import REPLY_TO, TopologyMethods
+from odradek.node.api.amqp.reply_consumer import ReplyConsumer
+from odradek.node.api.amqp.topology_methods import TopologyMethods
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.consuming.consumer import Consumer, Credit, Delivery
 from odradek.node.queues.consuming.settlements import Verdict
@@ -85,7 +87,9 @@ class Deliveries:
         """During a `queue.delete`, the consumers that the broker has cancelled."""
         self.transaction: list[tuple[int, _Unacked, Verdict]] | None = None
         self._consumers: dict[str, _Consuming] = {}
+        self._replies: ReplyConsumer | None = None
         self._reply_tag: str | None = None
+        """Below `QUEUES_LEVEL`, the tag of the consumer whose hidden queue gets the direct replies."""
         self._unacked: dict[int, _Unacked] = {}
         self._used: set[QueueSubscription] = set()
         """The subscriptions that may have answers of this channel on their way."""
@@ -98,8 +102,10 @@ class Deliveries:
         self._link.send(method_frame(self._number, cls, *values))
 
     @property
-    def reply_queue(self) -> str | None:
-        """The name of the hidden queue behind `amq.rabbitmq.reply-to`."""
+    def reply_address(self) -> str | None:
+        """The name under which replies reach this channel's consumer of `amq.rabbitmq.reply-to`."""
+        if self._replies is not None:
+            return self._replies.address
         found = self._consumers.get(self._reply_tag or "")
         return None if found is None else found.membership.queue.name
 
@@ -121,11 +127,19 @@ class Deliveries:
     async def basic_consume(self, method: Any) -> None:
         topology = self._topology
         tag = method.consumer_tag = method.consumer_tag or topology.new_name("amq.ctag-")
-        if tag in self._consumers:
+        if tag in self._consumers or self._is_of_replies(tag):
             raise AmqpError(ReplyCode.NOT_ALLOWED, f"attempt to reuse consumer tag '{tag}'")
         if self._link.consumer_count >= CONSUMERS_MAX:
             raise AmqpError(ReplyCode.NOT_ALLOWED, f"a connection may have {CONSUMERS_MAX} consumers")
-        queue = await (self._reply_queue(method) if method.queue == REPLY_TO else self._queue_for(method))
+        if method.queue == REPLY_TO:
+            await self._consume_replies(method)
+        else:
+            await self._consume(await self._queue_for(method), method)
+        if not method.nowait:
+            self._reply(Basic.ConsumeOk, tag)
+
+    async def _consume(self, queue: AmqpQueueRecord, method: Any) -> None:
+        topology = self._topology
         topics = await topology.readable_topics("basic.consume", queue)
         membership = QueueMembership(
             self._link.service.queues, topology.context, queue, topics, is_exclusive=method.exclusive
@@ -143,24 +157,37 @@ class Deliveries:
         is_open = partial(self._takes_deliveries, membership)
         consuming.consumer = Consumer(own, shared, is_open, deliver, on_cancelled, self)
         membership.stay(partial(self._wake_one, consuming), on_cancelled)
-        self._consumers[tag] = consuming
+        self._consumers[consuming.tag] = consuming
         self._link.consumer_count += 1
         consuming.subscription.add(consuming.consumer)
         # The permissions may have changed meanwhile.
         self._topology.check_readable("basic.consume", membership.queue, membership.topics)
-        if not method.nowait:
-            self._reply(Basic.ConsumeOk, tag)
 
-    async def _reply_queue(self, method: Any) -> AmqpQueueRecord:
-        if self.reply_queue is not None:
+    async def _consume_replies(self, method: Any) -> None:
+        if self.reply_address is not None:
             raise precondition_failed("reply consumer already set")
         if not method.no_ack:
             raise precondition_failed("reply consumer cannot acknowledge")
+        if self._link.service.replies.is_in_use:
+            self._replies = ReplyConsumer(self._link, self._number, method.consumer_tag, self._next_tag)
+            return
         self._reply_tag = method.consumer_tag
-        declared = self._topology.declare_queue(
+        queue, _, _ = await self._topology.declare_queue(
             "", {}, durable=False, exclusive=True, auto_delete=True, prefix=f"{REPLY_TO}."
         )
-        return (await declared)[0]
+        await self._consume(queue, method)
+
+    def _is_of_replies(self, consumer_tag: str) -> bool:
+        return self._replies is not None and self._replies.tag == consumer_tag
+
+    def _end_replies(self) -> None:
+        if self._replies is not None:
+            self._replies.close()
+            self._replies = None
+
+    def _next_tag(self) -> int:
+        self._last_tag += 1
+        return self._last_tag
 
     async def _queue_for(self, method: Any) -> AmqpQueueRecord:
         queue = self._topology.queue("basic.consume", Operation.READ, self._queue_name(method.queue))
@@ -176,6 +203,8 @@ class Deliveries:
     def wake(self) -> None:
         if self._writable is not None:
             self._writable.set()
+        if self._replies is not None:
+            self._replies.wake()
         for one in self._consumers.values():
             one.consumer.wake(one.consumer)
 
@@ -188,6 +217,8 @@ class Deliveries:
             self._topology.check_readable("basic.consume", one.membership.queue, one.membership.topics)
 
     async def basic_cancel(self, method: Any) -> None:
+        if self._is_of_replies(method.consumer_tag):
+            self._end_replies()
         if (found := self._consumers.get(method.consumer_tag)) is not None:
             self._remove(found)
             await self._end(found)
@@ -356,6 +387,7 @@ class Deliveries:
 
     def stop(self) -> None:
         self._is_stopped = True
+        self._end_replies()
 
     async def close(self) -> None:
         """End the consumers, and wait until the messages that were not acknowledged are back in their queues."""

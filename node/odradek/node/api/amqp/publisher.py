@@ -18,6 +18,7 @@ from odradek.node.amqp.messages import (
     read_content,
 )
 from odradek.node.amqp.publishing import destinations_of
+from odradek.node.amqp.replies.addresses import REPLY_TO
 from odradek.node.amqp.revocations.memory import Revoker
 from odradek.node.amqp.revocations.names import CONTROL_SUFFIX
 from odradek.node.amqp.routing import find_exchange
@@ -25,7 +26,6 @@ from odradek.node.api.amqp import frames
 from odradek.node.api.amqp.deliveries import Deliveries
 from odradek.node.api.amqp.frames import BODY, CONTENT_HEAD, HEADER, METHOD, TAG_AND_BIT, method_frame
 from odradek.node.api.amqp.link import ClientLink
-from odradek.node.api.amqp.topology_methods import REPLY_TO
 from odradek.node.queues.catalog.declared_configs import BODY_BYTES_MAX
 from odradek.node.queues.publishing.batch import RecordCopy
 from odradek.proto.amqp.tables import MalformedError
@@ -182,9 +182,9 @@ class ChannelPublisher:
             raise precondition_failed(text)
         if content.properties.get("reply_to") != _REPLY_TO:
             return content
-        if (reply_queue := self._deliveries.reply_queue) is None:
+        if (address := self._deliveries.reply_address) is None:
             raise precondition_failed("fast reply consumer does not exist")
-        return changed(content, content.properties | {"reply_to": reply_queue.encode()}, content.headers)
+        return changed(content, content.properties | {"reply_to": address.encode()}, content.headers)
 
     def _route(self, exchange: bytes, routing_key: bytes, content: MessageContent) -> list[Destination]:
         topology = self._link.topology
@@ -210,9 +210,16 @@ class ChannelPublisher:
     def _copies(
         self, message: AmqpMessage, destinations: list[Destination], is_mandatory: bool
     ) -> list[RecordCopy]:
-        """Return the records of a message. One that reaches no queue is returned if it is mandatory."""
+        """Return the records of a message. One that reaches no queue is returned if it is mandatory.
+
+        A direct reply is sent here, and counts as routed whether or not its consumer is still there."""
         self._service.counts["published"] += 1
         copies = self._service.copier.copies_of(message, destinations)
+        may_be_reply = not message.exchange and (not copies or message.content.copies)
+        if may_be_reply and self._service.replies.publish(
+            self._link.topology.vhost, message, self._link.hold
+        ):
+            return copies
         if not copies:
             self._service.counts["unroutable"] += 1
         if not copies and is_mandatory:

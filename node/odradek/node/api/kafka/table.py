@@ -185,6 +185,7 @@ TABLE: Final = (
     Api(Key.AWAIT_METADATA, 0, 0, amqp.await_metadata, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.WATCH_QUEUES, 0, 0, share_fetch.watch_queues, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.COMPACT_QUEUE, 0, 0, queue_logs.compact, BROKER, CLUSTER, Op.CLUSTER_ACTION),
+    Api(Key.FORWARD_REPLIES, 0, 0, amqp.forward_replies, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.REVOKE_TASKS, 0, 0, amqp.revoke_tasks, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.CLOSE_CONNECTIONS, 0, 0, users.close_connections, BROKER, CLUSTER, Op.CLUSTER_ACTION),
 )

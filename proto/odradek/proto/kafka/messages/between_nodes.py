@@ -658,6 +658,32 @@ class ShareRosterResponse(Message, key=10019, versions="0", flexible="0+"):
     has_more: bool = boolean("0+")
 
 
+class ForwardRepliesRequest(Message, key=10020, versions="0", flexible="0+"):
+    """Passes AMQP's direct replies to the node of their consumers (`amqp/replies`). Needs format 18."""
+
+    class DirectReply(Struct):
+        vhost: str = string("0+")
+        address: str = string("0+")
+        routing_key: bytes = octets("0+")
+        """It differs from the address if the header CC or BCC has named that."""
+        properties: bytes = octets("0+")
+        body: bytes = octets("0+")
+
+    broker_id: int = int32("0+")
+    broker_epoch: int = int64("0+")
+    sequence: int = int64("0+")
+    """With the sender's epoch, it orders that node's requests."""
+    replies: list[DirectReply] = array("DirectReply", "0+")
+    probed_vhost: str = string("0+")
+    probed_address: str = string("0+")
+
+
+class ForwardRepliesResponse(Message, key=10020, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+    has_consumer: bool = boolean("0+")
+    """Whether the probed address has its consumer."""
+
+
 class RevokeTasksRequest(Message, key=10017, versions="0", flexible="0+"):
     """Tells a broker which of Celery's tasks are revoked (`amqp/revocations`). Not for a node before 0.5.0."""
 

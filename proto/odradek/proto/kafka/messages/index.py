@@ -120,6 +120,7 @@ class ApiKey(IntEnum):
     REVOKE_TASKS = 10017
     WATCH_QUEUES = 10018
     SHARE_ROSTER = 10019
+    FORWARD_REPLIES = 10020
     OPEN_LINK = 10021
     UPDATE_SHARE_STATES = 10022
     COMPACT_QUEUE = 10023
@@ -238,6 +239,7 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10017: ("RevokeTasks", "between_nodes", 0, 0, 0, False),
     10018: ("WatchQueues", "between_nodes", 0, 0, 0, False),
     10019: ("ShareRoster", "between_nodes", 0, 0, 0, False),
+    10020: ("ForwardReplies", "between_nodes", 0, 0, 0, False),
     10021: ("OpenLink", "between_nodes", 0, 0, 0, False),
     10022: ("UpdateShareStates", "between_nodes", 0, 0, 0, False),
     10023: ("CompactQueue", "between_nodes", 0, 0, 0, False),

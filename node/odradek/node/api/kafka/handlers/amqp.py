@@ -1,4 +1,4 @@
-"""Handles the requests that nodes send for AMQP's queues, exchanges and bindings, and for revoked tasks."""
+"""Handles the requests that nodes send for AMQP's queues, exchanges, bindings, direct replies and revoked tasks."""
 
 from __future__ import annotations
 
@@ -20,6 +20,8 @@ from odradek.proto.kafka.messages.between_nodes import (
     AwaitMetadataResponse,
     ChangeAmqpRequest,
     ChangeAmqpResponse,
+    ForwardRepliesRequest,
+    ForwardRepliesResponse,
     RevokeTasksRequest,
     RevokeTasksResponse,
 )
@@ -68,6 +70,12 @@ async def await_metadata(
     if node.image.applied_index < request.index:
         await node.current()
     return AwaitMetadataResponse()
+
+
+def forward_replies(
+    node: Node, context: RequestContext, request: ForwardRepliesRequest, version: int
+) -> ForwardRepliesResponse:
+    return node.amqp.replies.on_request(request)
 
 
 async def revoke_tasks(
