@@ -98,6 +98,13 @@ def test_a_message_wakes_one_watch_and_the_next_if_that_member_does_not_come(sta
     assert len(sleepers.woken) == 3
 
 
+def test_a_burst_wakes_a_watch_for_each_message_at_once(stage, queue):
+    sleepers = Sleepers(stage, stage.other, queue, 5)
+    stage.write(queue, keys=[b"a", b"b", b"c"])
+    stage.until(lambda: sleepers.woken)
+    assert watchers(stage, queue) == 2
+
+
 def test_a_lost_response_loses_no_wake_up(stage, queue):
     sleeper = Sleepers(stage, stage.other, queue)
     network = stage.node.machine.network

@@ -84,6 +84,7 @@ _NEAR_MS: Final = 100
 """The partition's own timer waits for a record that is due so soon. It would miss a jump of the wall clock."""
 _WATCHER_MS: Final = 10
 """How long a watcher that was woken has to fetch its record, before the next one is woken."""
+_WATCHERS_AT_ONCE_MAX: Final = 32
 _ATTEMPTS: Final = range(4)
 """How often one fetch acquires again, after it got only markers or aborted records."""
 _AFTER_VOID: Final = 500
@@ -478,10 +479,14 @@ class SharePartition:
         return min(most, self.queue.fair_share(self.partition.log.high_watermark, waiters))
 
     def has_records(self, member_id: str, now_ms: int, risk_max: int = FURTHER_RETRIAL) -> bool:
-        """Whether a member would find something to acquire. Raises ShareError."""
-        spans = self._choose(member_id, 1, risk_max, now_ms)
-        if spans and self.queue is not None:
-            self.queue.put_back(spans[0].first, spans[0].end)
+        """Whether a member would find something to acquire. Raises ShareError.
+
+        It makes a record ready for each watcher, so that a burst wakes them together."""
+        most = min(len(self.watchers), _WATCHERS_AT_ONCE_MAX) or 1
+        spans = self._choose(member_id, most, risk_max, now_ms)
+        for span in spans:
+            assert self.queue is not None
+            self.queue.put_back(span.first, span.end)
         return bool(spans)
 
     def _choose(self, member_id: str, most: int, risk_max: int, now_ms: int) -> list[Span]:

@@ -1,0 +1,118 @@
+"""A worker and an AMQP consumer that sleep at another node than their leader get the next message after any event."""
+
+import pytest
+from tests.sim.amqp.staged import StagedClient, listening
+from tests.sim.amqp.topology import topic_of
+from tests.sim.grpc_link import call, open_call
+from tests.sim.settings.stage import Stage
+
+from odradek.node.api.grpc.queues.queue_service import create_queue, receive
+from odradek.node.api.grpc.records.record_service import publish
+from odradek.node.controller import features
+from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
+from odradek.node.queues.consuming.remote_leader import RemoteLeader
+from odradek.v1 import queue_service_pb2 as pb
+from odradek.v1.record_service_pb2 import PublishRequest
+
+SOON_S = 0.1
+
+
+def run(stage, coroutine):
+    task = stage.client.loop.create_task(coroutine)
+    stage.until(task.done)
+    return task.result()
+
+
+class Worker:
+    """A Receive stream that accepts each message."""
+
+    def __init__(self, stage, node, queue):
+        self.values = []
+        self._stream = run(stage, open_call(node, receive))
+        self._task = stage.client.loop.create_task(self._serve(queue))
+
+    async def _serve(self, queue):
+        await self._stream.write(pb.ReceiveRequest(join={"queue": queue}, credit=10))
+        while (told := await self._stream.read()) is not None:
+            for delivery in pb.ReceiveResponse.FromString(told).deliveries if type(told) is bytes else ():
+                self.values += [record.value for record in delivery.records]
+                accept = {"ids": [delivery.first_id], "outcome": pb.OUTCOME_ACCEPT}
+                await self._stream.write(pb.ReceiveRequest(settlements=[accept]))
+
+    def close(self, stage):
+        run(stage, self._stream.write(None))
+        stage.until(self._task.done)
+
+
+class Sleepers:
+    """Both consumers at node 2, of queues that node 1 leads. Their other replica is on node 3."""
+
+    def __init__(self, stage):
+        self._stage = stage
+        self.node = stage.cluster.brokers[1]
+        run(stage, call(self.node, create_queue, pb.CreateQueueRequest(queue="native", partition_count=1)))
+        self._amqp = StagedClient(stage, self.node, pause_s=SOON_S)
+        self._amqp.declare("jobs")
+        for topic in "native", topic_of("jobs"):
+            stage.reassign(topic, 1, 3)
+            assert stage.partition(topic).leader_id == 1
+        self._amqp.consume("jobs", no_ack=True)
+        self.worker = Worker(stage, self.node, "native")
+
+    def check_wake_up(self, body):
+        """Let both fall asleep, and see that they get a message at once."""
+        self._stage.wait(3)
+        run(self._stage, call(self.node, publish, PublishRequest(topic="native", records=[{"value": body}])))
+        self._amqp.publish("", "jobs", body)
+        assert self.worker.values[-1:] == [body]
+        began_ms = self._stage.now_ms()
+        assert self._amqp.receive().body == body
+        assert self._stage.now_ms() - began_ms < 1000 * SOON_S
+
+
+@pytest.fixture
+def demands(monkeypatch):
+    """The acquisitions that are sent to other nodes."""
+    seen = []
+    acquire = RemoteLeader.acquire
+
+    def noting(leader, demand):
+        seen.append(demand)
+        return acquire(leader, demand)
+
+    monkeypatch.setattr(RemoteLeader, "acquire", noting)
+    return seen
+
+
+@pytest.mark.ci
+def test_consumers_wake_after_the_level_is_raised_and_after_each_fault(monkeypatch, demands):
+    monkeypatch.setattr(
+        features, "BOOTSTRAP_LEVELS", features.BOOTSTRAP_LEVELS | {DATA_VERSION: QUEUES_LEVEL - 1}
+    )
+    with listening(Stage({"min.insync.replicas": 1}, brokers=3)) as stage:
+        leader = stage.node
+        sleepers = Sleepers(stage)
+        sleepers.check_wake_up(b"before the level")
+
+        update = {"feature": DATA_VERSION, "max_version_level": QUEUES_LEVEL, "upgrade_type": 1}
+        assert not stage.ask("UPDATE_FEATURES", feature_updates=[update], timeout_ms=3000).error_code
+        sleepers.check_wake_up(b"at the level")
+        stage.wait(3)
+        demands.clear()
+        stage.wait(35)
+        assert demands == []
+
+        leader.machine.network.reset_some(sleepers.node.machine, leader.machine, 1)
+        sleepers.check_wake_up(b"after broken connections")
+
+        leader.freeze()
+        stage.until(lambda: sleepers.node.broker.node.image.brokers[1].fenced)
+        sleepers.check_wake_up(b"after a frozen leader")
+
+        successor = stage.cluster.brokers[2]
+        successor.cut_power()
+        stage.start(successor)
+        leader.thaw()
+        stage.until(lambda: sleepers.node.broker.node.image.partition(topic_of("jobs"), 0).leader >= 0)
+        sleepers.check_wake_up(b"after a restart of the leader")
+        sleepers.worker.close(stage)
