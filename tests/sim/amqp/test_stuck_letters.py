@@ -100,6 +100,10 @@ def test_a_stuck_letter_does_not_delay_the_letters_behind_it(stage):
         publish_numbers(stage, client, "dead", [number], exchange="amq.fanout")
         stage.wait(0.3)
         assert inbox.numbers[-1:] == [number]
+        (share,) = stage.node.broker.node.shares.groups["amqp.wait"].partitions.values()
+        assert not share.queue.is_changed, (
+            "the end of the letter is stored, which wakes those who lacked room"
+        )
 
 
 @pytest.mark.ci

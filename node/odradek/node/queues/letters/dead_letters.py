@@ -151,6 +151,8 @@ class DeadLetters:
                 await self._write(queue)
             except ShareError as error:
                 self._report(error)
+                if queue.is_changed:  # other letters have passed the stuck ones
+                    self._sending.stored()
                 await self._pause(pause_s, self._destination_of(queue).rest_s, has_new_letters)
                 pause_s = min(2 * pause_s, _PAUSE_S_MAX)
             else:

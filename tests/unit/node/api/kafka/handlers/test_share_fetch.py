@@ -513,6 +513,19 @@ async def test_a_session_loses_a_topic_with_the_permission(start):
     assert (error(answer), answer.acquired_records) == ("TOPIC_AUTHORIZATION_FAILED", [])
 
 
+async def test_a_change_of_the_acls_ends_a_parked_fetch(start):
+    kafka = await start(AUTHORIZER)
+    await kafka.create("t")
+    await make_queue(kafka)
+    member = ShareMember(kafka, **await grant(kafka.node, "alice", "READ GROUP q", "READ TOPIC t"))
+    assert await member.nothing()
+    parked = asyncio.create_task(member.fetch(wait_ms=600_000))
+    await kafka.until(lambda: kafka.node.shares.deadlines)
+    await revoke(kafka.node, "alice")
+    await kafka.until(parked.done)
+    assert parked.result() == []
+
+
 async def test_a_kafka_client_cannot_speak_for_a_stream(start):
     kafka = await start(AUTHORIZER)
     await kafka.create("t")
