@@ -12,7 +12,7 @@ def test_a_consumer_whose_node_counts_as_fenced_is_sent_away_and_not_refused(mon
     with listening(Stage()) as stage:
         client = StagedClient(stage)
         client.declare("work")
-        monkeypatch.setattr(admission, "is_gone", lambda image, member_id: True)
+        monkeypatch.setattr(admission, "has_ended_with_node", lambda image, member_id: True)
         with pytest.raises(Closed, match="CONNECTION_FORCED"):
             client.consume("work")
 

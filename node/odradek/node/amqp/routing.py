@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from odradek.node.amqp.arguments import DELAYED_TYPE, EXCHANGE_TYPES, exchange_options
-from odradek.node.metadata.amqp_clients import is_gone
 from odradek.node.metadata.amqp_tables import (
     FROM_EXCHANGE,
     AmqpBindingRecord,
@@ -16,6 +15,7 @@ from odradek.node.metadata.amqp_tables import (
     AmqpQueueRecord,
 )
 from odradek.node.metadata.image import MetadataImage
+from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.proto.amqp.names import resource_name
 from odradek.proto.amqp.tables import Table, read_table, value_of
 
@@ -192,7 +192,7 @@ class ExchangeRouter:
 
 def _add_queue(image: MetadataImage, routed: Routed, key: str, is_delayed: bool, is_optional: bool) -> None:
     queue = image.amqp_queues.get(key)
-    if queue is None or not image.topic(queue.topic) or is_gone(image, queue.owner):
+    if queue is None or not image.topic(queue.topic) or has_ended_with_node(image, queue.owner):
         return
     known = routed.queues.get(key)
     if known is None or (known.is_optional and not is_optional):

@@ -18,10 +18,10 @@ from odradek.node.amqp.revocations.led_queues import LedHeldTasks
 from odradek.node.amqp.revocations.memory import RevocationMemory
 from odradek.node.amqp.revocations.spreading import Revocations, may_write
 from odradek.node.amqp.routing import ExchangeRouter
-from odradek.node.metadata.amqp_clients import is_gone
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage, ResourceType
+from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.queues.leader.ports import DeadMessage, LetterRound
 from odradek.node.queues.service import QueueService
 from odradek.node.quotas.buckets import Quotas
@@ -79,7 +79,7 @@ class AmqpService:
         if before is EMPTY_IMAGE or (ResourceType.BROKER, "") in delta.changed_configs:
             self.spawn(note_declarers(self.ports, self.queues.catalog))
         if delta.changed_brokers:
-            for client in [one for one in self.clients if is_gone(image, one.id)]:
+            for client in [one for one in self.clients if has_ended_with_node(image, one.id)]:
                 client.force_close("this node was fenced")
         if image.amqp_binding_index is not before.amqp_binding_index:
             self.router.forget_unbound(image)

@@ -17,13 +17,13 @@ from odradek.node.amqp.errors import AmqpError, ReplyCode, named, not_found, pre
 from odradek.node.amqp.permissions import checks_each_queue, declarer_of
 from odradek.node.amqp.routing import find_exchange, routing_type
 from odradek.node.amqp.service import AmqpService
-from odradek.node.metadata.amqp_clients import is_gone
 from odradek.node.metadata.amqp_tables import (
     FROM_EXCHANGE,
     AmqpBindingRecord,
     AmqpExchangeRecord,
     AmqpQueueRecord,
 )
+from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.metadata.tables import AmqpRow
 from odradek.node.queues.errors import ErrorKind, QueueError
 from odradek.node.queues.options import QueueArguments, queue_options
@@ -84,7 +84,7 @@ class ClientTopology:
         self.require(method, operation, key := resource_name(self.vhost, name))
         image = self._ports.image()
         found = image.amqp_queues.get(key)
-        return None if found is None or is_gone(image, found.owner) else found
+        return None if found is None or has_ended_with_node(image, found.owner) else found
 
     def _check_owner(self, queue: AmqpQueueRecord) -> None:
         if queue.owner not in ("", self.owner):
@@ -161,7 +161,7 @@ class ClientTopology:
         """Return the queue, and whether it is new. It may be deleted at any moment, because it has expired."""
         key, name, what = asked.key, asked.name, named("queue", asked.name, self.vhost)
         current = self._ports.image().amqp_queues.get(key)
-        exists = current is not None and not is_gone(self._ports.image(), current.owner)
+        exists = current is not None and not has_ended_with_node(self._ports.image(), current.owner)
         self.require("queue.declare", self._to_declare(key, exists), key)
         asked.arguments = arguments.of_queue(table, what)
         if not exists:

@@ -30,7 +30,7 @@ class AmqpQueueRecord(Message, versions="0", flexible="0+"):
     is_durable: bool = boolean("0+")
     is_auto_delete: bool = boolean("0+")
     owner: str = string("0+")
-    """The connection to which an exclusive queue belongs (`metadata/amqp_clients`)."""
+    """The connection to which an exclusive queue belongs (`metadata/node_bound`)."""
     arguments: bytes = octets("0+")
     has_dead_letters: bool = boolean("0+")
     principal: str = string("0+")

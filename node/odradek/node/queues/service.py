@@ -11,10 +11,10 @@ from typing import Any, Final
 from odradek.node.cluster.data_format import DataFormatUpgrade
 from odradek.node.controller.controller import Controller
 from odradek.node.gateway.call import CallPorts
-from odradek.node.metadata.amqp_clients import client_id_of, is_gone
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import MetadataImage
+from odradek.node.metadata.node_bound import client_id_of, has_ended_with_node
 from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.consuming.leaders import Leaders
 from odradek.node.queues.consuming.membership import ShareMember
@@ -134,7 +134,9 @@ class QueueService:
         may_be_fenced = self._controller.node_id in delta.changed_brokers
         touched = list(self.subscriptions) if may_be_fenced else self.subscriptions.touched_by(delta)
         for one in touched:
-            if not self.catalog.exists(one.queue, one.topic_id) or is_gone(image, one.member.member_id):
+            if not self.catalog.exists(one.queue, one.topic_id) or has_ended_with_node(
+                image, one.member.member_id
+            ):
                 self._end(one)
             elif delta.changed_topics or delta.deleted_topics:
                 one.follow_leaders()

@@ -18,7 +18,7 @@ from odradek.node.groups.history import RebalanceCause
 from odradek.node.groups.modern.group import JOINING, MemberAssignment, ModernMember
 from odradek.node.groups.share.group import ShareGroup
 from odradek.node.groups.share.rosters import KnownRosters
-from odradek.node.metadata.amqp_clients import is_amqp, is_gone, rivals_of
+from odradek.node.metadata.node_bound import has_ended_with_node, is_node_bound, rivals_of
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import ShareRosterRequest, ShareRosterResponse
 
@@ -57,8 +57,10 @@ class ShareProtocol(SubscribingProtocol[ShareGroup]):
         out: Result[object],
     ) -> None:
         is_new = command.epoch == JOINING and command.member_id not in group.members
-        rivals = rivals_of(command.member_id, group.members) if is_new and is_amqp(command.member_id) else []
-        if not all(is_gone(now.image, one) for one in rivals):
+        rivals = (
+            rivals_of(command.member_id, group.members) if is_new and is_node_bound(command.member_id) else []
+        )
+        if not all(has_ended_with_node(now.image, one) for one in rivals):
             raise GroupError(ErrorCode.UNRELEASED_INSTANCE_ID, f"Queue {group.group_id} is in exclusive use.")
         super()._heartbeat(group, command, prepared, token, now, out)
         if rivals:  # they would count again if their node were unfenced

@@ -13,8 +13,8 @@ from typing import Any, Final
 from odradek.node.cluster.data_format import DataFormatUpgrade
 from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.gateway.call import CallError, CallPorts, ClientCall
-from odradek.node.metadata.amqp_clients import is_gone
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.queues.catalog.asking import PAUSE_S, ask, check_answer, queue_error
 from odradek.node.queues.catalog.changes import MetadataChanges
 from odradek.node.queues.catalog.declared_configs import TOPIC_CONFIGS, group_configs
@@ -124,7 +124,11 @@ class QueueCatalog:
         (group,) = (await ask(self._router, request, lambda response: response.groups[0])).groups
         if group.error_code != ErrorCode.GROUP_ID_NOT_FOUND:
             check_answer(group, f"the group '{queue.group}'")
-        return [one.member_id for one in group.members if not is_gone(self._ports.image(), one.member_id)]
+        return [
+            one.member_id
+            for one in group.members
+            if not has_ended_with_node(self._ports.image(), one.member_id)
+        ]
 
     # -- the leaders
 

@@ -33,7 +33,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from odradek.common.slices import Steps
 from odradek.node.controller.features import DATA_VERSION, HORIZON_LEVEL
-from odradek.node.metadata.amqp_clients import is_gone
+from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.waiters import APPENDED
 from odradek.node.queues.leader import loading
@@ -243,7 +243,7 @@ class SharePartition:
         # A leader of release 0.4.0 may deliver beyond a stored horizon without any write that would remove it.
         if self.settings.flags_redeliveries and ports.image().features.get(DATA_VERSION, 0) >= HORIZON_LEVEL:
             self.ownership.horizon = DeliveryHorizon(queue)
-        queue.release_gone(partial(is_gone, ports.image()), ports.wall_ms())
+        queue.release_gone(partial(has_ended_with_node, ports.image()), ports.wall_ms())
         self.streams.restart_locks(queue, self._lock_timer.monotonic_ms())
         self._watch_locks(queue)
         self.dead_letters.write_soon(queue)
@@ -296,21 +296,10 @@ class SharePartition:
     def follow_log_start(self, view: LogMoment) -> bool:
         """Give up some of the records that the log no longer has. True if more may be left. Raises ShareError."""
         assert self.queue is not None
-        progress = self.queue.progress
-        skipped = max(view.start_offset - progress.first_offset, 0)
-        if skipped and view.queue_index is not None:
-            try:
-                lost = self.sweeper.follow_log_start(self.queue, view)
-            except DiskError as error:
-                raise self._on_disk_error(error) from None
-            if lost:
-                self.report_loss(lost)
-            return progress.first_offset < view.start_offset or self.follow_log_start(view)
-        progress.lost_untaken += skipped
-        lost = self.queue.follow_log_start(view)
-        if lost or skipped:
-            self.report_loss(lost + skipped)
-        return lost > 0
+        try:
+            return self.sweeper.follow_log_start(self.queue, view, self.report_loss)
+        except DiskError as error:
+            raise self._on_disk_error(error) from None
 
     def report_loss(self, count: int, what: str = "records that were not finished") -> None:
         log.warning("%s: retention or DeleteRecords removed %d %s", self, count, what)
@@ -680,7 +669,7 @@ class SharePartition:
         parsed = parse_acknowledgements(batches, allows_renew, self.partition.log)
         queue = self.queue
         if queue is None:
-            raise self._not_loaded(member_id)
+            raise self.streams.refusal_before_load(member_id)
         only_accepts = len(parsed) == 1 and parsed[0].kind == ACCEPT  # which needs no clock
         has_claims = False
         if member_id in self.streams.members:
@@ -696,11 +685,6 @@ class SharePartition:
             self._after_release(queue)
         self.ownership.must_write = True
         return True
-
-    def _not_loaded(self, member_id: str) -> ShareError:
-        if member_id in self.streams.members:
-            return ShareError(ErrorCode.OFFSET_NOT_AVAILABLE, "The new leader is loading the locks.")
-        return ShareError(ErrorCode.INVALID_RECORD_STATE, "The locks have ended with a change of leader.")
 
     def _acknowledge_for_stream(
         self, queue: ShareQueue, member_id: str, parsed: list[Acknowledgement], is_strict: bool
@@ -774,7 +758,7 @@ class SharePartition:
         queue = self.queue
         if queue is None or not queue.open.acquired:
             return
-        if queue.release_gone(partial(is_gone, self.ports.image()), self.ports.wall_ms()):
+        if queue.release_gone(partial(has_ended_with_node, self.ports.image()), self.ports.wall_ms()):
             self._after_release(queue)
             self._write_soon()
 

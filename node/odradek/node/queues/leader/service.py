@@ -7,9 +7,9 @@ from itertools import chain
 
 from odradek.common.slices import Steps, begin
 from odradek.node.coordinator.runtime import Shard
-from odradek.node.metadata.amqp_clients import is_gone
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import ResourceType
+from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.handover import Handovers
 from odradek.node.queues.leader.partition import SharePartition
@@ -141,7 +141,7 @@ class ShareService:
         """End the locks and the sessions of the members that have ended with their node."""
         image = self.ports.image()
         node_bound = chain.from_iterable(self.sessions.node_bound.values())
-        gone = [one for one in node_bound if is_gone(image, one.member_id)]
+        gone = [one for one in node_bound if has_ended_with_node(image, one.member_id)]
         for session in gone:
             self.sessions.remove(session)  # first, or its parked fetch would get the released records
         for partition in [one for group in self.groups.values() for one in group.partitions.values()]:

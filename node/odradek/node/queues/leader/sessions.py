@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from odradek.node.metadata.amqp_clients import is_amqp
 from odradek.node.metadata.image import MetadataImage
+from odradek.node.metadata.node_bound import is_node_bound
 from odradek.node.net.liveness import ClientLiveness
 from odradek.node.queues.leader.ownership import PartitionKey as PartitionKey
 from odradek.node.queues.leader.partition import SharePartition
@@ -150,7 +150,7 @@ class ShareSessions:
         if 0 < stream_number < self._last_streams.get((group_id, member_id), 0):
             raise ShareError(ErrorCode.FENCED_INSTANCE_ID, "The worker has opened a later stream.")
         is_declared = self._image().amqp_queue_of(group_id) is not None
-        if not (stream_number and is_declared and is_amqp(member_id)):
+        if not (stream_number and is_declared and is_node_bound(member_id)):
             return self._open_counted(group_id, member_id, None, now_ms)
         session = ShareSession(group_id, member_id, None, self._on_closed)
         self._sessions[group_id, member_id] = session

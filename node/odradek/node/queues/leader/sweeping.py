@@ -77,7 +77,26 @@ class Sweeper:
         self._expiring: asyncio.Task[None] | None = None
         self._corrections = 0
 
-    def follow_log_start(self, queue: ShareQueue, view: LogMoment) -> int:
+    def follow_log_start(
+        self, queue: ShareQueue, view: LogMoment, report_loss: Callable[[int], None]
+    ) -> bool:
+        """Give up some of the records that the log no longer has. True if more may be left. Raises DiskError."""
+        progress = queue.progress
+        if view.queue_index is not None and progress.first_offset < view.start_offset:
+            if lost := self._follow_by_index(queue, view):
+                report_loss(lost)
+            if progress.first_offset < view.start_offset:
+                return True
+        untaken = max(
+            view.start_offset - progress.first_offset, 0
+        )  # without an index, each counts as a message
+        progress.lost_untaken += untaken
+        lost = queue.follow_log_start(view)
+        if lost or untaken:
+            report_loss(lost + untaken)
+        return lost > 0
+
+    def _follow_by_index(self, queue: ShareQueue, view: LogMoment) -> int:
         """Work a little on moving the first offset to the log start. Returns the messages that this has lost."""
         following = self._following
         self._following = None

@@ -16,9 +16,9 @@ from typing import cast
 
 from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.gateway.consume.subscription import ConsumeError
-from odradek.node.metadata.amqp_clients import EXCLUSIVE, is_gone, rivals_of
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.image import ResourceType
+from odradek.node.metadata.node_bound import EXCLUSIVE, has_ended_with_node, rivals_of
 from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.consuming.subscription import QueueSubscription
 from odradek.node.queues.errors import ErrorKind, QueueError, named, not_found, refused, unavailable
@@ -100,7 +100,7 @@ class QueueMembership:
             count = len(await self._service.catalog.consumers(self.queue))
             limit = "group.share.max.size, or else group.share.max.share.sessions"
             raise refused(f"{what} has {count} consumers, which is the limit of {limit}")
-        if is_gone(self._service.ports.image(), self._member.member_id):
+        if has_ended_with_node(self._service.ports.image(), self._member.member_id):
             raise unavailable(f"{what} has lost the new consumer in a change of the cluster")
 
     def _error_of(self, failure: ConsumeError) -> QueueError:

@@ -18,7 +18,7 @@ from operator import attrgetter
 from random import Random
 from typing import Final, NamedTuple
 
-from odradek.node.metadata.amqp_clients import is_amqp
+from odradek.node.metadata.node_bound import is_node_bound
 from odradek.node.queues.state.acknowledgements import (
     ABANDON,
     ABANDON_SEVERAL,
@@ -588,14 +588,14 @@ class ShareQueue:
                 self._abandon(span, now_ms, is_alone=is_alone)
             elif span.lease != UNCLAIMED:  # a later stream may be on its way to those
                 # A node that is fenced closes its sessions without a word on its locks.
-                if is_amqp(member_id):
+                if is_node_bound(member_id):
                     self.doubt(span.lane, span.end)
                 self._undo(span)
         return bool(held)
 
-    def release_gone(self, is_gone: Callable[[str], bool], now_ms: int) -> bool:
+    def release_gone(self, has_ended: Callable[[str], bool], now_ms: int) -> bool:
         """Release the records of members that have ended without a word. True if they had any."""
-        gone = set(filter(is_gone, {span.member_id for span in self.open.acquired}))
+        gone = set(filter(has_ended, {span.member_id for span in self.open.acquired}))
         for span in sorted((one for one in self.open.acquired if one.member_id in gone), key=_FIRST):
             self._release(span, 0, now_ms)
         return bool(gone)

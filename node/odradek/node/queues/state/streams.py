@@ -73,6 +73,12 @@ class StreamLocks:
         self.absent = tuple(one for one in self.absent if one != member_id)
         claims.end_unclaimed_soon(queue, member_id, now_ms)
 
+    def refusal_before_load(self, member_id: str) -> ShareError:
+        """Return the error for acknowledgements that come before the queue is loaded. A stream repeats them."""
+        if member_id in self.members:
+            return ShareError(ErrorCode.OFFSET_NOT_AVAILABLE, "The new leader is loading the locks.")
+        return ShareError(ErrorCode.INVALID_RECORD_STATE, "The locks have ended with a change of leader.")
+
     def claim(
         self, queue: ShareQueue, member_id: str, claimed: Sequence[Acknowledgement], log: LogMoment
     ) -> set[Acknowledgement]:

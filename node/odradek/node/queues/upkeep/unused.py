@@ -10,8 +10,8 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from odradek.node.metadata.amqp_clients import is_gone
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.options import queue_options
@@ -67,7 +67,7 @@ class UseWatch:
         return NEVER
 
     async def _is_unused(self, queue: AmqpQueueRecord, has_left: bool) -> bool:
-        if is_gone(self._ports.image(), queue.owner):
+        if has_ended_with_node(self._ports.image(), queue.owner):
             return True
         now_ms = _now_ms()
         may_be_abandoned = queue.was_consumed and (has_left or now_ms >= self._consumers_ms)

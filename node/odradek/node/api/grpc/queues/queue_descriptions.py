@@ -10,8 +10,8 @@ from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.queues.amqp_descriptions import describe_amqp
 from odradek.node.api.grpc.refusal import StatusError, check, error_message, refused
 from odradek.node.controller.features import SHARE_VERSION
-from odradek.node.metadata.amqp_clients import is_gone
 from odradek.node.metadata.image import ResourceType
+from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.queues.catalog.lookup import offsets_by_topic, patterns_of, queue_exists, settings_of
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.amqp.names import DEFAULT_VHOST, PREFIXES, resource_name
@@ -75,7 +75,7 @@ async def describe(call: GrpcCall, name: str, queue: pb.Queue) -> None:
     for topic in sorted({*bindings, *(one.topic_name for one in topics)}):
         queue.topics.add(topic=topic, bindings=bindings.get(topic))
     await run(_add_partitions(queue, topics, call.node.wall_ms()))
-    members = [one for one in group.members if not is_gone(call.node.image, one.member_id)]
+    members = [one for one in group.members if not has_ended_with_node(call.node.image, one.member_id)]
     await run(_add_workers(queue, members))
     await run(describe_amqp(call, queue))
 

@@ -90,6 +90,7 @@ async def test_the_fetch_of_a_closed_connection_acquires_nothing(indexed):
 async def test_a_partition_that_was_empty_is_looked_at_after_a_change(any_topic, monkeypatch):
     monkeypatch.setattr(partition, "_EMPTY_MS", 600_000)
     monkeypatch.setattr(partition, "_KEPT_MS", 600_000)
+    monkeypatch.setattr(partition, "_WRITE_WITHIN_MS", 600_000)
     await make_queue(any_topic)
     member = ShareMember(Wire(any_topic))
     assert await member.nothing()

@@ -1,7 +1,7 @@
-"""Names AMQP connections and consumers after their node's registration.
+"""Names the connections and group members that live with their node, after that node's registration.
 
-So every node can tell from the metadata that one has ended with its node, and need not wait for a timeout. A node
-closes its AMQP connections when it finds itself fenced.
+Every node can tell from the metadata that such a *node-bound* client has ended, and need not wait for a timeout. A node
+closes these connections when it finds itself fenced. The ids begin with `amqp:`, which stored locks and owners have.
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ def client_id_of(node_id: int, broker_epoch: int, number: int) -> str:
     return f"amqp:{node_id}:{broker_epoch}:{number}"
 
 
-def is_amqp(client_id: str) -> bool:
+def is_node_bound(client_id: str) -> bool:
     return _ID.match(client_id) is not None
 
 
 def rivals_of(consumer_id: str, member_ids: Iterable[str]) -> list[str]:
-    """Return the members of a queue's group beside which an AMQP consumer must not run."""
+    """Return the members of a queue's group beside which a node-bound consumer must not run."""
     if consumer_id.endswith(EXCLUSIVE):
         return [one for one in member_ids if one != consumer_id]
     return [one for one in member_ids if one.endswith(EXCLUSIVE)]
 
 
-def is_gone(image: MetadataImage, client_id: str) -> bool:
+def has_ended_with_node(image: MetadataImage, client_id: str) -> bool:
     """Whether an owner's or a member's id is of a node that is fenced, or has registered again."""
     if (found := _ID.match(client_id)) is None:
         return False
