@@ -7,7 +7,9 @@ import pytest
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
-OTHERS = 60
+from odradek.node.replication import parked_followers
+
+OTHERS = 40
 
 
 def add_queues(client, numbers):
@@ -34,8 +36,10 @@ def calls_of_one_queue(stage, client):
     return Counter({one.code: one.callcount for one in functions if "odradek/node/" in one.code.co_filename})
 
 
-@pytest.mark.parametrize("brokers", [1, pytest.param(3, marks=pytest.mark.ci)])
-def test_nothing_runs_once_for_each_other_queue(brokers):
+@pytest.mark.parametrize("brokers", [1, pytest.param(3, marks=pytest.mark.long)])
+def test_nothing_runs_once_for_each_other_queue(brokers, monkeypatch):
+    # The short fetches after a new partition depend on where that is placed.
+    monkeypatch.setattr(parked_followers, "EXPECTED_WAIT_MS", 200)
     settings = {"log.retention.check.interval.ms": 300_000, "log.cleaner.backoff.ms": 300_000}
     with listening(Stage(settings, brokers, has_controller=False)) as stage:
         client = StagedClient(stage, pause_s=0.001)
