@@ -21,6 +21,8 @@ from odradek.client.backup.restore import Restore
 from odradek.client.cli import exits
 from odradek.node.cli import main
 from odradek.node.queues.state.claims import STORE_AFTER_MS
+from odradek.node.queues.upkeep import compaction
+from odradek.node.queues.upkeep.trimming import LARGE_LOG_BYTES
 from odradek.testing import BrokerThread
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1.backup_service_pb2_grpc import BackupServiceStub
@@ -317,13 +319,49 @@ def test_messages_that_keep_moving_between_queues_are_all_restored(
 
 
 @ci
+@pytest.mark.parametrize("passes", [1, 2])
+def test_a_queue_that_is_compacted_during_a_backup_is_restored_with_its_gaps(
+    source, target, backup, monkeypatch, passes
+):
+    copy = create._Copier.copy
+    waiting = [bytes(600_000)] * 6
+
+    async def after_a_compaction(*arguments, **options):
+        while waiting:
+            assert get(client, "jobs").body == waiting.pop()
+        wait_until(lambda: len(source.records("amqp.jobs")) == 2, 30, "the compaction")
+        return await copy(*arguments, **options)
+
+    monkeypatch.setattr(create._Copier, "copy", after_a_compaction)
+    monkeypatch.setattr(create, "PASSES_MAX", passes)
+    monkeypatch.setattr(create, "FINISHED_STAY_S", 0)
+    monkeypatch.setattr(compaction, "FINISHED_STAY_S", 0)
+    for module in "declared", "declared_log":
+        monkeypatch.setattr(f"odradek.node.queues.upkeep.{module}.ROUND_MS", 200)
+    with channel_of(source) as client:
+        declare(client, "jobs", {"x-max-priority": 2})
+        for body in b"first", b"second":
+            publish(client, "", "jobs", body, priority=1)
+            for _ in range(3):
+                publish(client, "", "jobs", bytes(600_000), priority=2)
+        assert ("amqp.jobs lacks messages" in backup(source, "create")) == (passes == 1)
+    backup(target, "restore")
+    with channel_of(target) as client, target.admin() as admin:
+        counts = admin.describe_queue("amqp.jobs").counts
+        assert (counts.ready, counts.lost) == (2, 0)
+        publish(client, "", "jobs", b"new", priority=1)
+        assert take(client, "jobs") == [b"first", b"second", b"new"]
+
+
+@ci
 def test_a_queue_that_is_always_trimmed_first_keeps_its_unfinished_messages(
     source, target, backup, monkeypatch
 ):
     copy = create._Copier.copy
+    finished_meanwhile = bytes(LARGE_LOG_BYTES)
 
     async def after_a_trim(*arguments, **options):
-        assert get(client, "jobs").body == b"finished meanwhile"
+        assert get(client, "jobs").body == finished_meanwhile
         wait_until(lambda: len(source.records("amqp.jobs")) == 1, 30, "the trim")
         return await copy(*arguments, **options)
 
@@ -332,7 +370,7 @@ def test_a_queue_that_is_always_trimmed_first_keeps_its_unfinished_messages(
     monkeypatch.setattr(create, "FINISHED_STAY_S", 0)
     with channel_of(source) as client:
         declare(client, "jobs")
-        for body in b"finished meanwhile", b"waiting":
+        for body in finished_meanwhile, b"waiting":
             publish(client, "", "jobs", body)
         assert "amqp.jobs lacks messages that were finished" in backup(source, "create")
     backup(target, "restore")

@@ -45,6 +45,7 @@ def store(release, folder):
         fill_format_11(broker)
         fill_format_14(broker)
         fill_format_17(broker)
+        fill_format_18(broker)
         broker.run(_call(broker, SetMigrationNotesRequest(notes=NOTES)))
         assert main(["backup", "create", str(folder / "backup"), "-s", broker.grpc_servers]) == 0
         groups = broker.broker._server._node.quorum.groups
@@ -205,6 +206,28 @@ def check_format_17(broker):
         amqp.bind(client, "amq.fanout", "letters")
         letters = [wait_until(lambda: amqp.get(client, "letters"), 30, "a dead letter") for _ in range(3)]
         assert [letter.body for letter in letters] == [b"c", b"a", b"b"]
+
+
+def fill_format_18(broker):
+    """Store a queue whose finished messages are removed between two unfinished ones."""
+    topic = "amqp-mail.gaps"
+    with amqp.channel_of(broker, virtual_host="mail") as client:
+        amqp.declare(client, "gaps", {"x-max-priority": 2})
+        for body in b"first", b"second":
+            amqp.publish(client, "", "gaps", body, priority=1)
+            for _ in range(2):
+                amqp.publish(client, "", "gaps", bytes(600_000), priority=2)
+        for _ in range(4):
+            assert amqp.get(client, "gaps").body == bytes(600_000)
+        wait_until(lambda: len(broker.records(topic)) == 2, 60, "the compaction")
+
+
+def check_format_18(broker):
+    with amqp.channel_of(broker, virtual_host="mail") as client, broker.admin() as admin:
+        assert [record.offset for record in broker.records("amqp-mail.gaps")] == [0, 3]
+        counts = admin.describe_queue("amqp-mail.gaps").counts
+        assert (counts.ready, counts.lost) == (2, 0)
+        assert amqp.take(client, "gaps") == [b"first", b"second"]
 
 
 async def _call(broker, request):

@@ -23,6 +23,7 @@ from tests.sim import planted_journal as journal
 from tests.sim import planted_service as service
 from tests.sim import planted_share as share
 from tests.sim import planted_transactions as transactions
+from tests.sim.amqp import planted_compaction as finished
 from tests.sim.amqp import planted_confirms as confirms
 from tests.sim.cluster import Patches
 from tests.sim.month import planted as month
@@ -62,6 +63,9 @@ _JOURNAL = "tests/unit/storage/log/test_journal.py"
 _PENDING_ACCEPTS = "tests/unit/node/queues/consuming/test_pending_accepts.py"
 _CONFIRMS = "tests/sim/amqp/test_confirms.py"
 _WATCHES = "tests/sim/queues/test_watches.py"
+_FINISHED = "tests/sim/amqp/test_compaction.py"
+_FINISHED_IN_TOPICS = "tests/sim/test_queue_compaction.py"
+_FINISHED_IN_LOGS = "tests/unit/storage/compaction/test_finished.py"
 _CONSUMERS, _STREAMS = ("consumer_groups",), ("streams_groups",)
 _SHARE, _WORKERS = ("share_groups",), ("queue_workers",)
 _AMQP = ("amqp_clients",)
@@ -237,6 +241,42 @@ MUTANTS = [
     Mutant(amqp.amqp_group_outlives_its_queue, 20, 1, _AMQP),
     Mutant(amqp.amqp_ended_subscriptions_stay_in_memory, 20, 1, _AMQP),
     Mutant(amqp.amqp_redelivery_not_flagged, 20, 1, _AMQP),
+    Mutant(finished.finished_compaction_drops_open_records, 20, 1, _AMQP),
+    Mutant(finished.finished_compaction_drops_delayed_records, 20, 1, _AMQP),
+    Mutant(finished.finished_compaction_leaves_out_the_followers, 20, 3, _AMQP),
+    Mutant(finished.finished_compaction_never_runs, 1, days=10),
+    Mutant(
+        finished.finished_compaction_removes_before_the_state_is_stored,
+        scenario=f"{_FINISHED}::test_nothing_goes_that_is_not_stored_as_finished",
+    ),
+    Mutant(
+        finished.finished_compaction_forgets_a_replica_that_was_away,
+        scenario=f"{_FINISHED}::test_a_replica_that_was_away_a_new_one_and_a_new_leader_all_free_their_disks",
+    ),
+    Mutant(
+        finished.finished_compaction_takes_the_list_of_another_log,
+        scenario=f"{_FINISHED}::test_a_replica_takes_a_list_only_for_its_topic_its_leader_and_its_records",
+    ),
+    Mutant(
+        finished.finished_compaction_does_not_wait_for_a_backup,
+        scenario=f"{_FINISHED}::test_a_finished_message_stays_five_seconds_for_a_backup",
+    ),
+    Mutant(
+        finished.finished_compaction_drops_the_originals_of_dead_letters,
+        scenario=f"{_FINISHED_IN_TOPICS}::test_the_original_of_a_dead_letter_stays_for_a_redrive",
+    ),
+    Mutant(
+        finished.finished_compaction_ignores_a_reset,
+        scenario=f"{_FINISHED_IN_TOPICS}::test_a_reset_or_a_new_queue_makes_the_list_of_a_round_void",
+    ),
+    Mutant(
+        finished.finished_compaction_drops_the_marker_of_a_kept_transaction,
+        scenario=f"{_FINISHED_IN_LOGS}::test_an_aborted_record_goes_before_its_marker_and_a_committed_one_keeps_its_marker",
+    ),
+    Mutant(
+        finished.finished_compaction_leaves_an_index_that_revives_a_gap,
+        scenario=f"{_FINISHED_IN_LOGS}::test_the_log_and_its_index_keep_the_unfinished_records_as_they_were",
+    ),
     Mutant(month.month_size_limit_checked_once, 1, days=10),
     Mutant(month.month_emptied_topic_outlives_its_retention, 1, days=10),
     Mutant(month.month_segments_of_the_default_size, 1, days=10),

@@ -24,6 +24,7 @@ from tests.sim.amqp.applications import (
 from tests.sim.amqp.calm import Calm
 from tests.sim.amqp.client import PORT, Closed
 from tests.sim.amqp.confirms import ConfirmWatch
+from tests.sim.amqp.held import HoldingApplication, declare_held
 from tests.sim.amqp.messages import Messages
 from tests.sim.amqp.topology import AUDIT, DEAD, QUEUES, TO_EVENTS, TO_WORK, WORK, Topology, topic_of
 from tests.sim.client import Client
@@ -78,6 +79,7 @@ class AmqpLoad:
             client = await connect_anywhere(process)
             try:
                 await self._topology.declare(client)
+                await declare_held(client)
                 return await client.close()
             except Closed:  # too few nodes have started
                 await process.pause()
@@ -93,13 +95,15 @@ class AmqpLoad:
             PublishingApplication(world, f"publisher{number}", messages) for number in range(2)
         ]
         self._subscriber = TemporarySubscriber(world, "subscriber")
-        for application in (*self._consumers, *self._publishers, self._subscriber):
+        self._holder = HoldingApplication(world, "holder")
+        for application in (*self._consumers, *self._publishers, self._subscriber, self._holder):
             self._tasks[application] = []
             world._spawn(application.process.loop, application.run, self._tasks[application])
         if world.operator.is_idle and not world.nemesis.is_calm and self._random.random() < 0.4:
             world.add_client("mover of AMQP queues", self._move)
         self._calm = Calm(world, [(topic_of(queue), 0) for queue in QUEUES])
         self._look()
+        self._holder.watch_replicas()
 
     async def _move(self, process: Client) -> None:
         world = self._world
@@ -153,6 +157,7 @@ class AmqpLoad:
     def finish(self) -> None:
         world = self._world
         self._end_other_clients()
+        self._holder.is_draining = True
         align_clocks(world)
         world.until(
             lambda: self._now_s() > self._calm.since_s + _CALM_S, _PATIENCE_S, "L2 the cluster calms down"
@@ -163,6 +168,9 @@ class AmqpLoad:
         self._wait_for_none(self._messages.unfinished, "A3 no confirmed message is lost")
         self._stop(self._consumers, "L2 AMQP consumers end")
         self._messages.check_order()
+        self._wait_for_none(self._holder.undelivered, "A3 no confirmed message is lost")
+        self._wait_for_none(self._holder.large_replicas, "A9 finished messages free their disk", 2)
+        self._stop([self._holder], "L2 AMQP consumers end")
         self._wait_for_none(partial(leftovers.in_metadata, world.cluster), "A6 temporary queues are deleted")
         self._wait_for_none(partial(leftovers.on_disks, world.cluster), "A6 temporary queues leave no files")
         self._wait_for_none(

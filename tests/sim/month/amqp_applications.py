@@ -17,6 +17,8 @@ _ARCHIVED = WEEK + DAY
 """Longer than records, producers and empty groups last by default."""
 _GROUP_LATE = 3 * ROUND
 """A queue's group goes after the queue, and a member whose node has stopped first has to time out."""
+_REMINDER = 40 * DAY
+_TASK_BYTES = 8_000
 _PATIENCE_S = 10
 _REPLY_TO = "amq.rabbitmq.reply-to"
 _REQUESTS = "requests"
@@ -26,7 +28,7 @@ async def shop(user):
     """Starts the applications that stay, a visitor on each working day, and two short ones each week."""
     month = user.month
     await declare(user, await open_connection(user), _REQUESTS)
-    for application in rpc_server, gateway, archive:
+    for application in rpc_server, gateway, archive, reminders:
         month.launch(application)
     month.launch(task_queue, NEVER)
     visits = [(ending, reply_to) for ending in (_close, _crash, _lose_power) for reply_to in ("", _REPLY_TO)]
@@ -223,6 +225,31 @@ async def archive(user):
             yield
         month.verdict.count("AMQP queues that were left alone")
         client = await open_connection(user)
+
+
+async def reminders(user):
+    """Schedules a task for after the month every third day, in a queue whose other tasks are finished at once."""
+    month = user.month
+    client = await open_connection(user)
+    queue = await declare(user, client, month.new_name("reminders"))
+    later = month.new_name("reminding")
+    await client.declare_exchange(later, "x-delayed-message", arguments={"x-delayed-type": "fanout"})
+    await client.bind(queue, later)
+    next_reminder = month.now
+    for is_busy in user.rounds(NEVER):
+        if is_busy:
+            if client.closed:
+                client = await open_connection(user)
+            if month.now >= next_reminder:
+                await publish(user, client, later, "", month.messages.new(), headers={"x-delay": _REMINDER})
+                next_reminder += 3 * DAY
+            body = month.messages.new(_TASK_BYTES)
+            await publish(user, client, "", queue, body)
+            consumer_tag = await client.consume(queue)
+            client.ack(await receive_exactly(user, client, queue, body))
+            await client.cancel(consumer_tag)
+            month.messages.finish(body)
+        yield
 
 
 # Temporary queues

@@ -2,12 +2,17 @@
 
 from collections import defaultdict
 
+from tests.sim.month.files import DISK_BYTES
 from tests.sim.month.rounds import LATE, NEVER
 
 from odradek.proto.kafka.record_batch import iter_headers, iter_records
+from odradek.storage.segment.sizing import bounds_of_volume
 
 _FREED_WITHIN = 2 * LATE
 """The leader counts, deletes a round later, and tells its followers. Each of them then renames and removes files."""
+_SEGMENT_BYTES = bounds_of_volume(DISK_BYTES).least_bytes
+_HEADER_BYTES = 250
+"""What a stored message takes besides its body."""
 
 
 class Messages:
@@ -33,12 +38,25 @@ class Messages:
             stored = set()
             for folder, segments in _bodies_by_segment(node.disk).items():
                 stored.update(*segments)
+                self._check_size(node, folder, segments)
                 if segments[0]:
                     last_finished_at = max(self._finished_at[body] for body in segments[0])
                     is_needed = self._month.now < last_finished_at + _FREED_WITHIN
                     verdict.check(is_needed, "M2 finished messages free their disk", node, folder)
             lost = sorted(body[:20] for body in unfinished - stored)
             verdict.check(not lost, "M3 a confirmed message stays on every replica", node, lost)
+
+    def _check_size(self, node, folder, segments):
+        sizes = {body: len(body) + _HEADER_BYTES for segment in segments for body in segment}
+        freed_at = self._month.now - _FREED_WITHIN
+        needed = sum(size for body, size in sizes.items() if self._finished_at[body] > freed_at)
+        is_small = sum(sizes.values()) <= 2 * needed + 2 * _SEGMENT_BYTES
+        name = "M2 a queue keeps twice its unfinished messages and two segments"
+        self._month.verdict.check(is_small, name, node, folder, needed, sum(sizes.values()))
+        is_merged = len(segments) <= 4 + 4 * sum(sizes.values()) // _SEGMENT_BYTES
+        self._month.verdict.check(
+            is_merged, "M6 the small segments of a queue merge", node, folder, len(segments)
+        )
 
 
 def _bodies_by_segment(disk):
