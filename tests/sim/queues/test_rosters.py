@@ -9,6 +9,7 @@ from tests.sim.settings.stage import Stage
 from odradek.node.controller import features
 from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.groups.shard import GroupShard
+from odradek.node.groups.share.protocol import ShareProtocol
 from odradek.node.queues.members import roster
 
 SESSION_S = 3
@@ -27,7 +28,7 @@ def requests(monkeypatch):
     """Counts the heartbeats and rosters that coordinators get, and the groups that the rosters name."""
     counts = Counter()
     heartbeat = GroupShard.share_heartbeat
-    take_roster = GroupShard.share_roster
+    take_roster = ShareProtocol.roster
 
     def on_heartbeat(shard, command, *more):
         counts["heartbeats"] += 1
@@ -40,7 +41,7 @@ def requests(monkeypatch):
         return result
 
     monkeypatch.setattr(GroupShard, "share_heartbeat", on_heartbeat)
-    monkeypatch.setattr(GroupShard, "share_roster", on_roster)
+    monkeypatch.setattr(ShareProtocol, "roster", on_roster)
     return counts
 
 
@@ -99,8 +100,7 @@ def test_the_next_coordinator_keeps_the_living_and_drops_the_dead_without_a_hear
     monkeypatch.setattr(roster, "ITEMS_PER_REQUEST", 2)
     with listening(Stage(SETTINGS | {"default.replication.factor": 3}, 3, has_controller=False)) as stage:
         first = coordinator_of(stage)
-        living, dying = [node for node in stage.cluster.brokers if node is not first]
-        for node in first, living, dying:
+        for node in stage.cluster.brokers:
             consuming(stage, node)
         stage.wait(2)
         requests.clear()

@@ -77,7 +77,6 @@ from odradek.node.groups.table import EXPIRY, ROSTER, GroupTable
 from odradek.node.metadata import guards
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.between_nodes import ShareRosterRequest, ShareRosterResponse
 
 _EXAMINED_TOPICS_MAX: Final = 100
 _PREFIX_MAX: Final = 8000
@@ -131,7 +130,7 @@ class GroupShard(Machine):
         self._consumers = ConsumerProtocol(config, groups, self._jobs, history, ports, rebalances)
         self._streams = StreamsProtocol(config, groups, self._jobs, history, ports, rebalances)
         stored_only = replace(ports, internal_topic=lambda name: None)  # ShareFetch needs a real log
-        self._shares = ShareProtocol(config, groups, self._jobs, history, stored_only, rebalances)
+        self.shares = ShareProtocol(config, groups, self._jobs, history, stored_only, rebalances)
         self._migrating = ClassicMembers(config, groups, self._consumers, history, ports, self._new_member_id)
         self._offsets = GroupOffsets(groups, rebalances)
         self._running = RunningGroups(groups, rebalances, history)
@@ -139,7 +138,7 @@ class GroupShard(Machine):
 
     def _protocol_of(self, group: ModernGroup) -> ModernProtocol[Any]:
         if isinstance(group, ShareGroup):
-            return self._shares
+            return self.shares
         return self._streams if isinstance(group, StreamsGroup) else self._consumers
 
     # The replicated state, on every replica
@@ -212,7 +211,7 @@ class GroupShard(Machine):
             return out
         kind, group_id, member_id = key
         if kind == ROSTER:
-            self._shares.rosters.end(member_id, now)
+            self.shares.rosters.end(member_id, now)
             return out
         group = self.groups.get(group_id)
         if group is None:
@@ -280,20 +279,15 @@ class GroupShard(Machine):
     def share_heartbeat(
         self, command: GroupHeartbeat, token: Token, now: MachineContext
     ) -> Steps[Result[HeartbeatResult]]:
-        return self._shares.heartbeat(command, token, now)
-
-    def share_roster(
-        self, request: ShareRosterRequest, token: Token, now: MachineContext
-    ) -> Result[ShareRosterResponse]:
-        return self._shares.roster(request, token, now)
+        return self.shares.heartbeat(command, token, now)
 
     def on_share_topics(self, group_id: str) -> None:
         """Note that a share group has state in other topics than before, which its gRPC workers follow."""
-        self._shares.rosters.on_group_changed(group_id)
+        self.shares.rosters.on_group_changed(group_id)
 
     def create_share_group(self, group_id: str, now: MachineContext, out: Result[object]) -> None:
         """Add the records of an empty share group to another command's result, unless the id is in use."""
-        self._shares.create(group_id, now, out)
+        self.shares.create(group_id, now, out)
 
     def join(self, command: JoinGroup, token: Token, now: MachineContext) -> Result[JoinResult]:
         out: Result[JoinResult] = Result()
@@ -377,10 +371,10 @@ class GroupShard(Machine):
 
     def on_image(self, delta: MetadataDelta, now: MachineContext) -> Result[None]:
         if _changes_partitions(delta) or delta.restored_topics or now.image.acls is not delta.before.acls:
-            for protocol in self._consumers, self._shares, self._streams:
+            for protocol in self._consumers, self.shares, self._streams:
                 protocol.topics_index = now.image.applied_index
             for topic in _resized_topics(delta):
-                self._shares.rosters.on_topic_changed(topic)
+                self.shares.rosters.on_topic_changed(topic)
         out = self.on_topics_deleted(delta.deleted_ids, now) if delta.deleted_topics else Result()
         self._running.resume(delta.restored_topics, now, out)
         return out

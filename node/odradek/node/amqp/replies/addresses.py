@@ -7,7 +7,7 @@ from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, Final
 
 from odradek.node.amqp.messages import AmqpMessage
-from odradek.node.amqp.replies.forwarding import Outbox, Reply, can_forward, is_live
+from odradek.node.amqp.replies.forwarding import Reply, ReplyOutbox, can_forward, is_live
 from odradek.node.gateway.call import CallPorts
 from odradek.node.requests.router import after
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
@@ -47,7 +47,7 @@ class ReplyAddresses:
         self.prefix = f"{REPLY_TO}.{node_id}."
         """A new address is this and 22 random characters."""
         self._consumers: dict[tuple[str, str], Callable[[Reply], None]] = {}
-        self._outboxes: dict[int, Outbox] = {}
+        self._outboxes: dict[int, ReplyOutbox] = {}
         self._last_taken: dict[int, tuple[int, int]] = {}
         """For each other node, the broker epoch and the sequence number of its last request."""
 
@@ -88,14 +88,15 @@ class ReplyAddresses:
             body=message.body,
         )
         node_id = node_of(address)
+        assert node_id is not None, address
         if node_id == self._node_id:
             self._deliver(reply)
         elif node_id in self._ports.image().brokers:
             self._outbox(node_id).add(reply, hold)
 
-    def _outbox(self, node_id: int) -> Outbox:
+    def _outbox(self, node_id: int) -> ReplyOutbox:
         if node_id not in self._outboxes:
-            self._outboxes[node_id] = Outbox(self._ports, self._node_id, node_id, self._spawn)
+            self._outboxes[node_id] = ReplyOutbox(self._ports, self._node_id, node_id, self._spawn)
         return self._outboxes[node_id]
 
     def _deliver(self, reply: Reply) -> None:

@@ -59,7 +59,7 @@ class _WaitingReply(NamedTuple):
     hold: Callable[[int], None]
 
 
-class Outbox:
+class ReplyOutbox:
     """The replies that wait for one other node. It has a task only while it has replies."""
 
     def __init__(

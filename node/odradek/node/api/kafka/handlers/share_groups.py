@@ -13,6 +13,7 @@ from odradek.node.api.kafka.handlers.modern_groups import (
     require,
     serve,
 )
+from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.groups.group import SHARE, GroupError
 from odradek.node.groups.history import topic_name
 from odradek.node.groups.modern.group import JOINING, LEAVING, by_scope
@@ -90,7 +91,13 @@ def roster(
             report.topic_ids = list(states.get(report.group_id, ()))
         return response
 
-    return shard.write(GroupShard, GroupShard.share_roster, request).map(respond)
+    return shard.write(GroupShard, _take_roster, request).map(respond)
+
+
+def _take_roster(
+    groups: GroupShard, request: ShareRosterRequest, token: Token, now: MachineContext
+) -> Result[ShareRosterResponse]:
+    return groups.shares.roster(request, token, now)
 
 
 def describe(
