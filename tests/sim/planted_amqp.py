@@ -17,6 +17,7 @@ from odradek.node.api.amqp.publisher import ChannelPublisher
 from odradek.node.controller import amqp_topology
 from odradek.node.queues.consuming.consumer import Consumer
 from odradek.node.queues.publishing.writer import MessageWriter
+from odradek.node.queues.service import QueueService
 from odradek.node.queues.upkeep.orphans import OrphanedGroups
 
 # -- publishing
@@ -106,10 +107,10 @@ def amqp_group_outlives_its_queue(patch: Patches) -> None:
 
 
 def amqp_ended_subscriptions_stay_in_memory(patch: Patches) -> None:
-    original = AmqpService._end
+    original = QueueService._end
 
-    def keeping(self: AmqpService, subscription: Any) -> None:
+    def keeping(self: QueueService, subscription: Any) -> None:
         original(self, subscription)
         vars(self).setdefault("ended", []).append(subscription)
 
-    patch.setattr(AmqpService, "_end", keeping)
+    patch.setattr(QueueService, "_end", keeping)

@@ -6,6 +6,8 @@ import pytest
 from tests.sim.amqp.letters import led_by, publish_numbers, three_nodes
 from tests.sim.amqp.staged import StagedClient
 
+from odradek.node.controller import features
+from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.queues.leader.fetch import ShareRequest
 
 _NAMES = (f"dealt-{number}" for number in count())
@@ -88,7 +90,7 @@ def test_an_idle_consumer_gets_a_message_with_a_ttl_of_0(stage, node_id):
     queue.close()
 
 
-def test_a_sleeper_whose_node_hangs_delays_the_others_only_briefly(stage, monkeypatch):
+def test_a_sleeper_that_does_not_come_delays_the_others_only_briefly(stage, monkeypatch):
     queue = Consumed(stage, [2, 1])
     (subscription,) = (
         one
@@ -124,3 +126,42 @@ def test_locks_and_the_wait_follow_a_leader_away_and_back(stage):
     consumer.ack(consumer.deliveries[-1])
     consumer.close()
     assert queue.publisher.get(queue.name) is None
+
+
+def test_the_consumers_of_an_alias_take_turns_and_a_get_asks_each_leader(stage):
+    places = [{"partition_index": index, "broker_ids": [index + 1, 3]} for index in range(2)]
+    topic = {"name": "native", "num_partitions": -1, "replication_factor": -1, "assignments": places}
+    assert not stage.ask("CREATE_TOPICS", topics=[topic], timeout_ms=3000).topics[0].error_code
+    starts = [{"partition_index": index, "start_offset": 0} for index in range(2)]
+    start = [{"topic_name": "native", "partitions": starts}]
+    assert not stage.ask("ALTER_SHARE_GROUP_OFFSETS", group_id="native", topics=start).error_code
+    clients = [StagedClient(stage, node) for node in stage.cluster.brokers[::2]]
+    clients[0].declare("alias", {"x-odradek-queue": "native"})
+    clients[0].declare("topic", {"x-odradek-topic": "native"})
+    for number in range(4):
+        publish_numbers(stage, clients[0], "topic", [number])
+    got = [clients[1].get("alias", no_ack=True) for _ in range(5)]
+    assert got.pop() is None and sorted(int(one.body) for one in got) == [0, 1, 2, 3]
+    for client in clients:
+        client.consume("alias")
+    for number in range(4):
+        stage.wait(1.2)
+        publish_numbers(stage, clients[0], "topic", [number])
+    stage.wait(0.1)
+    assert all(client.deliveries for client in clients) and sum(len(one.deliveries) for one in clients) == 4
+
+
+def test_a_remote_consumer_polls_until_the_level_is_raised(monkeypatch):
+    earlier = {**features.BOOTSTRAP_LEVELS, DATA_VERSION: QUEUES_LEVEL - 1}
+    monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)
+    with three_nodes() as stage:
+        queue = Consumed(stage, [2])
+        parked = stage.node.broker.node.shares.deadlines
+        queue.publish([0], _QUIET_S)
+        assert len(list(parked)) == 1 and queue.consumers[0].get(queue.name) is None
+        update = {"feature": DATA_VERSION, "max_version_level": QUEUES_LEVEL, "upgrade_type": 1}
+        assert not stage.ask("UPDATE_FEATURES", feature_updates=[update], timeout_ms=3000).error_code
+        queue.publish([1], _QUIET_S)
+        assert not list(parked)
+        queue.publish([2])
+        assert queue.got() == [[0, 1, 2]]

@@ -58,7 +58,7 @@ class Sleepers:
 
     def _watch(self, queues, queue):
         router = queues.ports.router
-        member = ShareMember(router, router.own, queue, queues.new_id(), stream_number=1)
+        member = ShareMember(router, router.own, queue, f"worker-{queues.new_id()}", stream_number=1)
         partitions = [(self._stage.topic_ids[queue], 0)]
         self._watches.append(queues.watches.watch(member, 1, partitions, self.woken.append))
 

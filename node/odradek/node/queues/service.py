@@ -131,14 +131,15 @@ class QueueService:
             self._follow_queues(delta, image)
 
     def _follow_queues(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        changed = {one.name for one in (*delta.changed_topics.values(), *delta.deleted_topics.values())}
         may_be_fenced = self._controller.node_id in delta.changed_brokers
-        touched = list(self.subscriptions) if may_be_fenced else self.subscriptions.touched_by(delta)
+        touched = list(self.subscriptions) if may_be_fenced else self.subscriptions.touched_by(changed)
         for one in touched:
             if not self.catalog.exists(one.queue, one.topic_id) or has_ended_with_node(
                 image, one.member.member_id
             ):
                 self._end(one)
-            elif delta.changed_topics or delta.deleted_topics:
+            elif not changed.isdisjoint(one.topics):
                 one.follow_leaders()
 
     async def drain(self) -> None:

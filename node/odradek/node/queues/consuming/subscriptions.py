@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
-from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.queues.consuming.subscription import QueueSubscription
 
 
@@ -44,8 +43,7 @@ class Subscriptions:
         found = self._by_topic.get(queue.key)
         return [] if found is None else [found]
 
-    def touched_by(self, delta: MetadataDelta) -> list[QueueSubscription]:
-        """Return those whose queue may have ended, or may have other leaders."""
-        names = {topic.name for topic in (*delta.changed_topics.values(), *delta.deleted_topics.values())}
-        touched = [self._by_topic[name] for name in sorted(names) if name in self._by_topic]
+    def touched_by(self, topics: Set[str]) -> list[QueueSubscription]:
+        """Return those that a change of these topics may concern. An alias can end without any."""
+        touched = [self._by_topic[name] for name in sorted(topics) if name in self._by_topic]
         return touched + self._of_aliases

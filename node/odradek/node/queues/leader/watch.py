@@ -13,6 +13,7 @@ from typing import Final
 
 from odradek.common.slices import Steps, begin
 from odradek.node.metadata.delta import MetadataDelta
+from odradek.node.metadata.node_bound import is_node_bound
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.sessions import PartitionKey, ShareSession
@@ -34,7 +35,8 @@ _UNPAUSED_STEPS: Final = 32
 class PartitionsWatch:
     """Calls `on_wake` once, when one of some share partitions may have a record for a member, or has failed.
 
-    Where bursts are split among the consumers, it stands in line with the fetches, and keeps the member's turn."""
+    That of a subscription stands in line with the fetches and keeps its member's turn, because the subscription of
+    this node never leaves that line."""
 
     __slots__ = ("_member_id", "_on_wake", "_risk_max", "_session", "_shares", "_watched")
 
@@ -55,6 +57,7 @@ class PartitionsWatch:
         self._session = self._shares.sessions.find(group_id, self._member_id)
         if self._session is not None:
             self._session.watches.append(self.wake)
+        takes_turns = is_node_bound(self._member_id)
         for key in keys:
             if self._on_wake is None:
                 return
@@ -62,7 +65,7 @@ class PartitionsWatch:
             if partition is None:
                 self.wake()
                 return
-            line = partition.fetches if partition.settings.splits_bursts else partition.watchers
+            line = partition.fetches if takes_turns else partition.watchers
             line[self] = None
             self._watched.append(partition)
             self.attempt(partition)

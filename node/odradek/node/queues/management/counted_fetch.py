@@ -48,21 +48,22 @@ async def fetch_and_count(
 ) -> CountedFetch:
     """Serve an unordered ShareFetch, which counts as a use of its queue. It sets the request's `max_wait_ms`."""
     keys = [(topic.topic_id, one.partition_index) for topic in request.topics for one in topic.partitions]
+    group_id = request.group_id or ""
     request.max_wait_ms = 0
     served = await _serve(shares, context, request)
     if _has_failed(served):  # the client may lack a permission
         return CountedFetch(served, UNCOUNTED)
-    await shares.ports.on_use(request.group_id)
+    await shares.ports.on_use(group_id)
     request.max_wait_ms = _RECOUNT_MS
     give_up_s = after(_TIMEOUT_S)
     try:
         while request.max_records and not _has_records(served):
             if _has_failed(served) or after(0) >= give_up_s:
                 return CountedFetch(served, UNCOUNTED)
-            if not await _count_exactly(shares, request.group_id, keys):
+            if not await _count_exactly(shares, group_id, keys):
                 return CountedFetch(served, 0)
             served = await _serve_slowly(shares, context, request)
-        return CountedFetch(served, await _count_quickly(shares, request.group_id, keys))
+        return CountedFetch(served, await _count_quickly(shares, group_id, keys))
     except (ShareError, DiskError):
         return CountedFetch(served, UNCOUNTED)
 
