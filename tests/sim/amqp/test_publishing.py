@@ -5,7 +5,7 @@ from tests.sim.amqp.staged import StagedClient, hanging_disk, listening
 from tests.sim.settings.stage import Stage
 
 from odradek.node.queues.publishing import remote
-from odradek.node.queues.publishing.batch import QueuePartition, RecordCopy
+from odradek.node.queues.publishing.batch import CopyTarget, RecordCopy
 from odradek.node.queues.publishing.remote import REQUESTS_MAX, SHARED_WAIT_S, RemoteAppender
 
 
@@ -119,7 +119,7 @@ def test_a_batch_is_stored_once_when_its_leader_moves_between_this_node_and_anot
 def test_a_message_and_a_dead_letter_for_one_partition_are_both_stored(stage):
     client = declare(stage, "both", {"both": [2]})
     writer = stage.node.broker._node.queues.writer
-    to = QueuePartition("amqp.both", 0, 1 << 20, is_alias=False, is_optional=False)
+    to = CopyTarget("amqp.both", 0, 1 << 20, is_alias=False, is_optional=False)
     failures = []
     for is_dead in False, True:
         copy = RecordCopy(to, (stage.now_ms(), None, b"next", []), 600)

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from odradek.node.amqp.arguments import TIME_MS_MAX
 from odradek.node.amqp.errors import precondition_failed
 from odradek.node.queues.options import QueueArguments
-from odradek.node.queues.publishing.batch import QueuePartition
+from odradek.node.queues.publishing.batch import CopyTarget
 from odradek.proto import queue_headers
 from odradek.proto.amqp.properties import (
     EXCHANGE_HEADER,
@@ -72,7 +72,7 @@ class AmqpMessage(NamedTuple):
 class Destination(NamedTuple):
     """A queue that a message reaches. `is_delayed` says that the header `x-delay` counts."""
 
-    queue: QueuePartition
+    queue: CopyTarget
     options: QueueArguments
     config: LogConfig
     is_delayed: bool

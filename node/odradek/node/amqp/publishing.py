@@ -15,7 +15,7 @@ from odradek.node.amqp.routing import ReachedQueue
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord, AmqpQueueRecord
 from odradek.node.queues.options import queue_options
-from odradek.node.queues.publishing.batch import QueuePartition
+from odradek.node.queues.publishing.batch import CopyTarget
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.partitioner import partition_for
 from odradek.proto.kafka.record_batch import Record
@@ -68,7 +68,7 @@ def _destination(
     if queue.has_dead_letters and ports.access.is_enabled:
         noted = f"{publisher.client_host} {publisher.principal}"
     config = ports.log_config(topic.name)
-    partition = QueuePartition(
+    partition = CopyTarget(
         topic=topic.name,
         partition=partition_for(routing_key, len(topic.partitions)) if queue.target_topic else 0,
         max_message_bytes=config.max_message_bytes,

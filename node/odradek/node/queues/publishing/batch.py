@@ -17,7 +17,7 @@ OnWritten = Callable[[list[int], int, str], None]
 """Takes the numbers of messages of which a copy has ended, the size of these copies, and why they failed, or ""."""
 
 
-class QueuePartition(NamedTuple):
+class CopyTarget(NamedTuple):
     """The partition that stores a queue's copy of a message."""
 
     topic: str
@@ -32,7 +32,7 @@ class QueuePartition(NamedTuple):
 class RecordCopy(NamedTuple):
     """A message as the record for one queue, with a size that is at least the record's."""
 
-    to: QueuePartition
+    to: CopyTarget
     entry: Entry
     size: int
 
@@ -66,7 +66,7 @@ class CopyBatch:
         "to",
     )
 
-    def __init__(self, to: QueuePartition, is_dead: bool) -> None:
+    def __init__(self, to: CopyTarget, is_dead: bool) -> None:
         self.to = to
         self.is_dead = is_dead
         """Whether the copies are dead letters."""

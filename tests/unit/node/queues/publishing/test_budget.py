@@ -1,13 +1,13 @@
 """A large message is on its way to only some queues of a leader at a time."""
 
-from odradek.node.queues.publishing.batch import CopyBatch, QueuePartition
+from odradek.node.queues.publishing.batch import CopyBatch, CopyTarget
 from odradek.node.queues.publishing.budget import SendingBudget
 
 MIB = 1 << 20
 
 
 def batch_of(size):
-    batch = CopyBatch(QueuePartition("jobs", 0, size, is_alias=False, is_optional=False), is_dead=False)
+    batch = CopyBatch(CopyTarget("jobs", 0, size, is_alias=False, is_optional=False), is_dead=False)
     batch.size = size
     return batch
 
