@@ -1,10 +1,11 @@
 """Acquires the messages of a worker from the leaders of all its partitions, within the worker's credit.
 
 What is acquired must be delivered, because no other worker can have it. So an acquisition reserves that much of the
-credit, and must not wait at one leader while another has messages. It goes only to a *source* that is *ready*, and the
-ready sources take turns. Every other source has a watch.
+credit, and must not wait long at one leader while another has messages. It goes only to a *source* that is *ready*,
+and the ready sources take turns. Every other source has a watch.
 
-A busy worker with a single source has nothing to overlook. Its acquisition waits briefly, which saves a round trip.
+A busy worker with a single source has nothing to overlook. Its acquisition waits a little longer, in place of a watch,
+which saves a round trip.
 
 An acquisition is never cancelled while its leader may answer.
 """
@@ -31,6 +32,8 @@ SOURCE_PARTITIONS_MAX: Final = 32
 """A message costs an acquisition and a watch, and both look at all partitions of its source."""
 _OPEN_S: Final = 0.5
 _BUSY_WAIT_MS: Final = 100
+_QUIET_WAIT_MS: Final = 10
+"""A leader may report a message that it has yet to read from disk. Without a wait, its watch would wake in a loop."""
 _SHARE_MIN: Final = 32
 """Ready leaders get parts of at least this size, or a freed part would be split again, down to a fetch per message.
 A small credit is still halved, so that one leader that hangs does not stop the worker."""
@@ -155,19 +158,22 @@ class ShareFetcher:
         return caution
 
     def _acquire(self, source: Source, most: int, max_bytes: int, caution: int) -> None:
-        is_tight = self._memory.is_tight
-        # An acquisition that waits would keep its reservation of memory for that long.
-        waits = source.is_busy and len(self._sources) == 1 and not is_tight
-        demand = Demand(source.partitions, most, max_bytes, _BUSY_WAIT_MS if waits else 0, caution)
+        demand = Demand(source.partitions, most, max_bytes, self._wait_ms(source), caution)
         acquisition = Acquisition(demand, MemoryClaim(self._memory), self._wake)
         self._acquisitions[source] = acquisition
         self.reserved += most
         self._sources.remove(source)
         self._sources.append(source)
-        if is_tight:
+        if self._memory.is_tight:
             acquisition.send_with_room(self._leaders.at(source.leader))
         else:
             acquisition.send(self._leaders.at(source.leader))
+
+    def _wait_ms(self, source: Source) -> int:
+        if not source.is_busy:
+            return _QUIET_WAIT_MS
+        # An acquisition keeps its reservation of memory while it waits.
+        return _BUSY_WAIT_MS if len(self._sources) == 1 and not self._memory.is_tight else 0
 
     def _keep_watch(self, source: Source, caution: int) -> None:
         """See that a source has a watch which wakes for every message that the worker can take."""

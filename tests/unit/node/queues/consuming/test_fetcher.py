@@ -78,14 +78,14 @@ async def test_an_empty_leader_is_asked_again_only_when_its_watch_wakes(node):
     scene.stocks[1] = 3
     scene.watches.pop(1).wake(ErrorCode.NONE)
     assert [scene.fetch(), scene.fetch()] == [3, 0]
-    assert ([one.wait_ms for one in scene.demands], sorted(scene.watches)) == ([0, 0, 0], [0, 1])
+    assert ([one.wait_ms for one in scene.demands], sorted(scene.watches)) == ([10, 10, 10], [0, 1])
 
 
 @on_node
-async def test_only_a_busy_worker_with_one_leader_waits_in_its_acquisition(node):
+async def test_a_busy_worker_with_one_leader_waits_in_its_acquisition_before_it_watches(node):
     scene = Scene(node, 1, {0: 3})
     assert [scene.fetch() for _ in range(3)] == [3, 0, 0]
-    assert ([one.wait_ms > 0 for one in scene.demands], list(scene.watches)) == ([False, True], [0])
+    assert ([one.wait_ms for one in scene.demands], list(scene.watches)) == ([10, 100], [0])
 
 
 @on_node

@@ -116,7 +116,7 @@ async def test_an_id_that_is_not_held_fails_alone(node):
 async def test_a_lock_that_the_leader_has_ended_fails_alone(node):
     queue = await queue_with(node)
     worker = await queue.worker(credit=3, auto_renew_ms=0)
-    await settle()
+    await asyncio.sleep(1)
     async with node.holding("ShareFetch", is_eager=True):  # so the stream thinks that the lock lasts longer
         await queue.publish(b"early")
         await asyncio.sleep(6)
@@ -211,7 +211,7 @@ async def test_a_stream_outlasts_failed_fetches_and_heartbeats(node):
 async def test_credit_0_is_confirmed_when_no_acquisition_is_left(node):
     queue = await queue_with(node)
     worker = await queue.worker()
-    await settle()
+    await asyncio.sleep(1)
     async with node.holding("ShareFetch"):
         worker.send(credit=0)
         await worker.until(lambda: worker.responses[-1].HasField("credit"))
@@ -269,7 +269,7 @@ async def test_bytes_limit_a_response_and_what_a_worker_holds(node):
 async def test_a_client_that_does_not_read_gets_no_message_whose_lock_has_ended(node):
     queue = await queue_with(node)
     worker = await queue.worker()
-    await settle()
+    await asyncio.sleep(1)
     async with node.holding("ShareFetch", is_eager=True):
         await queue.publish(b"a")
         await settle()
