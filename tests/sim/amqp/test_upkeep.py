@@ -128,3 +128,13 @@ def test_an_auto_delete_queue_goes_although_its_leader_missed_the_leave(stage, c
         stage.wait(5)
     assert exists(stage, "q")
     stage.until(lambda: not exists(stage, "q"))
+
+
+def test_an_exclusive_queue_without_a_consumer_is_listed_and_has_its_messages(stage):
+    client = StagedClient(stage, pause_s=0)
+    client.declare("unread", exclusive=True)
+    client.declare("read", exclusive=True)
+    client.publish("", "read", b"x")
+    assert client.get("read").body == b"x"
+    stage.wait(0.5)
+    assert {one.group_id for one in stage.ask("LIST_GROUPS").groups} == {"amqp.read", "amqp.unread"}

@@ -9,7 +9,7 @@ Start at `service`, which holds the parts. A queue is a topic of one partition w
 * Consuming: each `consumer` of a node gets its messages from that node's one `subscription` of the queue.
 * Direct reply-to, which needs no queue: `replies`.
 * Celery's delayed tasks: `messages` holds them, and `revocations` ends that for a revoked one.
-* Without a client: `upkeep`, `dead_lettering` and `orphans`.
+* Without a client: `dead_lettering`, and `queues/upkeep`.
 
 docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the smaller ones:
 

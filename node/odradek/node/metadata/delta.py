@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, lru_cache
 from itertools import chain
 from typing import Any, Final
 
@@ -342,7 +342,10 @@ class MetadataDelta:
                 configs.pop(change.name, None)
             else:
                 configs[change.name] = Secret(change.value) if is_password(change.name) else change.value
-        self.changed_configs[resource] = configs or None
+        if record.resource_type in (ResourceType.TOPIC, ResourceType.GROUP):
+            self.changed_configs[resource] = _shared_configs(tuple(configs.items())) or None
+        else:
+            self.changed_configs[resource] = configs or None
 
     def _replay_producer_ids(self, record: ProducerIdsRecord, index: int) -> None:
         assert record.next_producer_id >= self.next_producer_id, "producer ids are never given out twice"
@@ -407,6 +410,12 @@ def delta_between(before: MetadataImage, after: MetadataImage) -> Steps[Metadata
     delta.changed_features = {n: v for n, v in after.features.items() if before.features.get(n) != v}
     delta.changed_features.update({name: 0 for name in before.features if name not in after.features})
     return delta
+
+
+@lru_cache(16)
+def _shared_configs(items: tuple[tuple[str, str], ...]) -> Configs:
+    """Let resources with equal configs share one mapping. Each AMQP queue would take 2 kB for its own."""
+    return dict(items)
 
 
 def _merged(before: Any, changes: dict[Any, Any]) -> Any:

@@ -64,7 +64,8 @@ class QueueCatalog:
             topic_configs=[f"{name}={value}" for name, value in TOPIC_CONFIGS.items()],
             group_configs=[f"{name}={value}" for name, value in group_configs(queue).items()],
         )
-        if not queue.target_topic:
+        # Most exclusive queues get a consumer at once, whose join creates the group. For the others, upkeep does.
+        if not (queue.target_topic or queue.owner):
             await self._create_group(queue.key, is_new=True)
 
     async def _create_group(self, name: str, *, is_new: bool) -> None:
@@ -191,7 +192,7 @@ class QueueCatalog:
 
         response = await ask(self._router, request, part)
         if response.error_code == ErrorCode.GROUP_ID_NOT_FOUND and not queue.target_group:
-            await self._create_group(queue.key, is_new=False)  # its declaration was cut short
+            await self._create_group(queue.key, is_new=False)  # its declaration has left that out
             response = await ask(self._router, request, part)
         check_answer(response, named(queue))
         return response

@@ -62,6 +62,7 @@ class DeclaredUpkeep:
         self.on_end: Callable[[str], None] = lambda name: None
         """Called when a queue is deleted, or its leader epoch ends."""
         self._ports = shares.ports
+        self._shares = shares
         self._catalog = catalog
         self._led: dict[str, _LedQueue] = {}
         self._visits = VisitSchedule(self._ports.new_timer, self._visit)
@@ -165,6 +166,8 @@ class DeclaredUpkeep:
         if image.is_being_restored(name) or not self._ports.lease.is_held():
             return _RETRY_MS
         try:
+            if queue.owner and led.partition is None and name not in self._shares.groups:
+                await self._catalog.count(queue)  # which creates its group, so that the tools list it
             wait_ms = await self._keep_log(led, queue)
             if led.use is not None:
                 wait_ms = min(wait_ms, await led.use.delete_if_unused(queue))

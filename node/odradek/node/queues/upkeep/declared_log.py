@@ -128,12 +128,14 @@ class DeclaredLog:
         return count
 
     async def _count(self, queue: AmqpQueueRecord, partition: LocalPartition) -> StoredCount:
+        shares = self._ports.shares
         try:
-            count = await count_stored(self._ports.shares, queue.group, partition)
+            count = await count_stored(shares, queue.group, partition)
         except ShareError as failure:
-            if failure.error is ErrorCode.GROUP_ID_NOT_FOUND:
-                await self._ports.catalog.count(queue)  # which creates the group for the next visit
-            raise
+            if failure.error is not ErrorCode.GROUP_ID_NOT_FOUND:
+                raise
+            await self._ports.catalog.count(queue)  # which creates the group
+            count = await count_stored(shares, queue.group, partition)
         self._start_offset = count.counts.start_offset
         self._must_count = count.counts.archiving > 0
         return count
