@@ -119,19 +119,23 @@ def test_a_hung_consumer_a_starved_priority_and_a_waiting_letter_hold_only_thems
         assert take_ready(client, "letters") == ["dead"]
 
 
-def test_a_compressed_batch_keeps_only_its_unfinished_message():
+@pytest.mark.parametrize("codec", [0, GZIP])
+def test_a_batch_keeps_only_its_unfinished_messages(codec):
     with staged() as (stage, client):
-        stage.write(TOPIC, b"mixed", keys=[None] * 9, codec=GZIP)
+        stage.write(TOPIC, b"mixed", keys=[None] * 9, codec=codec)
         publish(stage, client)
-        finish(client, 4)
-        held = client.get("q")
-        finish(client, 4 + 24)
+        held = []
+        for finished in 2, 3:
+            finish(client, finished)
+            held.append(client.get("q"))
+        finish(client, 2 + 24)
         stage.wait(FREED_S)
-        assert unfinished_on(stage.node) == [b"mixed"]
+        assert unfinished_on(stage.node) == [b"mixed"] * 2
         (header, records), *_ = stage.batches(TOPIC)
-        assert (header.codec, [one.offset for one in records]) == (GZIP, [4])
-        client.nack(held)
-        assert take_ready(client, "q") == ["mixed"]
+        assert (header.codec, [one.offset for one in records]) == (codec, [2, 6])
+        for delivery in reversed(held):
+            client.nack(delivery)
+            assert take_ready(client, "q") == ["mixed"]
 
 
 @pytest.mark.ci

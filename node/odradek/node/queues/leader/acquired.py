@@ -176,12 +176,15 @@ class AcquiredBatches:
         batches = []
         pieces = []
         count = 0
+        cut_count = 0  # less than `count` if offsets in gaps were acquired
         for first, end, _, batch, piece in self._parts:
             count += end - first
             if piece is not None:
                 pieces.append(piece)
+                cut_count += batch.count_between(first, end) if batch.has_gaps else end - first
             if count == self._counts[batch.first]:
-                batches.append(cut_batch(batch.data, count, pieces) if pieces else batch.data)
+                batches.append(cut_batch(batch.data, cut_count, pieces) if cut_count else batch.data)
                 pieces = []
                 count = 0
+                cut_count = 0
         return batches[0] if len(batches) == 1 else b"".join(batches)

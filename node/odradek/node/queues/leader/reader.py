@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_right, insort_left
+from bisect import bisect_left, bisect_right, insort_left
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from operator import attrgetter
-from typing import Final
+from typing import Final, NamedTuple
 
 from odradek.common import slices
 from odradek.node.partition.partition import LocalPartition
@@ -21,6 +21,7 @@ from odradek.proto.kafka.record_batch import (
     HEADER_SIZE,
     LOG_OVERHEAD,
     TRANSACTIONAL,
+    BatchHeader,
     InvalidBatchError,
     Record,
     assemble,
@@ -29,11 +30,12 @@ from odradek.proto.kafka.record_batch import (
     parse_header,
     record_runs,
 )
-from odradek.proto.kafka.records import scan_run
+from odradek.proto.kafka.records import RecordError, scan_run
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.region import Region
 from odradek.storage.log.retention import NEVER
+from odradek.storage.segment.gaps import record_places
 
 _FIRST: Final = attrgetter("first")
 _END: Final = attrgetter("end")
@@ -42,6 +44,8 @@ _AHEAD_OFFSETS_MIN: Final = 32
 _FETCHES_BEFORE_UNPACKING: Final = 3
 """When so many fetches have ended inside a compressed batch, it is decompressed, so that it can be cut."""
 _UNPACKED_BYTES_MAX: Final = 1024 * 1024
+_CUT_WITH_GAPS_MAX: Final = 2048
+"""The most records of a compacted batch that is cut, because its records are located without a pause."""
 _DECODED_BYTES_MAX: Final = 16 * 1024 * 1024
 _DECODED_RECORD_BYTES: Final = 512
 """About what a decoded record takes in memory besides its value."""
@@ -59,10 +63,14 @@ class StoredBatch:
     is_void: bool
     """Whether it has nothing to deliver: it is a marker, emptied by compaction, or with read_committed aborted."""
     can_be_cut: bool = False
-    """Whether it is uncompressed, and has a record for each offset."""
+    """Whether a response may have only some of its records. It is uncompressed then."""
+    has_gaps: bool = False
+    """Whether compaction has removed some of its records."""
     fetches: int = 0
     """How many fetches have ended inside it."""
-    _found: tuple[int, int] | None = None  # the number of a record, and its position
+    _offsets: list[int] | None = None  # of its records, if it has gaps and was cut
+    _next_number: int = -1  # of the record after the last cut, or -1 before the first
+    _next_position: int = HEADER_SIZE
 
     def is_intact(self) -> bool:
         return compute_crc(self.data, 0, len(self.data)) == parse_header(self.data).crc
@@ -71,16 +79,41 @@ class StoredBatch:
         """Return the encoded records with these offsets, or None if the whole batch is to be sent."""
         if not self.can_be_cut or end - first == self.end - self.first:
             return None
-        if self._found is None and not self.is_intact():
+        if self._next_number < 0 and not self._prepare_cut():
             self.can_be_cut = False  # a new CRC would hide the damage from the client
             return None
-        low, high = first - self.first, end - self.first
-        number, start = self._found if self._found and self._found[0] <= low else (0, HEADER_SIZE)
-        if number < low:
-            start = scan_run(self.data, start, number, low)[-1]
-        stop = scan_run(self.data, start, low, high)[-1]
-        self._found = high, stop
-        return self.data[start:stop]
+        if self._offsets is None:
+            low = first - self.first
+            high = end - self.first
+        else:
+            low = bisect_left(self._offsets, first)
+            high = bisect_left(self._offsets, end)
+        if not 0 <= self._next_number <= low:
+            self._next_number = 0
+            self._next_position = HEADER_SIZE
+        start = self._next_position
+        if self._next_number < low:
+            start = scan_run(self.data, start, self._next_number, low)[-1]
+        self._next_number = high
+        self._next_position = scan_run(self.data, start, low, high)[-1] if low < high else start
+        return self.data[start : self._next_position]
+
+    def count_between(self, first: int, end: int) -> int:
+        """Return how many records `records_between` has returned for these offsets of a batch with gaps."""
+        assert self._offsets is not None, self.first
+        return bisect_left(self._offsets, end) - bisect_left(self._offsets, first)
+
+    def _prepare_cut(self) -> bool:
+        """Check the batch, and find the offsets of its records if it has gaps. False if it is damaged."""
+        if not self.is_intact():
+            return False
+        if self.has_gaps:
+            places = record_places(self.data[HEADER_SIZE:], parse_header(self.data).record_count)
+            try:
+                self._offsets = [self.first + delta for delta, _ in places]
+            except RecordError:
+                return False
+        return True
 
     def unpacked(self) -> StoredBatch:
         """Return an uncompressed copy that can be cut, or else this batch."""
@@ -93,7 +126,15 @@ class StoredBatch:
         return self
 
 
-_DecodedBatch = tuple[StoredBatch, dict[int, Record]]
+class _DecodedBatch(NamedTuple):
+    """A batch, and its deliverable records by offset."""
+
+    batch: StoredBatch
+    records: dict[int, Record]
+
+
+_Aborts = dict[int, list[range]]
+"""By producer id, the offsets from the first record of each aborted transaction to its marker."""
 
 
 class BatchReader:
@@ -146,17 +187,13 @@ class BatchReader:
 
         if offset == self._read_end and end < self.ahead_end:
             end = min(self.ahead_end, offset + max(8 * (end - offset), _AHEAD_OFFSETS_MIN))
-        log, waits = self._partition.log, on_cached if self._waits < _DISK_WAITS_MAX else None
-        # A single record of a backlog is rarely a whole batch, but a new one often is, and is still in memory.
-        may_be_whole = end > offset + 1 or committed - offset < _AHEAD_OFFSETS_MIN
-        data = log.read(offset, _READ_BYTES_MAX, end, False, waits) if may_be_whole else b""
-        if data == b"":
-            data = log.read(offset, 1, committed, True, waits)
-        if isinstance(data, ErrorCode):
-            raise ShareError(data, f"Offset {offset} cannot be read.")
-        assert not isinstance(data, Region)
-        self._is_waiting, self._waits = data is None, self._waits + 1 if data is None else 0
-        if data is None or (batches := self._split(data, on_ready)) is None:
+        data = self._read_log(offset, end, on_cached if self._waits < _DISK_WAITS_MAX else None)
+        self._is_waiting = data is None
+        if data is None:
+            self._waits += 1
+            return None
+        self._waits = 0
+        if (batches := self._split(data, on_ready)) is None:
             return None
         if not batches or batches[0].end <= offset:
             raise ShareError(ErrorCode.CORRUPT_MESSAGE, f"The log has no batch with offset {offset}.")
@@ -165,42 +202,73 @@ class BatchReader:
         for batch in batches:
             # A known copy stays in use: a response cannot mix its pieces with the compressed batch.
             insort_left(self._batches, batch, key=_FIRST)
-        self._last_read, self._read_end = batches, batches[-1].end
+        self._last_read = batches
+        self._read_end = batches[-1].end
         return batches[0]
 
+    def _read_log(self, offset: int, end: int, on_cached: Callable[[], None] | None) -> Buffer | None:
+        """Return whole batches from `offset` on, or None if they are not in the page cache. Raises ShareError."""
+        log = self._partition.log
+        committed = log.offsets.high_watermark
+        # A single record of a backlog is rarely a whole batch, but a new one often is, and is still in memory.
+        may_be_whole = end > offset + 1 or committed - offset < _AHEAD_OFFSETS_MIN
+        data = log.read(offset, _READ_BYTES_MAX, end, False, on_cached) if may_be_whole else b""
+        if data == b"":
+            data = log.read(offset, 1, committed, True, on_cached)
+        if isinstance(data, ErrorCode):
+            raise ShareError(data, f"Offset {offset} cannot be read.")
+        assert not isinstance(data, Region)
+        return data
+
     def _split(self, data: Buffer, on_ready: Callable[[], None]) -> list[StoredBatch] | None:
-        log, view, headers = self._partition.log, memoryview(data), list(iter_headers(data))
-        aborted: dict[int, list[tuple[int, int]]] = {}
+        """Describe each batch of a read. None if that has to wait for the transaction index."""
+        log = self._partition.log
+        headers = list(iter_headers(data))
+        aborts: _Aborts | None = {}
         if self.reads_committed and headers and log.producers.aborts.runs:
-            try:
-                found = log.producers.aborted(headers[0][1].base_offset, headers[-1][1].last_offset + 1)
-            except DiskError as error:
-                raise ShareError(log.log_dir.on_error(error), str(error)) from None
-            if found is None:
-                slices.later(log.producers.rebuild_index()).add_done_callback(lambda _: on_ready())
-                return None
-            for producer_id, first, marker in found:
-                aborted.setdefault(producer_id, []).append((first, marker))
+            aborts = self._aborts_between(headers[0][1].base_offset, headers[-1][1].last_offset + 1, on_ready)
+        if aborts is None:
+            return None
+        view = memoryview(data)
+        gaps_max = 0 if log.queue is None else _CUT_WITH_GAPS_MAX
         batches = []
         for at, header in headers:
-            first, is_void = header.base_offset, bool(header.attributes & CONTROL) or not header.record_count
-            if aborted and header.attributes & TRANSACTIONAL and not is_void:
-                is_void = any(low <= first < high for low, high in aborted.get(header.producer_id, ()))
+            first = header.base_offset
             end = first + header.last_offset_delta + 1
-            can_be_cut = not header.attributes & CODEC_MASK and header.record_count == end - first
+            is_void = bool(header.attributes & CONTROL) or not header.record_count
+            if aborts and _is_aborted(header, aborts):
+                is_void = True
+            has_gaps = header.record_count != end - first
+            can_be_cut = not header.attributes & CODEC_MASK and (
+                not has_gaps or header.record_count <= gaps_max
+            )
             stop = at + LOG_OVERHEAD + header.batch_length
-            batches.append(StoredBatch(first, end, view[at:stop], is_void, can_be_cut))
+            batches.append(StoredBatch(first, end, view[at:stop], is_void, can_be_cut, has_gaps))
         return batches
+
+    def _aborts_between(self, first: int, end: int, on_ready: Callable[[], None]) -> _Aborts | None:
+        log = self._partition.log
+        try:
+            found = log.producers.aborted(first, end)
+        except DiskError as error:
+            raise ShareError(log.log_dir.on_error(error), str(error)) from None
+        if found is None:
+            slices.later(log.producers.rebuild_index()).add_done_callback(lambda _: on_ready())
+            return None
+        aborts: _Aborts = {}
+        for producer_id, first_offset, marker_offset in found:
+            aborts.setdefault(producer_id, []).append(range(first_offset, marker_offset))
+        return aborts
 
     def arrival_of(self, record: Record) -> int:
         """Return the time from which the delay and the age of a record count. It is of the last `records_at`."""
         assert self._decoded is not None
-        return parse_header(self._decoded[0].data).arrival_ms or record.timestamp
+        return parse_header(self._decoded.batch.data).arrival_ms or record.timestamp
 
     async def records_at(self, offset: int) -> tuple[dict[int, Record], int]:
         """Return the deliverable records of the batch that holds `offset`, and the batch's end. Raises ShareError."""
         self._decoded = self._decoded_at.get(offset, self._decoded)
-        if self._decoded is None or not self._decoded[0].first <= offset < self._decoded[0].end:
+        if self._decoded is None or not self._decoded.batch.first <= offset < self._decoded.batch.end:
             is_ready = asyncio.Event()
             while (batch := self.batch_at(offset, offset + 1, is_ready.set)) is None:
                 await is_ready.wait()
@@ -209,15 +277,15 @@ class BatchReader:
             if batch.data and not batch.is_intact():
                 raise ShareError(ErrorCode.CORRUPT_MESSAGE, f"The batch with offset {offset} is damaged.")
             records = [] if batch.is_void else await slices.run(decode_batches(batch.data))
-            self._decoded = batch, {record.offset: record for record in records}
+            self._decoded = _DecodedBatch(batch, {record.offset: record for record in records})
             self._remember(self._decoded)
-        return self._decoded[1], self._decoded[0].end
+        return self._decoded.records, self._decoded.batch.end
 
     def _remember(self, decoded: _DecodedBatch) -> None:
-        batch, records = decoded
+        records = decoded.records
         if len(records) < 2:
             return
-        size = len(batch.data) + sum(
+        size = len(decoded.batch.data) + sum(
             _DECODED_RECORD_BYTES + len(one.value or b"") for one in records.values()
         )
         if self._decoded_bytes + size > _DECODED_BYTES_MAX:
@@ -227,12 +295,20 @@ class BatchReader:
         self._decoded_bytes += size
 
 
+def _is_aborted(header: BatchHeader, aborts: _Aborts) -> bool:
+    if not header.attributes & TRANSACTIONAL:
+        return False
+    return any(header.base_offset in offsets for offsets in aborts.get(header.producer_id, ()))
+
+
 def decode_batches(data: Buffer) -> slices.Steps[list[Record]]:
     """Decode the records of all whole batches, except markers. Raises ShareError."""
     records: list[Record] = []
     try:
         for at, header in iter_headers(data):
-            for run in () if header.is_control else record_runs(data, at):
+            if header.is_control:
+                continue
+            for run in record_runs(data, at):
                 records += run
                 yield
     except InvalidBatchError as error:
