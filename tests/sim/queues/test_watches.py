@@ -7,7 +7,7 @@ from tests.sim.settings.of_groups import Worker
 from tests.sim.settings.stage import Stage
 
 from odradek.node.queues.consuming import watches
-from odradek.node.queues.consuming.membership import ShareMember
+from odradek.node.queues.consuming.share_member import ShareMember
 from odradek.node.queues.leader.watch import WatchSessions
 from odradek.proto.kafka.errors import ErrorCode
 

@@ -17,8 +17,8 @@ from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.node_bound import client_id_of, has_ended_with_node
 from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.consuming.leaders import Leaders
-from odradek.node.queues.consuming.membership import ShareMember
 from odradek.node.queues.consuming.outlet import WorkerOutlet
+from odradek.node.queues.consuming.share_member import ShareMember
 from odradek.node.queues.consuming.subscription import QueueSubscription
 from odradek.node.queues.consuming.subscriptions import Subscriptions
 from odradek.node.queues.consuming.watches import Watches

@@ -24,7 +24,7 @@ from odradek.node.queues.consuming.leader import (
     Result,
     Settled,
 )
-from odradek.node.queues.consuming.membership import ShareMember
+from odradek.node.queues.consuming.share_member import ShareMember
 from odradek.node.queues.consuming.share_requests import (
     ANY_EPOCH,
     acknowledge_request,

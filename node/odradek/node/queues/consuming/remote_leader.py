@@ -18,7 +18,7 @@ from odradek.node.queues.consuming.leader import (
     Result,
     Settled,
 )
-from odradek.node.queues.consuming.membership import ShareMember
+from odradek.node.queues.consuming.share_member import ShareMember
 from odradek.node.queues.consuming.share_requests import ANY_EPOCH, acknowledge_request, fetch_request
 from odradek.node.queues.leader.sessions import CLOSING
 from odradek.node.queues.state.acknowledgements import Acknowledgement
