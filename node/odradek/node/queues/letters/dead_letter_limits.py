@@ -122,7 +122,9 @@ class DeadLetterLimits:
     def _on_due(self, now_ms: int) -> int:
         if self._task is not None and not self._task.done():
             return now_ms + _AGAIN_MS
-        image, before, self._before = self._controller.image, self._before, None
+        image = self._controller.image
+        before = self._before
+        self._before = None
         self._task = asyncio.create_task(self._check(before or image))
         interval_ms = 0 if before else self._configs.node(image).log_retention_check_interval_ms
         return now_ms + max(interval_ms, _AGAIN_MS)
@@ -141,35 +143,61 @@ class DeadLetterLimits:
     def _changes(self, before: MetadataImage, image: MetadataImage) -> Steps[list[Record]]:
         records: list[Record] = []
         notes: dict[str, str | None] = {}
-        noted, config_of = image.config(*_INHERITED), self._configs.log_config
-        for key in noted:
-            if bytes.fromhex(key.partition(":")[0]) not in image.topics_by_id:
+        for key in image.config(*_INHERITED):
+            topic_id = bytes.fromhex(key.partition(":")[0])
+            if topic_id not in image.topics_by_id:
                 notes[key] = None
             yield
-        for name, topics in (yield from self._topics_by_dead_letter_topic(image)).items():
-            letters, own = config_of(image, name), image.config(ResourceType.TOPIC, name)
-            if (found := image.topic(name)) is None or not letters.dead_letter_group_enable:
+        sources_of = yield from self._topics_by_dead_letter_topic(image)
+        for name, sources in sources_of.items():
+            topic = image.topic(name)
+            if topic is None or not self._may_raise(image, name, sources):
                 continue
-            if any(config_of(image, one).restore_id for one in (name, *topics)):
-                continue  # a topic has no limits until its restore ends
-            sources, known = [], set[tuple[str, int]]()
-            for topic in topics:
-                sources.append(config_of(image, topic))
-                known.update(_limits(sources[-1]).items(), _limits(config_of(before, topic)).items())
-                yield
-            known -= _limits(self._configs.node(image).topic_defaults).items()  # only a user sets a default
-            higher = higher_limits(letters, *sources)
-            for config, limit in _limits(letters).items():
-                key, value = _key(found, config), own.get(config)
-                if value not in (None, noted.get(key)) and (config, limit) not in known:
-                    higher.pop(config, None)
-                elif (value := higher.get(config, value)) != noted.get(key):
-                    notes[key] = value
+            higher = yield from self._raised_limits(before, image, topic, sources, notes)
             if higher:
                 records.append(ConfigRecord.of(ResourceType.TOPIC, name, higher))
             if len(notes) >= _NOTES_AT_ONCE_MAX:  # their change starts the next check
                 break
-        return [*records, ConfigRecord.of(*_INHERITED, notes)] if notes else records
+        if notes:
+            records.append(ConfigRecord.of(*_INHERITED, notes))
+        return records
+
+    def _may_raise(self, image: MetadataImage, name: str, sources: list[str]) -> bool:
+        if not self._configs.log_config(image, name).dead_letter_group_enable:
+            return False
+        # A topic has no limits until its restore ends.
+        return not any(self._configs.log_config(image, one).restore_id for one in (name, *sources))
+
+    def _raised_limits(
+        self,
+        before: MetadataImage,
+        image: MetadataImage,
+        topic: TopicImage,
+        sources: list[str],
+        notes: dict[str, str | None],
+    ) -> Steps[dict[str, str]]:
+        """Return the limits that a dead-letter topic is to get, and add to `notes` which of its own are inherited."""
+        config_of = self._configs.log_config
+        source_configs = []
+        of_sources: set[tuple[str, int]] = set()
+        for source in sources:
+            config = config_of(image, source)
+            source_configs.append(config)
+            of_sources.update(_limits(config).items(), _limits(config_of(before, source)).items())
+            yield
+        of_sources -= _limits(self._configs.node(image).topic_defaults).items()  # only a user sets a default
+        letters = config_of(image, topic.name)
+        own = image.config(ResourceType.TOPIC, topic.name)
+        noted = image.config(*_INHERITED)
+        higher = higher_limits(letters, *source_configs)
+        for name, limit in _limits(letters).items():
+            key = _key(topic, name)
+            is_users_choice = own.get(name) not in (None, noted.get(key)) and (name, limit) not in of_sources
+            if is_users_choice:
+                higher.pop(name, None)
+            elif (value := higher.get(name, own.get(name))) != noted.get(key):
+                notes[key] = value
+        return higher
 
     def _topics_by_dead_letter_topic(self, image: MetadataImage) -> Steps[dict[str, list[str]]]:
         found = defaultdict(list)
