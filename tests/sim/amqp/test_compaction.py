@@ -98,6 +98,17 @@ def test_tasks_for_next_month_hold_only_themselves_and_come_when_they_are_due():
         assert counts(stage) == {}
 
 
+def test_a_task_at_the_end_of_a_large_segment_does_not_hold_its_start(monkeypatch):
+    limit_segments(monkeypatch, 1 << 30)
+    with staged() as (stage, client):
+        for _ in range(3):
+            stage.until(client.publish("", "q", bytes(400_000)).done)
+        send_task(stage, client, "q", "task", DAY_S)
+        finish(client, 3)
+        stage.wait(FREED_S)
+        assert stored_values(stage.node, TOPIC) == [b"task"]
+
+
 def test_a_hung_consumer_a_starved_priority_and_a_waiting_letter_hold_only_themselves():
     arguments = {"x-max-priority": 3, "x-dead-letter-exchange": "amq.fanout"}
     arguments |= {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
@@ -176,6 +187,7 @@ def test_nothing_goes_that_is_not_stored_as_finished(monkeypatch):
         assert unfinished_on(stage.node) == [b"task"]
 
 
+@pytest.mark.ci
 def test_a_finished_message_stays_five_seconds_for_a_backup():
     with staged() as (stage, client):
         send_task(stage, client, "q", "task", DAY_S)
@@ -188,6 +200,7 @@ def test_a_finished_message_stays_five_seconds_for_a_backup():
         assert stage.now_ms() - finished_ms >= 5000
 
 
+@pytest.mark.ci
 def test_nothing_goes_below_the_feature_level_and_all_once_it_is_raised(monkeypatch):
     with staged() as (stage, client):
         monkeypatch.setattr(compaction, "QUEUES_LEVEL", QUEUES_LEVEL + 1)

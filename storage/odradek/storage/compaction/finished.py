@@ -42,6 +42,17 @@ def is_worth_compacting(log: PartitionLog) -> bool:
     return has_gaps or len(local.segments) > 1 or local.active.size >= _small_bytes(log, local)
 
 
+def holds_finished(log: PartitionLog, unfinished: UnfinishedOffsets) -> bool:
+    """Whether finished messages would stay on disk if the log began at the first unfinished one."""
+    if unfinished.first < unfinished.end:
+        return True
+    local = log.local
+    if local is None or unfinished.first >= log.offsets.high_watermark:
+        return False
+    segment = local.segments[local.segments.number_of(unfinished.first)]
+    return segment.base_offset < unfinished.first and segment.size >= 2 * _small_bytes(log, local)
+
+
 def _small_bytes(log: PartitionLog, local: LocalLog) -> int:
     """Return the size below which a segment is merged with its neighbours, and is not worth a roll."""
     bounds = local.log_dir.segment_bounds

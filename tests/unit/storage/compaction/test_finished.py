@@ -263,6 +263,7 @@ def test_an_aborted_record_goes_before_its_marker_and_a_committed_one_keeps_its_
     compact(log, kept, now_ms=NOW_MS + HORIZON_MS)
     for _ in range(2):
         assert markers(log) == [1, 2, 3, 3, 3, 3, 3] and 42 < log.purge_point.offset < log.log_end_offset
+        assert not any(one.has_delete_horizon for one in headers(log) if one.producer_id in (1, 2))
         assert [one.offset for one in read_committed(log)][:19] == kept
         assert log.offsets.last_stable == log.log_end_offset
         storage.crash()

@@ -35,7 +35,7 @@ from odradek.node.queues.upkeep.unfinished import (
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import CompactQueueRequest
-from odradek.storage.compaction.finished import is_worth_compacting
+from odradek.storage.compaction.finished import holds_finished, is_worth_compacting
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.retention import NEVER
 from odradek.storage.log.upkeep import retained_from
@@ -187,7 +187,7 @@ class _PartitionCompaction:
         end = await self._listed_end(snapshots.values())
         delayed = await self._delayed(end)
         unfinished = await self._list(snapshots.values(), delayed, end)
-        if unfinished.first < unfinished.end:  # else all that is finished lies at the start of the log
+        if holds_finished(self.partition.log, unfinished):
             await asyncio.sleep(FINISHED_STAY_S)
             if not await self._is_still_held(snapshots, unfinished) or self.partition.log.config != config:
                 return
@@ -211,9 +211,12 @@ class _PartitionCompaction:
         return await stored_snapshot(share)
 
     async def _listed_end(self, snapshots: Collection[QueueSnapshot]) -> int:
-        """Return the offset from which all records stay."""
+        """Return the offset from which all records stay. Raises ShareError and DiskError."""
         records = self.partition.log
         assert records.queue is not None, records.name
+        if self.partition.replica.is_catching_up:  # an idle queue would get no further round
+            raise ShareError(ErrorCode.OFFSET_NOT_AVAILABLE, "The new leader's high watermark is behind.")
+        await slices.run(records.queue.catch_up())
         ends = [records.queue.end_offset, records.offsets.last_stable]
         # A queue without bindings needs all that follows its cursors, so its backlog is not worth listing.
         ahead = _LISTED_AHEAD if self.readers.has_retention else 0
@@ -246,14 +249,14 @@ class _PartitionCompaction:
     async def _is_still_held(
         self, snapshots: dict[str, QueueSnapshot], unfinished: UnfinishedOffsets
     ) -> bool:
-        """Whether the log's start is still behind the list's end. Raises ShareError if the list has become void."""
+        """Whether the list is still of use. Raises ShareError if it has become void."""
         for name in await self.readers.queues():
             count = await count_stored(self._shares, name, self.partition)
             if name not in snapshots or not snapshots[name].is_of(count.state):
                 raise ShareError(ErrorCode.STALE_MEMBER_EPOCH, "A queue was created, reset or changed.")
-            if not self.readers.has_retention and count.counts.start_offset >= unfinished.end:
+            if not self.readers.has_retention and _is_passed(unfinished, count.counts.start_offset):
                 return False  # trimming deletes all of that, without a copy
-        return self.partition.log.offsets.log_start < unfinished.end
+        return not _is_passed(unfinished, self.partition.log.offsets.log_start)
 
     # -- the replicas
 
@@ -262,18 +265,11 @@ class _PartitionCompaction:
         if unfinished.borders != self._sent.borders:
             self._sent = unfinished
             self._done = set()
-        partition = self.partition
-        epochs = partition.log.epochs.cache.entries
-        request = CompactQueueRequest(
-            topic_id=partition.topic_id,
-            partition=partition.index,
-            leader_epoch=self._leader_epoch,
-            epochs=[number for entry in epochs for number in entry],
-            unfinished=unfinished.borders,
-        )
         retry_s = _RETRY_S
         while lacking := [one for one in self._live_replicas() if one not in self._done]:
-            errors = await asyncio.gather(*(self._send(request, one) for one in lacking))
+            if _is_passed(unfinished, self.partition.log.offsets.log_start):
+                break
+            errors = await asyncio.gather(*(self._send(unfinished, one) for one in lacking))
             self._done.update(one for one, error in zip(lacking, errors, strict=True) if not error)
             if not any(errors):
                 break
@@ -292,7 +288,20 @@ class _PartitionCompaction:
         self.awaits_metadata = len(live) < len(replicas)
         return live
 
-    async def _send(self, request: CompactQueueRequest, node_id: int) -> int:
+    async def _send(self, unfinished: UnfinishedOffsets, node_id: int) -> int:
+        partition = self.partition
+        request = CompactQueueRequest(
+            topic_id=partition.topic_id,
+            partition=partition.index,
+            leader_epoch=self._leader_epoch,
+            epochs=[number for entry in partition.log.epochs.cache.entries for number in entry],
+            unfinished=unfinished.borders,
+        )
         router = self._ports.router
         response = await router.send(router.own, request, after(_TIMEOUT_S), to=node_id)
         return int(response.error_code)
+
+
+def _is_passed(unfinished: UnfinishedOffsets, start_offset: int) -> bool:
+    """Whether the start of a queue or a log has moved on, and has left all the list's finished messages behind."""
+    return start_offset > unfinished.first and start_offset >= unfinished.end

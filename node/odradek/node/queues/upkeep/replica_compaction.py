@@ -65,6 +65,7 @@ def _has_records_of_leader(partition: LocalPartition, request: CompactQueueReque
     """Whether the replica's committed records below the list's end are the leader's. It compacts no others.
 
     Two logs that have the same leader epoch at an offset are the same up to there."""
-    last_offset = min(partition.log.offsets.high_watermark, request.unfinished[-1]) - 1
+    # The record at the list's end counts too, because the logs may begin with it.
+    last_offset = min(partition.log.offsets.high_watermark - 1, request.unfinished[-1])
     leaders = LeaderEpochCache(map(EpochEntry, request.epochs[::2], request.epochs[1::2]))
     return 0 <= leaders.epoch_for(last_offset) == partition.log.epoch_at(last_offset)
