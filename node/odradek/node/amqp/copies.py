@@ -26,10 +26,11 @@ class MessageCopier:
 
         If the destination is optional, its copy is left out instead."""
         now_ms = self._ports.wall_ms()
-        if message.content.eta_ms and not self._ports.config().amqp_hold_tasks:
-            message = message._replace(content=message.content._replace(eta_ms=0))
+        content = message.content
+        if content.eta_ms and not self._ports.config().amqp_hold_tasks:
+            message = message._replace(content=content._replace(eta_ms=0))
         body_bytes = len(message.body)
-        other_bytes = len(message.content.encoded) + len(message.routing_key) + _OVERHEAD_BYTES
+        other_bytes = len(content.encoded) + len(message.routing_key) + _OVERHEAD_BYTES
         copies = []
         for to in destinations:
             queue = to.queue

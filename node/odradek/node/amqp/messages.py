@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import datetime
 from functools import lru_cache
 from itertools import count
@@ -69,7 +70,8 @@ class AmqpMessage(NamedTuple):
     body: bytes
 
 
-class Destination(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Destination:
     """A queue that a message reaches. `is_delayed` says that the header `x-delay` counts."""
 
     queue: CopyTarget

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import OrderedDict
 from typing import Final, NamedTuple
 
@@ -53,6 +53,7 @@ class ChannelPublisher:
     def __init__(self, link: ClientLink, number: int, deliveries: Deliveries) -> None:
         self._link = link
         self._service = link.service
+        self._controller = link.node.controller
         self._number = number
         self._deliveries = deliveries
         self.is_receiving = False
@@ -136,7 +137,7 @@ class ChannelPublisher:
             raise AmqpError(ReplyCode.FRAME_ERROR, f"cannot decode a content header: {error}") from None
         if "user_id" in content.properties or "reply_to" in content.properties:
             content = self._with_sender(content)
-        if (applied_index := self._link.node.image.applied_index) != self._routed_at:
+        if (applied_index := self._controller.image.applied_index) != self._routed_at:
             self._routed_at = applied_index
             self._routes = {}
         destinations = None if content.copies else self._routes.get((exchange, routing_key))
@@ -144,7 +145,7 @@ class ChannelPublisher:
             destinations = self._route(exchange, routing_key, content)
         message = AmqpMessage(exchange, routing_key, content, body)
         self._link.published_bytes += len(body) + len(properties)
-        is_mandatory = bool(bits & _MANDATORY)
+        is_mandatory = bits & _MANDATORY != 0
         if self.transaction is not None:
             size = len(body) + len(properties) + _UNROUTED_BYTES * (1 + len(destinations))
             self._link.hold_partial(size)
@@ -249,7 +250,7 @@ class ChannelPublisher:
             if not self.has_confirms or numbers[0] <= self._confirms_from:
                 self._link.fail(unavailable(f"a message could not be stored: {failure}"))
         if self.has_confirms and done:
-            self._confirm([one for one in done if one > self._confirms_from])
+            self._confirm(done[bisect_right(done, self._confirms_from) :])
         if self._failed:
             self._failed.difference_update(done)
         if self._all_stored is not None and not unstored:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, NamedTuple
+from dataclasses import dataclass
+from typing import Final
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import Entry, build_new_batch
@@ -17,7 +18,8 @@ OnWritten = Callable[[list[int], int, str], None]
 """Takes the numbers of messages of which a copy has ended, the size of these copies, and why they failed, or ""."""
 
 
-class CopyTarget(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class CopyTarget:
     """The partition that stores a queue's copy of a message."""
 
     topic: str
@@ -29,7 +31,8 @@ class CopyTarget(NamedTuple):
     """Whether a copy that the topic's settings refuse is left out, instead of failing its message."""
 
 
-class RecordCopy(NamedTuple):
+@dataclass(slots=True)
+class RecordCopy:
     """A message as the record for one queue, with a size that is at least the record's."""
 
     to: CopyTarget
