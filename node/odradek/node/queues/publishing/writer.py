@@ -110,8 +110,8 @@ class MessageWriter:
         outcome = await self._write_and_wait(copies, is_dead=True)
         return outcome.stored, outcome.failure
 
-    async def _write_and_wait(self, copies: list[RecordCopy], *, is_dead: bool) -> _Outcome:
-        outcome = _Outcome(len(copies))
+    async def _write_and_wait(self, copies: list[RecordCopy], *, is_dead: bool) -> _AwaitedCopies:
+        outcome = _AwaitedCopies(len(copies))
         if copies:
             self.write(copies, outcome.on_written, 0, is_dead)
             await outcome.is_complete.wait()
@@ -128,7 +128,7 @@ class MessageWriter:
         last_batches = [self._lines[key][-1] for key in keys if key in self._lines]
         if not last_batches:
             return
-        outcome = _Outcome(len(last_batches))
+        outcome = _AwaitedCopies(len(last_batches))
         part = BatchPart()
         part.numbers.append(0)
         for batch in last_batches:
@@ -265,7 +265,7 @@ class MessageWriter:
                 on_written(part.numbers, part.size, failure)
 
 
-class _Outcome:
+class _AwaitedCopies:
     """Collects the results of some copies for a coroutine."""
 
     def __init__(self, count: int) -> None:
