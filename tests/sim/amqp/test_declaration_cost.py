@@ -50,3 +50,12 @@ def test_nothing_runs_once_for_each_other_queue(brokers, monkeypatch):
         # Timers and timing vary the counts of the functions that run often anyway.
         grown = [code.co_qualname for code, count in more.items() if count >= OTHERS * 0.9 + alone[code] / 2]
         assert not grown, " ".join(grown)
+
+
+def test_an_exclusive_queue_is_led_by_the_node_of_its_connection():
+    with listening(Stage({"default.replication.factor": 3}, 3, has_controller=False)) as stage:
+        client = StagedClient(stage, stage.other)
+        for name in "abc":
+            client.declare(name, exclusive=True)
+            partition = stage.partition(f"amqp.{name}")
+            assert (partition.leader_id, len(partition.replica_nodes)) == (stage.other.node_id, 3)

@@ -23,6 +23,7 @@ from odradek.node.metadata.amqp_tables import (
     bindings_at,
 )
 from odradek.node.metadata.image import MetadataImage, ResourceType
+from odradek.node.metadata.node_bound import node_of
 from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record, RemoveTopicRecord
 from odradek.proto.amqp.tables import read_table
 from odradek.proto.kafka.errors import ErrorCode
@@ -45,7 +46,13 @@ def create_queue(
     if image.topic(queue.key) or image.config(ResourceType.GROUP, queue.key):
         message = f"a topic or a group that is no AMQP queue has the name '{queue.key}'"
         raise ItemError(ErrorCode.TOPIC_ALREADY_EXISTS, message)
-    topic = NewTopic(queue.key, 1, configs=topic_configs, is_temporary=_is_temporary(queue))
+    topic = NewTopic(
+        queue.key,
+        num_partitions=1,
+        configs=topic_configs,
+        is_temporary=_is_temporary(queue),
+        preferred_leader=node_of(queue.owner),  # only that node consumes an exclusive queue
+    )
     created = yield from create_topics([topic])
     if (outcome := created.response[0]).error:
         raise ItemError(outcome.error, outcome.message or outcome.error.name)

@@ -61,6 +61,8 @@ class NewTopic:
     configs: Mapping[str, str | None] = field(default_factory=dict)
     is_temporary: bool = False
     """See `proto/topic_ids`."""
+    preferred_leader: int | None = None
+    """A broker that leads each partition of which it gets a replica."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -339,7 +341,10 @@ def _placements(
         )
     count = defaults.num_partitions if topic.num_partitions == -1 else topic.num_partitions
     factor = defaults.replication_factor if topic.replication_factor == -1 else topic.replication_factor
-    return (yield from _placed(image, count, factor, random, None, load))
+    placements = yield from _placed(image, count, factor, random, None, load)
+    if topic.preferred_leader is None:
+        return placements
+    return [tuple(sorted(one, key=lambda broker: broker != topic.preferred_leader)) for one in placements]
 
 
 def _placed(

@@ -25,6 +25,11 @@ def is_node_bound(client_id: str) -> bool:
     return _ID.match(client_id) is not None
 
 
+def node_of(client_id: str) -> int | None:
+    found = _ID.match(client_id)
+    return None if found is None else int(found[1])
+
+
 def rivals_of(consumer_id: str, member_ids: Iterable[str]) -> list[str]:
     """Return the members of a queue's group beside which a node-bound consumer must not run."""
     if consumer_id.endswith(EXCLUSIVE):

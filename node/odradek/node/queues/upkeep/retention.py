@@ -218,9 +218,14 @@ class RetentionUpkeep:
         await asyncio.gather(*(self._count_queues(one, readers) for one in visits))
         if overdue := [one for one in visits if one.overdue_end]:
             readers = await self._readers(overdue)  # a queue may have been created or reset meanwhile
-            await slices.run(slices.collect(self._delete_finished(one, readers) for one in overdue))
+            await slices.run(self._apply_retention(overdue, readers))
         for visit in visits:
             self._compact_held(visit)
+
+    def _apply_retention(self, visits: Sequence[_Visit], readers: _Readers) -> Steps[None]:
+        for visit in visits:
+            self._delete_finished(visit, readers)
+            yield
 
     def _compact_held(self, visit: _Visit) -> None:
         partition = visit.led.partition
