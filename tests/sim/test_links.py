@@ -119,6 +119,19 @@ def test_a_frozen_node_gets_no_further_requests(stage):
     assert sum(hasattr(one, "streams") for one in listener(stage).connections) == 1
 
 
+def test_a_node_that_shuts_down_gets_no_further_requests(stage):
+    stage.create("stopping", replicas=[2])
+    results(stage, [ask(stage, produce(stage, "stopping", b"before"))])
+    stage.other.machine.loop.call_soon(listener(stage).stop_accepting)
+    stage.other.machine.loop.call_soon(listener(stage).stop_reading)
+    stage.wait(0.1)
+    unsent = ask(stage, produce(stage, "stopping", b"unsent"))
+    stage.until(unsent.done)
+    assert unsent.exception().error == ErrorCode.LEADER_NOT_AVAILABLE
+    stage.stop(stage.other)
+    stage.start(stage.other)
+
+
 def test_a_node_that_clients_have_filled_accepts_a_restarted_peer(stage):
     stage.create("filled", replicas=[2, 1])
     for number in range(LIMIT):

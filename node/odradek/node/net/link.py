@@ -49,6 +49,8 @@ class _LinkFrame(IntEnum):
     CLOSE = 3
     PING = 4
     PONG = 5
+    RETIRE = 6
+    """The node shuts down, and handles no further request."""
 
 
 _DATA: Final = int(_LinkFrame.DATA)
@@ -76,7 +78,7 @@ class Link(asyncio.BufferedProtocol):
         self._is_socket_full = False
         self.room = _WRITE_BYTES
         """How many more bytes of streams the next write takes. None are taken while the socket is full."""
-        self._is_retired = False
+        self.is_retired = False
         self._abort_timer: asyncio.TimerHandle | None = None
         self._untold: deque[Callable[[], None]] = deque()
         """Each tells a protocol that its stream has ended. Thousands may end at once."""
@@ -109,8 +111,12 @@ class Link(asyncio.BufferedProtocol):
 
     def retire(self) -> None:
         """Close the link when its last stream has ended."""
-        self._is_retired = True
+        self.is_retired = True
         self._flush_soon()
+
+    def ask_to_retire(self) -> None:
+        """Have the other node begin no further request on this link."""
+        self._signal(_LinkFrame.RETIRE)
 
     def abort(self) -> None:
         if self.transport is not None:
@@ -246,14 +252,16 @@ class Link(asyncio.BufferedProtocol):
             stream.on_credit()
         elif kind == _LinkFrame.CLOSE and stream is not None:
             stream.end(None)
-        elif kind > _LinkFrame.PONG:
+        elif kind == _LinkFrame.RETIRE:
+            self.retire()
+        elif kind > _LinkFrame.RETIRE:
             raise FrameError(f"a frame of the unknown kind {kind}")
 
     def _take_stream(self, number: int) -> None:
         if self._accept is None or number <= self._last_number:
             raise FrameError(f"stream {number} may not be opened")
         self._last_number = number
-        if len(self.streams) >= STREAMS_MAX or self._is_retired:
+        if len(self.streams) >= STREAMS_MAX or self.is_retired:
             self._signal(_LinkFrame.CLOSE, number)
             return
         stream = self.streams[number] = LinkStream(self, number)
@@ -291,7 +299,7 @@ class Link(asyncio.BufferedProtocol):
             transport.write(data)
         if self._senders and not self._is_socket_full:
             self._flush_soon()
-        elif self._is_retired and not self.streams:
+        elif self.is_retired and not self.streams:
             transport.close()
             self._abort_timer = self._loop.call_later(_CLOSE_GRACE_S, self.abort)
 

@@ -1,8 +1,8 @@
 """Sends requests to other nodes over one link to each (`net/link`), however many of them are in flight.
 
 Each request has a stream to itself, and the streams are reused like pooled connections. A link is replaced when half of
-its SASL session is over, when the node's address changes, or when it does not answer a ping. The old one then serves
-its open requests to their end.
+its SASL session is over, when the node's address changes, when the node shuts down, or when it does not answer a ping.
+The old one then serves its open requests to their end.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class _DialledLink(Link):
         return connection
 
     def give_back(self, connection: PeerConnection) -> None:
-        if connection.is_open and not self._is_retired and len(self.idle) < _IDLE_STREAMS_MAX:
+        if connection.is_open and not self.is_retired and len(self.idle) < _IDLE_STREAMS_MAX:
             self.idle.append(connection)
         else:
             connection.close()
@@ -118,7 +118,8 @@ class Links:
         link = self._current.get(node_id)
         if link is None:
             return None
-        if link.is_open and now < link.usable_until and link.address == self._peers.resolve(node_id):
+        is_current = now < link.usable_until and link.address == self._peers.resolve(node_id)
+        if is_current and link.is_open and not link.is_retired:
             return link
         self._retire(node_id)
         return None

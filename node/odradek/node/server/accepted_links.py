@@ -91,6 +91,7 @@ class _AcceptedLink(Link):
 
     def stop_reading(self) -> None:
         self._is_stopping = True
+        self.ask_to_retire()
         for connection in self._connections():
             connection.stop_reading()
 
