@@ -17,7 +17,7 @@ On the node that a client is connected to, behind `service`, which is what gRPC 
 
 A message thus goes from `publishing/writer` into the log, whose growth wakes `leader/partition`. That has `state/queue`
 lock the message for a waiter, such as a `consuming/subscription`. The consumer's answer comes back through
-`consuming/settler`, and counts when `leader/store` has had it stored.
+`consuming/settler`, and counts when `leader/shard_writer` has had it stored.
 
 docs/use/queues.md has the main differences from Kafka 4.4. These are the smaller ones:
 

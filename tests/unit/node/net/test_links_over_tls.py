@@ -5,8 +5,10 @@ from contextlib import closing
 
 from tests.support.clients.kafka_messages import build
 from tests.support.security.pki import Authority
+from tests.support.waiting import until
 
 from odradek.node.net.links import Links
+from odradek.node.partition.partition import LocalPartition
 from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.proto.kafka.messages.metadata import MetadataRequest
 from odradek.proto.kafka.messages.produce import ProduceRequest
@@ -29,8 +31,7 @@ async def test_large_and_many_messages_arrive_whole(tmp_path):
             batch = build_batch([Record(0, node.wall_ms(), None, VALUE, ())])
             data = [{"name": "t", "partition_data": [{"records": batch}]}]
             topics = [{"topic": "t", "partitions": [{"partition_max_bytes": 1}]}]
-            while (await ask(FetchRequest, 12, topics=topics)).responses[0].partitions[0].error_code:
-                await asyncio.sleep(0.01)
+            await until(lambda: isinstance(node.replicas.find("t", 0), LocalPartition))
             responses = await asyncio.gather(
                 *(ask(FetchRequest, 12, topics=topics, max_wait_ms=30_000, min_bytes=1) for _ in range(10)),
                 *(ask(ProduceRequest, 12, topic_data=data, acks=1, timeout_ms=30_000) for _ in range(10)),

@@ -5,7 +5,7 @@ Start at `partition`, which serves one group in one partition. `service` finds o
 * Requests: `fetch` serves ShareFetch and ShareAcknowledge within `sessions`, and `watch` the sleeping subscriptions.
 * The log: `log_view` says how far it reaches, `reader` reads it, and `acquired` builds the batches of a response.
   `sweeping` takes out what no consumer will get.
-* The coordinator: `ownership` decides what it is sent, `store` sends that, and `loading` builds a queue from its state.
-  `handover` passes the locks on at a planned change of leader.
+* The coordinator: `ownership` decides what it is sent, `shard_writer` sends that for all queues of a shard, and
+  `loading` builds a queue from its state. `handover` passes the locks on at a planned change of leader.
 * The node: `ports` lists what a partition takes from it, and `wakeups` watches its clock and its lease.
 """

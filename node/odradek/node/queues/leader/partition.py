@@ -353,7 +353,7 @@ class SharePartition:
         self.pauses -= 1
         self.serve_soon()
 
-    # -- what `store` calls
+    # -- what `shard_writer` calls
 
     def next_update(self) -> SharePartitionUpdate:
         """Return what the coordinator is to be sent now."""
