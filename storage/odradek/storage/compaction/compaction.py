@@ -9,9 +9,6 @@ from __future__ import annotations
 
 from collections import deque
 
-from odradek.proto.kafka.record_batch import (
-    parse_header,
-)
 from odradek.storage.compaction.batch_cleaner import BatchCleaner
 from odradek.storage.compaction.plan import CompactionPlan
 from odradek.storage.compaction.rewrite import MERGED_MAX, Rewrite
@@ -60,22 +57,6 @@ class Compaction(Rewrite):
                         if not cleaner.has_room(header):
                             return
                         yield from cleaner.add_keys(header, batch)
-
-    def _clean(self, cleaner: BatchCleaner, segment: Segment, output: CleanedSegment) -> MaintenanceSteps:
-        for batches in self._read(segment):
-            if not isinstance(batches, list):
-                yield batches
-                continue
-            for header, batch in batches:
-                kept = yield from cleaner.clean(header, batch)
-                if kept is None:
-                    output.skip(header)
-                else:
-                    output.keep(kept, header if kept is batch else parse_header(kept))
-                    self.written_bytes += len(kept)
-            if output.is_due:
-                yield from output.write()
-        yield from output.write()
 
     def _replace_some(self, cleaner: BatchCleaner, left: deque[Segment]) -> MaintenanceSteps:
         """Clean one or more of the oldest segments still to be cleaned, and replace them by one new segment."""

@@ -13,13 +13,16 @@ The queue's index gets the runs of the new segment in the same step in which the
 
 from __future__ import annotations
 
+from collections.abc import Generator
 from contextlib import suppress
+from typing import TypeVar
 
+from odradek.common.slices import Wait
 from odradek.storage.compaction.batch_filter import Work
 from odradek.storage.compaction.finished_filter import FinishedFilter
 from odradek.storage.compaction.rewrite import MERGED_MAX, Rewrite
 from odradek.storage.compaction.segment_swap import CleanedSegment
-from odradek.storage.disk.maintenance_steps import MaintenanceSteps
+from odradek.storage.disk.maintenance_steps import BlockingJob, MaintenanceSteps
 from odradek.storage.disk.port import DiskFullError
 from odradek.storage.log.cleaner_checkpoint import CleanerCheckpoint
 from odradek.storage.log.local_log import LocalLog
@@ -31,6 +34,9 @@ from odradek.storage.queue.unfinished import UnfinishedOffsets
 from odradek.storage.segment.segment import MAX_RELATIVE_OFFSET, Segment
 from odradek.storage.segment.sizing import segment_limit
 from odradek.storage.segment.weight import SegmentWeight
+
+T = TypeVar("T")
+_Steps = Generator[BlockingJob | Wait | None, None, T]
 
 
 def is_worth_compacting(log: PartitionLog) -> bool:
@@ -89,7 +95,7 @@ class FinishedCompaction(Rewrite):
                 break
         self.is_complete = has_rolled and is_whole
 
-    def _roll_if_finished(self) -> Work[bool]:
+    def _roll_if_finished(self) -> _Steps[bool]:
         """Close the active segment if half of its offsets are finished. False if that must be tried again."""
         local = self._local
         active = local.active
@@ -102,7 +108,7 @@ class FinishedCompaction(Rewrite):
                 self._log.roll(local, self.now_ms, "compaction")
         return local.active is not active
 
-    def _pass(self) -> Work[bool]:
+    def _pass(self) -> _Steps[bool]:
         """Go through the closed segments once. Returns False if some of them are not committed and indexed yet."""
         cleaner = FinishedFilter(self._log, self._unfinished, self.now_ms, may_purge=self._may_purge)
         group = _Neighbours(_small_bytes(self._log, self._local))
@@ -188,7 +194,7 @@ class FinishedCompaction(Rewrite):
 
     # -- weighing
 
-    def _weigh(self, cleaner: FinishedFilter, segment: Segment) -> Work[SegmentWeight]:
+    def _weigh(self, cleaner: FinishedFilter, segment: Segment) -> _Steps[SegmentWeight]:
         """Find out how much of a segment must stay. It is read only if that may have fallen to half."""
         unfinished = self._count(segment)
         known = segment.weight
