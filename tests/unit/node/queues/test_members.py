@@ -60,3 +60,15 @@ async def test_a_worker_that_has_moved_outlasts_the_roster_of_its_earlier_node(n
     assert await partition_counts(queue) == [1]
     await asyncio.sleep(INTERVAL_S + 2)
     assert await partition_counts(queue) == []
+
+
+@on_node
+async def test_an_idle_worker_hears_of_a_further_topic_and_of_a_setting_within_an_interval(node):
+    queue = await Queue(node.services).create()
+    worker = await queue.worker()
+    for change, told in ({"topic": "more"}, (["more", "q"], 5)), ({"max_deliveries": 9}, (["more", "q"], 9)):
+        await asyncio.sleep(4 * INTERVAL_S)
+        await queue.create(**change)
+        await asyncio.sleep(INTERVAL_S + 0.1)
+        joined = worker.responses[-1].joined
+        assert (joined.topics, joined.max_deliveries) == told
