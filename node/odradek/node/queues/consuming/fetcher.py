@@ -40,7 +40,7 @@ A small credit is still halved, so that one leader that hangs does not stop the 
 
 
 @dataclass(slots=True, eq=False)
-class Source:
+class PartitionSource:
     """Partitions of one leader that are acquired from and watched together."""
 
     leader: int
@@ -83,9 +83,9 @@ class ShareFetcher:
         self._watches = watches
         self._memory = memory
         self._wake = wake
-        self._sources: list[Source] = []
+        self._sources: list[PartitionSource] = []
         """In the order of their turns."""
-        self._acquisitions: dict[Source, Acquisition] = {}
+        self._acquisitions: dict[PartitionSource, Acquisition] = {}
         """Those that the worker has not taken."""
         self.reserved = 0
         """The credit of `_acquisitions`."""
@@ -117,7 +117,7 @@ class ShareFetcher:
                 kept.append(source)
             else:
                 source.cancel_watch()
-        self._sources = kept + [Source(leader, partitions) for leader, partitions in wanted]
+        self._sources = kept + [PartitionSource(leader, partitions) for leader, partitions in wanted]
         for source, acquisition in self._acquisitions.items():
             if source.leader not in by_leader:
                 acquisition.give_up_soon()
@@ -137,7 +137,7 @@ class ShareFetcher:
         if room <= self.reserved:
             return
         occupied = {source.leader for source in self._acquisitions}
-        takers: dict[int, Source] = {}
+        takers: dict[int, PartitionSource] = {}
         for source in self._sources:
             if not source.is_ready:
                 self._keep_watch(source, caution)
@@ -157,7 +157,7 @@ class ShareFetcher:
                 return max(caution, NO_TRIALS)
         return caution
 
-    def _acquire(self, source: Source, most: int, max_bytes: int, caution: int) -> None:
+    def _acquire(self, source: PartitionSource, most: int, max_bytes: int, caution: int) -> None:
         demand = Demand(source.partitions, most, max_bytes, self._wait_ms(source), caution)
         acquisition = Acquisition(demand, MemoryClaim(self._memory), self._wake)
         self._acquisitions[source] = acquisition
@@ -169,13 +169,13 @@ class ShareFetcher:
         else:
             acquisition.send(self._leaders.at(source.leader))
 
-    def _wait_ms(self, source: Source) -> int:
+    def _wait_ms(self, source: PartitionSource) -> int:
         if not source.is_busy:
             return _QUIET_WAIT_MS
         # An acquisition keeps its reservation of memory while it waits.
         return _BUSY_WAIT_MS if len(self._sources) == 1 and not self._memory.is_tight else 0
 
-    def _keep_watch(self, source: Source, caution: int) -> None:
+    def _keep_watch(self, source: PartitionSource, caution: int) -> None:
         """See that a source has a watch which wakes for every message that the worker can take."""
         if not source.is_busy:
             # It may have refused a trial. A watch for that would wake again and again.
@@ -189,7 +189,7 @@ class ShareFetcher:
 
     # -- answers
 
-    def _on_wake(self, source: Source, error: ErrorCode) -> None:
+    def _on_wake(self, source: PartitionSource, error: ErrorCode) -> None:
         source.watch = None
         source.is_ready = True
         if _is_lasting(error):
@@ -210,7 +210,7 @@ class ShareFetcher:
                 return acquisition
         return None
 
-    def _learn_from(self, source: Source, acquisition: Acquisition) -> None:
+    def _learn_from(self, source: PartitionSource, acquisition: Acquisition) -> None:
         """Decide whether a source is still ready. Raises ConsumeError."""
         result = acquisition.acquired.result
         source.is_busy = acquisition.count > 0
@@ -245,7 +245,7 @@ class ShareFetcher:
         await asyncio.gather(*(leader.close().wait() for leader in self._leaders.used()))
         await asyncio.gather(*map(self._close_again, in_flight))
 
-    async def _close_again(self, source: Source) -> None:
+    async def _close_again(self, source: PartitionSource) -> None:
         """Close a session again. Its end may have overtaken an acquisition, which has then begun another."""
         await self._acquisitions[source].finish()
         await self._leaders.at(source.leader).close().wait()

@@ -44,6 +44,8 @@ def spread(held: HeldMessages, max_deliveries: int) -> Iterator[tuple[range, int
 
 
 class _Trial(NamedTuple):
+    """Messages whose delivery is a trial or a retrial."""
+
     ids: range
     risk: int
     young_until_s: float
