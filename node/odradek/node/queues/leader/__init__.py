@@ -3,6 +3,7 @@
 Start at `partition`, which serves one group in one partition. `service` finds or loads it.
 
 * Requests: `fetch` serves ShareFetch and ShareAcknowledge within `sessions`, and `watch` the sleeping subscriptions.
+  `standing_fetch` serves a consumer in this process.
 * The log: `log_view` says how far it reaches, `reader` reads it, and `acquired` builds the batches of a response.
   `sweeping` takes out what no consumer will get.
 * The coordinator: `ownership` decides what it is sent, `shard_writer` sends that for all queues of a shard, and
