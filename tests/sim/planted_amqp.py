@@ -15,7 +15,7 @@ from odradek.node.amqp.topology import ClientTopology
 from odradek.node.api.amqp.deliveries import Deliveries
 from odradek.node.api.amqp.publisher import ChannelPublisher
 from odradek.node.controller import amqp_topology
-from odradek.node.queues.consuming.consumer import Consumer
+from odradek.node.queues.consuming.consumer import SubscribedConsumer
 from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.node.queues.service import QueueService
 from odradek.node.queues.upkeep.orphans import OrphanedGroups
@@ -58,15 +58,15 @@ def amqp_dead_letters_dropped(patch: Patches) -> None:
 
 
 def amqp_returned_credit_is_noticed_late(patch: Patches) -> None:
-    original = Consumer.return_credit
+    original = SubscribedConsumer.return_credit
 
-    def late(self: Consumer, count: int) -> None:
+    def late(self: SubscribedConsumer, count: int) -> None:
         if self.own.free:
             original(self, count)
         else:
             asyncio.get_running_loop().call_later(1, original, self, count)
 
-    patch.setattr(Consumer, "return_credit", late)
+    patch.setattr(SubscribedConsumer, "return_credit", late)
 
 
 def amqp_prefetch_ignored(patch: Patches) -> None:

@@ -16,7 +16,7 @@ from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.node_bound import client_id_of, has_ended_with_node
 from odradek.node.queues.catalog.catalog import QueueCatalog
-from odradek.node.queues.consuming.leaders import Leaders
+from odradek.node.queues.consuming.leaders import MemberLeaders
 from odradek.node.queues.consuming.outlet import WorkerOutlet
 from odradek.node.queues.consuming.share_member import ShareMember
 from odradek.node.queues.consuming.subscription import QueueSubscription
@@ -81,7 +81,7 @@ class QueueService:
         member = ShareMember(
             self.ports.router, context, settings.queue, settings.member_id, settings.stream_number or 1
         )
-        leaders = Leaders(member, self.shares, self._controller.node_id)
+        leaders = MemberLeaders(member, self.shares, self._controller.node_id)
         return StreamWorker(settings, outlet, leaders, self.shares, self.watches, self.rosters)
 
     def subscription(self, queue: AmqpQueueRecord, topics: list[str]) -> QueueSubscription:
@@ -91,7 +91,7 @@ class QueueService:
                 return found
         router = self.ports.router
         member = ShareMember(router, router.own, queue.group, self.new_id(), stream_number=1)
-        leaders = Leaders(member, self.shares, self._controller.node_id)
+        leaders = MemberLeaders(member, self.shares, self._controller.node_id)
         topic_id = self.catalog.topic_id(queue)
         created = QueueSubscription(queue, topic_id, topics, leaders, self.shares, self.watches, self._end)
         self.subscriptions.add(created)

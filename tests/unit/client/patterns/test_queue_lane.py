@@ -19,7 +19,7 @@ from odradek.client.patterns import (
     running,
 )
 from odradek.client.patterns.dead_letters import attempts_of
-from odradek.node.queues.consuming.outbox import Outbox
+from odradek.node.queues.consuming.outbox import SettlementOutbox
 from odradek.testing import Broker
 
 
@@ -44,12 +44,12 @@ async def reasons(broker, count):
 
 
 async def test_a_worker_goes_on_while_accepts_are_pending_and_stops_when_they_are_stored(broker, monkeypatch):
-    may_store, begin_round = asyncio.get_running_loop().create_future(), Outbox._begin_round
+    may_store, begin_round = asyncio.get_running_loop().create_future(), SettlementOutbox._begin_round
 
     def held_up(*arguments):
         may_store.add_done_callback(lambda _: begin_round(*arguments))
 
-    monkeypatch.setattr(Outbox, "_begin_round", held_up)
+    monkeypatch.setattr(SettlementOutbox, "_begin_round", held_up)
     monkeypatch.setattr("odradek.client.consumer.stream.CLOSE_TIMEOUT_S", 0)
     await publish(broker, *[b"x"] * 5)
     worker = worker_of(broker, lambda _: None, concurrency=1)

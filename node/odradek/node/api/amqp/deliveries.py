@@ -31,7 +31,7 @@ from odradek.node.api.amqp.link import CONSUMERS_MAX, ClientLink
 from odradek.node.api.amqp.reply_consumer import ReplyConsumer
 from odradek.node.api.amqp.topology_methods import TopologyMethods
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
-from odradek.node.queues.consuming.consumer import Consumer, Credit, Delivery
+from odradek.node.queues.consuming.consumer import Credit, Delivery, SubscribedConsumer
 from odradek.node.queues.consuming.settlements import Verdict
 from odradek.node.queues.consuming.single_message import get_one
 from odradek.node.queues.consuming.subscription import ACCEPT, REJECT, REQUEUE, RETURN, QueueSubscription
@@ -43,7 +43,7 @@ from odradek.proto.amqp.tables import field_of, short
 from odradek.proto.kafka.record_batch import Record
 
 Basic = commands.Basic
-_Unacked = tuple[QueueSubscription, Consumer | None, int]
+_Unacked = tuple[QueueSubscription, SubscribedConsumer | None, int]
 """A delivery's subscription, the consumer whose credit it uses, and its id in the subscription."""
 _COUNT_MAX: Final = 2**32 - 1
 _KEPT_PROPERTIES_BYTES_MAX: Final = 64
@@ -71,7 +71,7 @@ class _Consuming:
         self.subscription = subscription
         self.tag: str = method.consumer_tag
         self.no_ack: bool = method.no_ack
-        self.consumer: Consumer
+        self.consumer: SubscribedConsumer
         self.last_frames = _NO_FRAMES
 
 
@@ -155,7 +155,7 @@ class Deliveries:
         own, shared = (Credit(), Credit()) if method.no_ack else (Credit(self._prefetch), self._shared)
         deliver, on_cancelled = partial(self._deliver, consuming), partial(self._on_cancelled, consuming)
         is_open = partial(self._takes_deliveries, membership)
-        consuming.consumer = Consumer(own, shared, is_open, deliver, on_cancelled, self)
+        consuming.consumer = SubscribedConsumer(own, shared, is_open, deliver, on_cancelled, self)
         membership.stay(partial(self._wake_one, consuming), on_cancelled)
         self._consumers[consuming.tag] = consuming
         self._link.consumer_count += 1
@@ -342,7 +342,11 @@ class Deliveries:
             self._settle(subscription, consumer, [held_id for _, _, held_id in same], verdict)
 
     def _settle(
-        self, subscription: QueueSubscription, consumer: Consumer | None, ids: list[int], verdict: Verdict
+        self,
+        subscription: QueueSubscription,
+        consumer: SubscribedConsumer | None,
+        ids: list[int],
+        verdict: Verdict,
     ) -> None:
         subscription.settle(ids, verdict)
         if subscription not in self._used:

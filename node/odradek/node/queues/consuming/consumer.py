@@ -23,7 +23,7 @@ class Credit:
     def __init__(self, prefetch: int = 0) -> None:
         self.limit = prefetch or UNLIMITED
         self.free = self.limit
-        self.waiting: dict[Consumer, None] = {}
+        self.waiting: dict[SubscribedConsumer, None] = {}
         """The consumers that share it and have found none left, in the order of their turns."""
 
     def set_prefetch(self, prefetch: int) -> None:
@@ -38,7 +38,7 @@ class Credit:
                 consumer.wake(consumer)
 
 
-class Consumer:
+class SubscribedConsumer:
     """One client's claim to the messages of a queue. `is_open` says whether its connection takes messages now.
 
     Consumers with the same `channel` get a queue's messages in the order of the queue."""
@@ -61,7 +61,7 @@ class Consumer:
         self.deliver = deliver
         self.on_cancelled = on_cancelled
         """Called if the queue is deleted, or cannot be read."""
-        self.wake: Callable[[Consumer], None] = unsubscribed
+        self.wake: Callable[[SubscribedConsumer], None] = unsubscribed
         """Tells its subscription that it may have credit again."""
 
     def take_credit(self, most: int) -> int:
@@ -84,5 +84,5 @@ class Consumer:
         self.wake(self)
 
 
-def unsubscribed(consumer: Consumer) -> None:
+def unsubscribed(consumer: SubscribedConsumer) -> None:
     """The `wake` of a consumer that no subscription serves."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from typing import NamedTuple
 
-from odradek.node.queues.consuming.consumer import UNLIMITED, Consumer, Delivery
+from odradek.node.queues.consuming.consumer import UNLIMITED, Delivery, SubscribedConsumer
 
 
 class Grant:
@@ -14,7 +14,7 @@ class Grant:
     __slots__ = ("count", "is_shared", "parts")
 
     def __init__(self) -> None:
-        self.parts: dict[Consumer, int] = {}
+        self.parts: dict[SubscribedConsumer, int] = {}
         self.count = 0
         self.is_shared = False
 
@@ -29,17 +29,17 @@ class Grant:
 class _Hand(NamedTuple):
     """The messages that are dealt to a consumer, and not yet sent."""
 
-    consumer: Consumer
+    consumer: SubscribedConsumer
     deliveries: list[Delivery]
 
 
-class Dealer:
+class MessageDealer:
     """Knows whose turn it is."""
 
     __slots__ = ("hungry",)
 
     def __init__(self) -> None:
-        self.hungry: OrderedDict[Consumer, None] = OrderedDict()
+        self.hungry: OrderedDict[SubscribedConsumer, None] = OrderedDict()
         """The consumers that may have credit, in the order of their turns."""
 
     def grant(self, most: int) -> Grant:

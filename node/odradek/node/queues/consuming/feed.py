@@ -15,23 +15,25 @@ wait, so that all who share a credit get their turn.
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Callable
 from enum import Enum, auto
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 from odradek.common.slices import Steps, begin
 from odradek.node.gateway.consume.fetcher import RECORD_COPIES, WAIT_MS
-from odradek.node.queues.consuming.dealer import Grant
+from odradek.node.queues.consuming.consumer import Delivery, SubscribedConsumer
+from odradek.node.queues.consuming.dealer import Grant, MessageDealer
 from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.leader import Acquired, Demand
+from odradek.node.queues.consuming.leaders import MemberLeaders
+from odradek.node.queues.consuming.pending_verdicts import PendingVerdicts
+from odradek.node.queues.consuming.watches import Watches
 from odradek.node.queues.leader.fetch import FOREVER_MS
-from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim
+from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
-
-if TYPE_CHECKING:
-    from odradek.node.queues.consuming.subscription import QueueSubscription
 
 _MESSAGES_MAX: Final = 500
 _BYTES_MAX: Final = 1024 * 1024
@@ -47,13 +49,36 @@ _UNPAUSED_STEPS: Final = 64
 log = logging.getLogger(__name__)
 
 
-class _State(Enum):
+class _FeedState(Enum):
+    """What a feed waits for."""
+
     NO_CREDIT = auto()
     PAUSED = auto()
     """It acquires in a later turn, or when requeued messages are back."""
     ACQUIRING = auto()
     SLEEPING = auto()
     STOPPED = auto()
+
+
+class FeedOwner(Protocol):
+    """What a feed uses of its subscription."""
+
+    consumers: dict[SubscribedConsumer, None]
+    dealer: MessageDealer
+    feeds: dict[int, Feed]
+    leaders: MemberLeaders
+    loop: asyncio.AbstractEventLoop
+    memory: MemoryLimit
+    verdicts: PendingVerdicts
+    watches: Watches
+
+    def hold(self, acquired: Acquired) -> Steps[list[Delivery]]: ...
+
+    def deal(self, deliveries: list[Delivery]) -> None: ...
+
+    def drop_feed(self, node_id: int) -> None: ...
+
+    def cancel_consumers(self, error: ErrorCode) -> None: ...
 
 
 class Feed:
@@ -72,13 +97,13 @@ class Feed:
         "partitions",
     )
 
-    def __init__(self, subscription: QueueSubscription, node_id: int, partitions: list[PartitionId]) -> None:
+    def __init__(self, subscription: FeedOwner, node_id: int, partitions: list[PartitionId]) -> None:
         self.partitions = partitions
         """Empty while a leader that was replaced may still answer."""
         self._subscription = subscription
         self._node_id = node_id
         self._leader = subscription.leaders.at(node_id)
-        self._state = _State.NO_CREDIT
+        self._state = _FeedState.NO_CREDIT
         self._cancel: Callable[[], object] | None = None
         """Gives up what the state waits for."""
         self._grant: Grant | None = None
@@ -89,10 +114,10 @@ class Feed:
 
     @property
     def is_acquiring(self) -> bool:
-        return self._state is _State.ACQUIRING
+        return self._state is _FeedState.ACQUIRING
 
     def on_credit(self) -> None:
-        if self._state is _State.NO_CREDIT:
+        if self._state is _FeedState.NO_CREDIT:
             self._ask_soon()
 
     def follow(self, partitions: list[PartitionId]) -> None:
@@ -102,15 +127,15 @@ class Feed:
 
     def stop_waiting(self) -> None:
         """End the wait for messages, and look at the credit and the partitions anew."""
-        if self._state is _State.SLEEPING:
+        if self._state is _FeedState.SLEEPING:
             self._give_up()
             self._ask_soon()
-        elif self._state is _State.ACQUIRING:
+        elif self._state is _FeedState.ACQUIRING:
             # Cancelling it could lose locks. The member's next acquisition has the leader answer it.
             self._leader.acquire(Demand((), most=0, max_bytes=1))
 
     def stop(self) -> None:
-        self._state = _State.STOPPED
+        self._state = _FeedState.STOPPED
         self._give_up()
         self._return_credit()
 
@@ -127,11 +152,11 @@ class Feed:
     # -- asking
 
     def _ask_soon(self) -> None:
-        self._state = _State.PAUSED
+        self._state = _FeedState.PAUSED
         self._cancel = self._subscription.loop.call_soon(self._ask).cancel
 
     def _ask(self) -> None:
-        self._state = _State.PAUSED
+        self._state = _FeedState.PAUSED
         verdicts = self._subscription.verdicts
         if not verdicts.returning:
             self._acquire()
@@ -144,7 +169,7 @@ class Feed:
         self._cancel = self._subscription.loop.call_soon(self._acquire).cancel
 
     def _acquire(self) -> None:
-        assert self._state is _State.PAUSED, self._state
+        assert self._state is _FeedState.PAUSED, self._state
         subscription = self._subscription
         self._cancel = None
         if not self.partitions:
@@ -152,9 +177,9 @@ class Feed:
             return
         most = self._count_credit()
         if not most:
-            self._state = _State.NO_CREDIT
+            self._state = _FeedState.NO_CREDIT
             return
-        self._state = _State.ACQUIRING
+        self._state = _FeedState.ACQUIRING
         wait_ms = self._wait_ms()
         max_bytes = SMALL_BYTES if subscription.memory.is_tight else _BYTES_MAX
         demand = Demand(self.partitions, most, max_bytes, wait_ms)
@@ -202,11 +227,12 @@ class Feed:
                 self._return_credit()
             subscription.deal(deliveries)
         except Exception:  # the caller may be the leader, in the middle of serving others
-            log.exception("bug: the messages of the queue %r could not be delivered", subscription.queue.key)
+            group_id = subscription.leaders.member.group_id
+            log.exception("bug: the messages of the queue %r could not be delivered", group_id)
             self._return_credit()
             deliveries = []
             acquired.fail(ErrorCode.UNKNOWN_SERVER_ERROR)
-        if self._state is _State.STOPPED:
+        if self._state is _FeedState.STOPPED:
             return
         self._has_backlog = len(deliveries) >= demand.most
         self._is_busy = bool(deliveries) or was_reserving
@@ -226,8 +252,10 @@ class Feed:
         if not subscription.consumers:
             self._ask_soon()
             return
-        self._state = _State.SLEEPING
-        watch = subscription.watches.watch(subscription.member, self._node_id, self.partitions, self._on_wake)
+        self._state = _FeedState.SLEEPING
+        watch = subscription.watches.watch(
+            subscription.leaders.member, self._node_id, self.partitions, self._on_wake
+        )
         self._cancel = watch.cancel
 
     def _on_wake(self, error: ErrorCode) -> None:
@@ -238,7 +266,7 @@ class Feed:
             self._ask()
 
     def _on_error(self, error: ErrorCode) -> None:
-        self._state = _State.PAUSED
+        self._state = _FeedState.PAUSED
         self._cancel = self._subscription.loop.call_later(self._pause_s, self._ask).cancel
         self._pause_s = min(2 * self._pause_s, _PAUSE_MAX_S)
         if not error.retriable:

@@ -22,7 +22,7 @@ from odradek.node.gateway.consume.subscription import RETRY_PAUSE_S, ConsumeErro
 from odradek.node.queues.consuming.acquisition import Acquisition
 from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.leader import Demand
-from odradek.node.queues.consuming.leaders import Leaders
+from odradek.node.queues.consuming.leaders import MemberLeaders
 from odradek.node.queues.consuming.watches import Watch, Watches
 from odradek.node.queues.state.suspects import NO_TRIALS
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
@@ -74,7 +74,7 @@ class ShareFetcher:
 
     def __init__(
         self,
-        leaders: Leaders,
+        leaders: MemberLeaders,
         watches: Watches,
         memory: MemoryLimit,
         wake: Callable[[], None],

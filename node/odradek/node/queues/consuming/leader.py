@@ -21,14 +21,14 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Buffer
 
 
-class Result(NamedTuple):
+class LeaderResult(NamedTuple):
     """How a call has ended."""
 
     error: ErrorCode
     message: str | None = None
 
 
-DONE: Final = Result(ErrorCode.NONE)
+DONE: Final = LeaderResult(ErrorCode.NONE)
 
 
 class Demand(NamedTuple):
@@ -76,18 +76,18 @@ class Acquired:
     """How many messages `take` has left. -1 if the leader cannot say."""
     keeps_place: bool = False
     """Whether the member is still in line at the leader. An acquisition that follows at once only renews its demand."""
-    result: Result = DONE
+    result: LeaderResult = DONE
 
     def fail(self, error: ErrorCode, message: str | None = None) -> None:
         """Note an error. One that a retry cannot mend takes precedence."""
         if not self.result.error or (self.result.error.retriable and not error.retriable):
-            self.result = Result(error, message)
+            self.result = LeaderResult(error, message)
 
 
 class Settled(NamedTuple):
     """The answer to acknowledgements. A leader applies all of a partition's or none."""
 
-    results: dict[PartitionId, Result]
+    results: dict[PartitionId, LeaderResult]
     lock_ms: int = 0
     """The duration of renewed locks."""
 
@@ -108,8 +108,8 @@ class Leader(Protocol):
 
         Their offsets ascend. Either all of them keep locks (RENEW and HOLD), or none does."""
 
-    def open(self) -> Deferred[Result]:
+    def open(self) -> Deferred[LeaderResult]:
         """Open the member's session, which ends the worker's earlier streams. The other calls do that too."""
 
-    def close(self) -> Deferred[Result]:
+    def close(self) -> Deferred[LeaderResult]:
         """End the session and its acquisition. What the member still holds counts as not delivered."""

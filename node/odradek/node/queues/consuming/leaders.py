@@ -15,7 +15,7 @@ from odradek.node.queues.leader.service import ShareService
 NO_LEADER: Final = -1
 
 
-class Leaders:
+class MemberLeaders:
     """The leaders of one member."""
 
     __slots__ = ("_by_node", "_shares", "member", "own_id")

@@ -21,7 +21,7 @@ from odradek.node.queues.consuming.leader import (
     AcquiredPart,
     AcquiredRange,
     Demand,
-    Result,
+    LeaderResult,
     Settled,
 )
 from odradek.node.queues.consuming.share_member import ShareMember
@@ -45,7 +45,7 @@ from odradek.proto.kafka.messages.share import ShareAcknowledgeRequest
 T = TypeVar("T")
 
 _UNPAUSED_STEPS: Final = 32
-_DISABLED: Final = Result(ErrorCode.UNSUPPORTED_VERSION, f"The feature {SHARE_VERSION} is 0.")
+_DISABLED: Final = LeaderResult(ErrorCode.UNSUPPORTED_VERSION, f"The feature {SHARE_VERSION} is 0.")
 
 
 class LocalLeader:
@@ -104,32 +104,32 @@ class LocalLeader:
         served = ShareRequest(self._shares, self._member.context, request, set())
         _answer(served, partial(self._settled_of, acknowledgements)).then(answer.resolve)
 
-    def open(self) -> Deferred[Result]:
+    def open(self) -> Deferred[LeaderResult]:
         return self._set_session(ANY_EPOCH)
 
-    def close(self) -> Deferred[Result]:
+    def close(self) -> Deferred[LeaderResult]:
         return self._set_session(CLOSING)
 
-    def _set_session(self, epoch: int) -> Deferred[Result]:
+    def _set_session(self, epoch: int) -> Deferred[LeaderResult]:
         if refusal := self._refusal("SHARE_ACKNOWLEDGE"):
             return Deferred.resolved(refusal)
         request = ShareAcknowledgeRequest(share_session_epoch=epoch)
         self._member.sign(request)
         return _answer(ShareRequest(self._shares, self._member.context, request, set()), self._result_of)
 
-    def _refusal(self, api: str) -> Result | None:
+    def _refusal(self, api: str) -> LeaderResult | None:
         """Return why the member may not use its group. `api` is the name for the audit log."""
         access = self._shares.access
         member = self._member
         if access.is_enabled:
             denial = access.refusal(member.context, api, Operation.READ, Resource.GROUP, member.group_id)
             if denial is not None:
-                return Result(denial.error, denial.message)
+                return LeaderResult(denial.error, denial.message)
         return None if self._shares.ports.image().features.get(SHARE_VERSION) else _DISABLED
 
     # -- answers
 
-    def _result_of(self, served: ShareRequest) -> Result:
+    def _result_of(self, served: ShareRequest) -> LeaderResult:
         if served.failure is None:
             return DONE
         self._member.note_error(served.failure.error)
@@ -172,5 +172,5 @@ def _answer(served: ShareRequest, answer_of: Callable[[ShareRequest], T]) -> Def
     return answer
 
 
-def _result(failure: ShareError) -> Result:
-    return Result(failure.error, failure.message)
+def _result(failure: ShareError) -> LeaderResult:
+    return LeaderResult(failure.error, failure.message)

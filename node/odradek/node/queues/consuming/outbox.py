@@ -20,8 +20,8 @@ from typing import Final
 from odradek.common.slices import Steps, begin
 from odradek.node.gateway.consume.subscription import RETRY_PAUSE_S
 from odradek.node.queues.consuming.held import HeldMessages, HeldRun, PartitionId
-from odradek.node.queues.consuming.leader import Result, Settled
-from odradek.node.queues.consuming.leaders import NO_LEADER, Leaders
+from odradek.node.queues.consuming.leader import LeaderResult, Settled
+from odradek.node.queues.consuming.leaders import NO_LEADER, MemberLeaders
 from odradek.node.queues.consuming.settlements import Settlement, as_acknowledgements
 from odradek.node.queues.state.acknowledgements import KEEPING, Answer
 from odradek.node.runtime.deferred import Deferred
@@ -29,12 +29,12 @@ from odradek.proto.kafka.errors import ErrorCode
 
 _RETRY_FOR_S: Final = 60.0
 _UNPAUSED_STEPS: Final = 32
-_EXPIRED: Final = Result(
+_EXPIRED: Final = LeaderResult(
     ErrorCode.INVALID_RECORD_STATE,
     "the lock has expired: settle sooner, or let the lock be renewed for longer",
 )
-_DELETED: Final = Result(ErrorCode.UNKNOWN_TOPIC_ID, "the topic was deleted")
-_LEADERLESS: Final = Result(ErrorCode.LEADER_NOT_AVAILABLE)
+_DELETED: Final = LeaderResult(ErrorCode.UNKNOWN_TOPIC_ID, "the topic was deleted")
+_LEADERLESS: Final = LeaderResult(ErrorCode.LEADER_NOT_AVAILABLE)
 _REFUSALS: Final = (ErrorCode.INVALID_RECORD_STATE, ErrorCode.INVALID_REQUEST)
 _UNCERTAIN: Final = (
     ErrorCode.REQUEST_TIMED_OUT,
@@ -43,7 +43,7 @@ _UNCERTAIN: Final = (
 )
 """After these errors the leader may have applied an acknowledgement, and may yet store it."""
 
-OnResult = Callable[[Settlement, Result, int], None]
+OnResult = Callable[[Settlement, LeaderResult, int], None]
 """Takes a settlement, its last result, and the duration of a renewed lock in ms."""
 _ByPartition = dict[PartitionId, list[Settlement]]
 
@@ -70,7 +70,7 @@ class _Line:
     linger_until_s: float = 0.0
 
 
-class Outbox:
+class SettlementOutbox:
     """The settlements of one member that have no result yet. `close` must end it, as it refers to its owner."""
 
     __slots__ = (
@@ -84,7 +84,9 @@ class Outbox:
         "claims_unasked",
     )
 
-    def __init__(self, leaders: Leaders, held: HeldMessages, linger_s: float, on_result: OnResult) -> None:
+    def __init__(
+        self, leaders: MemberLeaders, held: HeldMessages, linger_s: float, on_result: OnResult
+    ) -> None:
         self._leaders = leaders
         self._held = held
         self._linger_s = linger_s
@@ -259,7 +261,7 @@ class Outbox:
             settlement.give_up_s = now_s + _RETRY_FOR_S
         return now_s < settlement.give_up_s
 
-    def _finish(self, settlement: Settlement, result: Result, lock_ms: int = 0) -> None:
+    def _finish(self, settlement: Settlement, result: LeaderResult, lock_ms: int = 0) -> None:
         if self._on_result is not None:
             self._on_result(settlement, result, lock_ms)
 

@@ -15,7 +15,7 @@ from odradek.node.queues.consuming.leader import (
     AcquiredPart,
     AcquiredRange,
     Demand,
-    Result,
+    LeaderResult,
     Settled,
 )
 from odradek.node.queues.consuming.share_member import ShareMember
@@ -57,10 +57,10 @@ class RemoteLeader:
     def settle(self, acknowledgements: dict[PartitionId, list[Acknowledgement]]) -> Deferred[Settled]:
         return _start(self._settle(acknowledgements))
 
-    def open(self) -> Deferred[Result]:
+    def open(self) -> Deferred[LeaderResult]:
         return _start(self._set_session(ANY_EPOCH))
 
-    def close(self) -> Deferred[Result]:
+    def close(self) -> Deferred[LeaderResult]:
         return _start(self._set_session(CLOSING))
 
     async def _fetch(self, request: ShareFetchRequest) -> Acquired:
@@ -68,25 +68,25 @@ class RemoteLeader:
         try:
             return _acquired_of(await self._member.ask(self._node_id, request, timeout_s))
         except NoAnswerError as failure:
-            return Acquired(result=Result(failure.error, str(failure)))
+            return Acquired(result=LeaderResult(failure.error, str(failure)))
 
     async def _settle(self, acknowledgements: dict[PartitionId, list[Acknowledgement]]) -> Settled:
         request = await run_if_long(acknowledge_request(acknowledgements), _UNPAUSED_STEPS)
         response = await self._acknowledge(request)
-        overall = Result(
+        overall = LeaderResult(
             ErrorCode(response.error_code or ErrorCode.REQUEST_TIMED_OUT), response.error_message
         )
         results = dict.fromkeys(acknowledgements, overall)
         for topic in response.responses:
             for one in topic.partitions:
-                results[topic.topic_id, one.partition_index] = Result(
+                results[topic.topic_id, one.partition_index] = LeaderResult(
                     ErrorCode(one.error_code), one.error_message
                 )
         return Settled(results, response.acquisition_lock_timeout_ms)
 
-    async def _set_session(self, epoch: int) -> Result:
+    async def _set_session(self, epoch: int) -> LeaderResult:
         response = await self._acknowledge(ShareAcknowledgeRequest(share_session_epoch=epoch))
-        return Result(ErrorCode(response.error_code), response.error_message)
+        return LeaderResult(ErrorCode(response.error_code), response.error_message)
 
     async def _acknowledge(self, request: ShareAcknowledgeRequest) -> ShareAcknowledgeResponse:
         try:

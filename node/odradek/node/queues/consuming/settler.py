@@ -14,9 +14,9 @@ from typing import Final, NamedTuple
 from odradek.common.slices import Steps, begin
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S
 from odradek.node.queues.consuming.held import LEASE_S, HeldMessages, HeldRun, PartitionId, id_ranges
-from odradek.node.queues.consuming.leader import DONE, Result
-from odradek.node.queues.consuming.leaders import Leaders
-from odradek.node.queues.consuming.outbox import Outbox
+from odradek.node.queues.consuming.leader import DONE, LeaderResult
+from odradek.node.queues.consuming.leaders import MemberLeaders
+from odradek.node.queues.consuming.outbox import SettlementOutbox
 from odradek.node.queues.consuming.settlements import Settlement, Verdict
 from odradek.node.queues.state.acknowledgements import KEEPING, Answer
 from odradek.node.runtime.deferred import Deferred
@@ -29,13 +29,13 @@ _FIRST_MENTION_S: Final = 1.0
 _UNPAUSED_STEPS: Final = 32
 _RANKED: Final = (Answer.RELEASE, Answer.REJECT)
 """These can make dead letters, whose order is that of the answers."""
-_NOT_HELD: Final = Result(
+_NOT_HELD: Final = LeaderResult(
     ErrorCode.INVALID_REQUEST,
     "the stream holds no message with this id: it never came, or is settled already",
 )
-_UNKNOWN: Final = Result(ErrorCode.REQUEST_TIMED_OUT)
+_UNKNOWN: Final = LeaderResult(ErrorCode.REQUEST_TIMED_OUT)
 
-Results = dict[tuple[Answer, Result], list[int]]
+Results = dict[tuple[Answer, LeaderResult], list[int]]
 """The ids of the messages that have had each answer with each result."""
 
 
@@ -74,14 +74,14 @@ class Settler:
     )
 
     def __init__(
-        self, leaders: Leaders, held: HeldMessages, pipelining: Pipelining, wake: Callable[[], None]
+        self, leaders: MemberLeaders, held: HeldMessages, pipelining: Pipelining, wake: Callable[[], None]
     ) -> None:
         self._leaders = leaders
         self._held = held
         self._pending_max = pipelining.pending_max
         self._wake = wake
         self._loop = asyncio.get_running_loop()
-        self._outbox = Outbox(leaders, held, pipelining.linger_s, self._on_result)
+        self._outbox = SettlementOutbox(leaders, held, pipelining.linger_s, self._on_result)
         self._accepting = 0
         """How many of the held messages the consumer has accepted."""
         self._results: Results = defaultdict(list)
@@ -89,7 +89,7 @@ class Settler:
         """How many ids the consumer has named without having taken their results."""
         self._renewal: asyncio.TimerHandle | None = None
         self._last_ranked: dict[PartitionId, _Ranked] = {}
-        self._greetings: list[Deferred[Result]] = []
+        self._greetings: list[Deferred[LeaderResult]] = []
 
     @property
     def freed_credit(self) -> int:
@@ -238,7 +238,7 @@ class Settler:
 
     # -- results
 
-    def _on_result(self, settlement: Settlement, result: Result, lock_ms: int) -> None:
+    def _on_result(self, settlement: Settlement, result: LeaderResult, lock_ms: int) -> None:
         is_renewal = settlement.verdict.answer in KEEPING
         if is_renewal and not result.error:
             self._on_renewed(settlement, lock_ms / 1000)
@@ -247,7 +247,7 @@ class Settler:
         elif is_renewal and result.error:
             self._on_renewal_refused(settlement, result)
 
-    def _on_answered(self, settlement: Settlement, result: Result) -> None:
+    def _on_answered(self, settlement: Settlement, result: LeaderResult) -> None:
         answer = settlement.verdict.answer
         if answer is not Answer.RENEW:
             self._held.remove(settlement.run)
@@ -269,7 +269,7 @@ class Settler:
                 run.expires_s = now_s + lock_s
             self.keep_locked(run)
 
-    def _on_renewal_refused(self, renewal: Settlement, result: Result) -> None:
+    def _on_renewal_refused(self, renewal: Settlement, result: LeaderResult) -> None:
         for run in self._held.parts_of(renewal.ids):
             if run.settlement is not None:
                 continue
@@ -283,7 +283,7 @@ class Settler:
                 self.backlog += run.count
                 self._report(run.ids, Answer.RENEW, result)
 
-    def _report(self, ids: range, answer: Answer, result: Result) -> None:
+    def _report(self, ids: range, answer: Answer, result: LeaderResult) -> None:
         self._results[answer, result] += ids
         self._wake()
 

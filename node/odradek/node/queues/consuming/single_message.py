@@ -29,6 +29,8 @@ Deliver = Callable[[QueueSubscription, Delivery, int], None]
 
 
 class _Outcome(Enum):
+    """How one attempt has ended."""
+
     DELIVERED = auto()
     EMPTY = auto()
     UNKNOWN = auto()

@@ -17,12 +17,12 @@ from typing import Final
 from odradek.common.slices import Steps, finish
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
-from odradek.node.queues.consuming.consumer import Consumer, Delivery, unsubscribed
-from odradek.node.queues.consuming.dealer import Dealer
+from odradek.node.queues.consuming.consumer import Delivery, SubscribedConsumer, unsubscribed
+from odradek.node.queues.consuming.dealer import MessageDealer
 from odradek.node.queues.consuming.feed import Feed
 from odradek.node.queues.consuming.held import HeldMessages, HeldRun, PartitionId
 from odradek.node.queues.consuming.leader import Acquired, AcquiredPart, AcquiredRange
-from odradek.node.queues.consuming.leaders import NO_LEADER, Leaders
+from odradek.node.queues.consuming.leaders import NO_LEADER, MemberLeaders
 from odradek.node.queues.consuming.pending_verdicts import PendingVerdicts
 from odradek.node.queues.consuming.settlements import Verdict
 from odradek.node.queues.consuming.settler import Pipelining, Settler
@@ -84,7 +84,7 @@ class QueueSubscription:
         queue: AmqpQueueRecord,
         topic_id: bytes,
         topics: list[str],
-        leaders: Leaders,
+        leaders: MemberLeaders,
         shares: ShareService,
         watches: Watches,
         on_idle: Callable[[QueueSubscription], None],
@@ -102,8 +102,8 @@ class QueueSubscription:
         options = queue_options(queue.arguments)
         self._has_priorities = bool(queue.target_group or options.max_priority or options.is_quorum)
 
-        self.consumers: dict[Consumer, None] = {}
-        self.dealer = Dealer()
+        self.consumers: dict[SubscribedConsumer, None] = {}
+        self.dealer = MessageDealer()
         self.feeds: dict[int, Feed] = {}
         """By the node id of their leader."""
         self._held = HeldMessages()
@@ -118,7 +118,7 @@ class QueueSubscription:
 
     # -- consumers
 
-    def add(self, consumer: Consumer) -> None:
+    def add(self, consumer: SubscribedConsumer) -> None:
         """Deliver to a consumer from the next turn on, as far as it has credit."""
         self.consumers[consumer] = None
         consumer.wake = self._on_credit
@@ -126,7 +126,7 @@ class QueueSubscription:
         if self.is_ended:
             self.loop.call_soon(consumer.on_cancelled)
 
-    def remove(self, consumer: Consumer) -> None:
+    def remove(self, consumer: SubscribedConsumer) -> None:
         """Deliver no more to a consumer. It still settles what it holds."""
         consumer.wake = unsubscribed
         consumer.shared.waiting.pop(consumer, None)
@@ -136,7 +136,7 @@ class QueueSubscription:
             self._stop_waiting()
         self._end_when_idle()
 
-    def _on_credit(self, consumer: Consumer) -> None:
+    def _on_credit(self, consumer: SubscribedConsumer) -> None:
         if consumer not in self.dealer.hungry:  # while one is hungry, no feed waits for credit
             self.dealer.hungry[consumer] = None
             for feed in self.feeds.values():

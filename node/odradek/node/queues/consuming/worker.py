@@ -28,7 +28,7 @@ from odradek.node.queues.consuming.acquisition import Acquisition
 from odradek.node.queues.consuming.fetcher import ShareFetcher
 from odradek.node.queues.consuming.handout import Handout, Holdings
 from odradek.node.queues.consuming.held import LEASE_S, HeldMessages, HeldRun, PartitionId, Receipt
-from odradek.node.queues.consuming.leaders import Leaders
+from odradek.node.queues.consuming.leaders import MemberLeaders
 from odradek.node.queues.consuming.outlet import WorkerOutlet, WorkerTerms
 from odradek.node.queues.consuming.settlements import Verdict
 from odradek.node.queues.consuming.settler import Pipelining, Settler
@@ -107,7 +107,7 @@ class StreamWorker:
         self,
         settings: WorkerSettings,
         outlet: WorkerOutlet,
-        leaders: Leaders,
+        leaders: MemberLeaders,
         shares: ShareService,
         watches: Watches,
         rosters: Rosters,
