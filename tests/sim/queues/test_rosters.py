@@ -140,3 +140,18 @@ def test_heartbeats_go_on_until_the_level_is_raised(requests, monkeypatch):
         assert members(stage) == [1] * 5 and not requests["heartbeats"]
         client.publish("", QUEUES[0], b"task")
         assert client.receive().body == b"task"
+
+
+def test_a_member_leaves_at_once_behind_more_changes_than_one_request_takes(monkeypatch):
+    monkeypatch.setattr(roster, "ITEMS_PER_REQUEST", 2)
+    with listening(Stage()) as stage:
+        client = StagedClient(stage, pause_s=0)
+        for queue in QUEUES:
+            client.declare(queue)
+        client.call("Basic.Consume", queue=QUEUES[0], consumer_tag="first", exclusive=True)
+        stage.wait(6)
+        for queue in QUEUES[1:]:
+            client.consume(queue)
+        client.cancel("first")
+        stage.wait(0.1)
+        assert members(stage) == [0, 1, 1, 1, 1]

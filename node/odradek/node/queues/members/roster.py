@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from itertools import islice
+from itertools import chain, islice
 from typing import Final, NamedTuple, Protocol
 
 from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
@@ -185,7 +185,9 @@ class Roster:
         if request.is_first:
             self._changed = dict.fromkeys(self.groups)
             self._is_known = True
-        for group_id in list(islice(self._changed, ITEMS_PER_REQUEST)):
+        # These come first, because the coordinator ignores the leave of a member that is still listed.
+        left = [leave.member.group_id for leave in leaves if leave.member.group_id in self._changed]
+        for group_id in dict.fromkeys(islice(chain(left, self._changed), ITEMS_PER_REQUEST)):
             del self._changed[group_id]
             member_ids = [member.member_id for member in self.groups.get(group_id, ())]
             request.groups.append(request.ListedGroup(group_id=group_id, member_ids=member_ids))
