@@ -3,6 +3,7 @@
 import pytest
 from tests.sim.amqp.staged import StagedClient, hanging_disk, listening
 from tests.sim.settings.stage import Stage
+from tests.support.security.kafka_permissions import AUTHORIZER
 
 from odradek.node.queues.publishing import remote
 from odradek.node.queues.publishing.batch import CopyTarget, RecordCopy
@@ -25,12 +26,12 @@ class Requests:
         self.most_in_flight = 0
         send = RemoteAppender._send
 
-        async def noting(appender, batches, wait_s):
+        async def noting(appender, batches, *more):
             self.sent.append([one.to.topic for one in batches])
             self.in_flight += 1
             self.most_in_flight = max(self.most_in_flight, self.in_flight)
             try:
-                await send(appender, batches, wait_s)
+                await send(appender, batches, *more)
             finally:
                 self.in_flight -= 1
 
@@ -138,3 +139,18 @@ def test_a_leader_without_its_lease_appends_nothing(stage, monkeypatch):
         stage.wait(0.5)
         assert node.replicas.get("amqp.leased", 0).log.log_end_offset == 1
     confirmed(stage, confirm)
+
+
+@pytest.mark.parametrize(
+    "settings", [{}, AUTHORIZER | {"super.users": "User:ANONYMOUS"}], ids=["open", "ACLs"]
+)
+def test_a_log_that_hangs_before_its_append_fails_no_message_of_another_queue(settings):
+    with listening(Stage(settings, brokers=2)) as stage:
+        client = declare(stage, "both", {"hangs": [2], "sound": [2]})
+        stage.other.broker.node.replicas.get("amqp.hangs", 0).log.hold_appends()
+        client.publish("both", "", b"2")
+        stage.wait(6)
+        later = client.publish("", "sound", b"3")
+        stage.wait(0.1)
+        assert later.result() is True
+        assert take_all(client, "sound") == [b"first", b"2", b"3"]

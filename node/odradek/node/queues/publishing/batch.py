@@ -64,6 +64,7 @@ class CopyBatch:
         "producer",
         "reason",
         "room",
+        "silent_leader",
         "size",
         "stored_before_s",
         "to",
@@ -89,6 +90,8 @@ class CopyBatch:
         self.error = ErrorCode.NONE
         """Why the last attempt has failed. `reason` may say more."""
         self.reason = ""
+        self.silent_leader: int | None = None
+        """The leader that has left the last request with this batch unanswered."""
 
     def add(self, copy: RecordCopy, on_written: OnWritten, number: int, now_s: float) -> None:
         assert self.producer is None, "a leader would take a batch that has changed for a new one"

@@ -4,6 +4,9 @@ A leader answers a request when all its partitions are acknowledged, or at its t
 shared request has a short timeout, and a stalled partition holds up the others only that long. Its batch then goes to a
 line of slow batches. The leader recognizes the repetition, and only waits again.
 
+That timeout does not cover a log that hangs before its append, which leaves the whole request unanswered. Each of its
+batches is then repeated in a request of its own.
+
 A large batch is too dear to repeat. It has a request of its own, and the `budget` limits the number of those.
 """
 
@@ -13,6 +16,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Coroutine
+from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 from odradek.node.gateway.call import CallPorts
@@ -64,16 +68,18 @@ class _Answer(NamedTuple):
 class RemoteAppender:
     """The way to a leader through the router. `on_answer` gets the result of each attempt."""
 
-    def __init__(self, ports: CallPorts, on_answer: OnAnswer) -> None:
+    def __init__(self, ports: CallPorts, producer_name: str, on_answer: OnAnswer) -> None:
         self._ports = ports
+        self._producer_name = producer_name
+        self._sent_requests = 0
         self._on_answer = on_answer
         self._lines: dict[_LineKey, _SharedLine] = {}
         self._tasks: dict[asyncio.Task[None], None] = {}
 
     def append(self, batch: CopyBatch, leader: int, timeout_s: float) -> None:
         """Begin an attempt, which is answered within about `timeout_s`."""
-        if batch.size > LARGE_BATCH_BYTES:
-            self._spawn(self._send([batch], timeout_s))
+        if batch.size > LARGE_BATCH_BYTES or batch.silent_leader == leader:
+            self._spawn(self._send([batch], leader, timeout_s))
             return
         key = _LineKey(leader, batch.error is ErrorCode.REQUEST_TIMED_OUT, batch.is_dead)
         if key not in self._lines:
@@ -109,7 +115,7 @@ class RemoteAppender:
             while batches := self._take(line, key.leader):
                 if line.waiting:
                     self._add_sender(key, line)
-                await self._send(batches, _SLOW_WAIT_S if key.is_slow else SHARED_WAIT_S)
+                await self._send(batches, key.leader, _SLOW_WAIT_S if key.is_slow else SHARED_WAIT_S)
         finally:
             line.senders -= 1
 
@@ -131,18 +137,23 @@ class RemoteAppender:
                 room -= batch.size
         return batches
 
-    async def _send(self, batches: list[CopyBatch], wait_s: float) -> None:
+    async def _send(self, batches: list[CopyBatch], leader: int, wait_s: float) -> None:
         router = self._ports.router
+        self._sent_requests += 1
+        # A leader appends the requests of one connection id in order, so one that hangs would hold up all others.
+        context = replace(router.own, connection_id=f"{self._producer_name}-{self._sent_requests}")
         answers: dict[tuple[str, int], _Answer] = {}
         otherwise = _Answer(ErrorCode.UNKNOWN_SERVER_ERROR, "its leader has given no result")
         try:
-            response = await router.attempt(router.own, _request(batches, wait_s), after(wait_s + _TRAVEL_S))
+            response = await router.attempt(context, _request(batches, wait_s), after(wait_s + _TRAVEL_S))
             answers = _answers(response)
         except NoAnswerError as failure:
             otherwise = _Answer(failure.error, str(failure))
         except Exception:  # the publishers must get their answers
             log.exception("bug: a Produce request for queues has failed")
+        is_unanswered = otherwise.error is ErrorCode.REQUEST_TIMED_OUT
         for batch in batches:
+            batch.silent_leader = leader if is_unanswered else None
             answer = answers.get((batch.to.topic, batch.to.partition), otherwise)
             self._on_answer(batch, answer.error, answer.reason)
 

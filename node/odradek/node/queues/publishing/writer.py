@@ -65,7 +65,7 @@ class MessageWriter:
         self._ports = ports
         self._node_id = node_id
         self._local = local
-        self._remote = RemoteAppender(ports, self._on_answer)
+        self._remote = RemoteAppender(ports, producer_name, self._on_answer)
         self._budget = SendingBudget()
         self._producer_id = producer_id_of(producer_name)
         self._next_number = 0
