@@ -101,6 +101,23 @@ def test_large_messages_pass_a_full_memory_limit_and_short_ones_overtake_them(st
     assert stage.other.broker.node.memory.used_bytes == 0
 
 
+def test_what_a_waiting_stream_has_not_read_counts_against_the_memory_limit(stage):
+    stage.create("waiting", replicas=[2])
+    results(stage, [ask(stage, produce(stage, "waiting", b"first"))])
+    node = stage.other.broker.node
+    hold = node.replicas.get("waiting", 0).log.hold_appends()
+    large = [ask(stage, produce(stage, "waiting", bytes(900_000))) for _ in range(8)]
+    stage.wait(1)
+    unread_bytes = sum(stream._unread_bytes for stream in streams(stage))
+    assert node.memory.used_bytes > unread_bytes > 2_000_000
+    stage.node.machine.loop.call_soon(large.pop().cancel)
+    stage.wait(0.1)
+    stage.other.machine.loop.call_soon(hold.end)
+    results(stage, large)
+    stage.wait(1)
+    assert node.memory.used_bytes == 0
+
+
 def test_a_frozen_node_gets_no_further_requests(stage):
     stage.create("frozen", replicas=[2])
     results(stage, [ask(stage, produce(stage, "frozen", b"before"))])

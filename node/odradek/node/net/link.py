@@ -4,7 +4,8 @@ A stream is an asyncio transport, and each side runs on it what it runs on a soc
 in flight, and a `KafkaConnection`. So a request that waits blocks no other, and closing its stream abandons it.
 
 A link always reads its socket. In place of TCP's flow control, a stream may send only `_WINDOW_BYTES` beyond what its
-reader has taken. Long messages take turns in pieces, and all frames of one event loop iteration share one write.
+reader has taken, and a request's unread bytes count against the memory limit. Long messages take turns in pieces, and
+all frames of one event loop iteration share one write.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from typing import Any, Final, cast
 
 from odradek.node.net.connection import ConnectionOwner
 from odradek.node.net.liveness import break_when_silent
+from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.proto.kafka.frames import FrameError, FrameReader
 from odradek.proto.kafka.schema import Buffer
 
@@ -64,6 +66,7 @@ class Link(asyncio.BufferedProtocol):
         self, listener: ConnectionOwner | None = None, accept: Callable[[LinkStream], None] | None = None
     ) -> None:
         self._counters = listener
+        self._unread = None if listener is None else MemoryClaim(listener.memory)
         self._accept = accept
         self._loop = asyncio.get_running_loop()
         self._reader = FrameReader(
@@ -182,6 +185,10 @@ class Link(asyncio.BufferedProtocol):
 
     def give_credit(self, stream: LinkStream) -> None:
         self._signal(_LinkFrame.CREDIT, stream.number)
+
+    def count_unread(self, change_bytes: int) -> None:
+        if self._unread is not None:
+            self._unread.hold(self._unread.size + change_bytes)
 
     def remove(self, stream: LinkStream, on_removed: Callable[[], None]) -> None:
         """Close a stream on both nodes. `on_removed` is called in a later iteration of the event loop."""
@@ -416,7 +423,7 @@ class LinkStream(asyncio.Transport):
             piece = self._deliver(piece)
         if piece and not self._is_closing:
             self._unread.append(memoryview(bytes(piece)))
-            self._unread_bytes += len(piece)
+            self._count_unread(len(piece))
             if self._unread_bytes > _WINDOW_BYTES:
                 raise FrameError(f"stream {self.number} has sent more than its credit")
 
@@ -448,9 +455,14 @@ class LinkStream(asyncio.Transport):
         self._unsent.clear()
         self._unsent_bytes = 0
         self._unread = []
+        self._count_unread(-self._unread_bytes)
         self._link.remove(self, lambda: protocol.connection_lost(error))
 
     # -- inside
+
+    def _count_unread(self, change_bytes: int) -> None:
+        self._unread_bytes += change_bytes
+        self._link.count_unread(change_bytes)
 
     def _on_all_sent(self) -> None:
         if self._is_closing:
@@ -464,7 +476,9 @@ class LinkStream(asyncio.Transport):
         while self._unread and self._is_reading and not self._is_closing:
             piece = self._unread.pop(0)
             rest = self._deliver(piece)
-            self._unread_bytes -= len(piece) - len(rest)
+            if self._protocol is None:  # `end` has freed everything
+                return
+            self._count_unread(len(rest) - len(piece))
             if rest:
                 self._unread.insert(0, rest)
 
