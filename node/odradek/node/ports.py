@@ -9,7 +9,7 @@ import os
 import signal
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
-from random import Random
+from random import Random, SystemRandom
 from typing import Protocol
 
 from odradek.node.runtime.clock import elapsed_ms, wall_ms
@@ -97,9 +97,9 @@ def system_ports(loop: asyncio.AbstractEventLoop) -> NodePorts:
     from odradek.storage.disk.os_disk import OsDisk
     from odradek.storage.disk.ring_flusher import ring_or_thread
 
-    return NodePorts(
-        OsDisk, ring_or_thread(loop), wall_ms, Random(os.urandom(16)), _tcp_transport, terminate=_terminate
-    )
+    # Clients get member ids from this source. From those of a `Random` they could compute the incarnation id.
+    random = SystemRandom()
+    return NodePorts(OsDisk, ring_or_thread(loop), wall_ms, random, _tcp_transport, terminate=_terminate)
 
 
 def _terminate(is_supervised: bool) -> None:
