@@ -3,9 +3,13 @@
 import pytest
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
+from tests.support.clients.kafka_messages import build
 
+from odradek.node.controller import features
+from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.queues.leader import shard_writer, state_requests
 from odradek.node.queues.leader.partition import SharePartition
+from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest, UpdateFeaturesResponse
 
 QUEUES = [f"jobs-{number}" for number in range(12)]
 
@@ -86,3 +90,36 @@ def test_a_planned_stop_hands_many_queues_over_without_a_repeat():
         stage.wait(5)
         assert not client.deliveries
         assert [client.declare(queue, passive=True).message_count for queue in QUEUES] == [0] * len(QUEUES)
+
+
+@pytest.mark.ci
+def test_raising_the_level_under_publishers_and_consumers_loses_and_repeats_nothing(monkeypatch):
+    earlier = {**features.BOOTSTRAP_LEVELS, DATA_VERSION: QUEUES_LEVEL - 1}
+    monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)
+    with listening(Stage({"default.replication.factor": 3}, 3, has_controller=False)) as stage:
+        consumer, held = holding_one_of_each(stage)
+        publisher = StagedClient(stage, stage.other, pause_s=0.001)
+        links = stage.other.broker.node._links[0]._current
+        assert not links
+        update = {"feature": DATA_VERSION, "max_version_level": QUEUES_LEVEL, "upgrade_type": 1}
+        request = build(UpdateFeaturesRequest, {"feature_updates": [update], "timeout_ms": 3000})
+        confirms = []
+        bodies = {queue: [] for queue in QUEUES}
+        for number in range(10):
+            if number == 3:
+                asking = stage.client.ask(stage.node.address, request, 1, UpdateFeaturesResponse)
+                raising = stage.client.loop.create_task(asking)
+            for queue in QUEUES:
+                confirms.append(publisher.publish("", queue, b"%d" % number))
+                while consumer.deliveries:
+                    delivery = consumer.receive()
+                    bodies[delivery.routing_key].append(delivery.body)
+                    consumer.ack(delivery)
+        stage.wait(1)
+        assert not raising.result().error_code and links
+        assert all(one.result() is True for one in confirms)
+        for delivery in consumer.deliveries:
+            bodies[delivery.routing_key].append(delivery.body)
+        assert bodies == {queue: [b"%d" % number for number in range(10)] for queue in QUEUES}
+        acknowledge_together(stage, consumer, [*held, *consumer.deliveries])
+        assert left_after_a_crash(stage) == []
