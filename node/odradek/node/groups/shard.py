@@ -240,6 +240,8 @@ class GroupShard(Machine):
                 self._protocol.on_static_member_stored(stored, out)
             case GroupStored():
                 stored.group.writes_in_flight -= 1
+                if not stored.group.writes_in_flight:
+                    stored.group.held_replies = []
             case _:
                 raise AssertionError(f"nobody asked to hear of {stored!r}")
         return out
