@@ -39,8 +39,6 @@ _KEEP_NAMES = (
     "Pages.RunFile",  # the pages that were read last
     "SessionRoute",  # the group of a connection's last request
     "TopologyMethods",  # the queue that an AMQP channel has declared last
-    "ChannelPublisher.Destination",  # the last routes of an AMQP channel
-    "ChannelPublisher.CopyTarget",
     "ClientTopology",  # the last few exclusive queues of an AMQP connection
 )
 """The holders that may keep a limited number of old names."""

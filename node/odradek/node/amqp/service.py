@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
+from collections import Counter, defaultdict
 from functools import partial
 from typing import Protocol
 
@@ -12,6 +12,7 @@ from odradek.common.slices import Steps
 from odradek.node.amqp.copies import MessageCopier
 from odradek.node.amqp.dead_lettering import publish_dead
 from odradek.node.amqp.earlier_rule import keep_earlier_rule, note_declarers
+from odradek.node.amqp.messages import Destination
 from odradek.node.amqp.replies.addresses import ReplyAddresses
 from odradek.node.amqp.revocations.held_tasks import HeldTaskPorts
 from odradek.node.amqp.revocations.led_queues import LedHeldTasks
@@ -47,6 +48,8 @@ class AmqpService:
         self.spawn = queues.spawn
         self.quotas = quotas
         self.router = ExchangeRouter()
+        self.routes: defaultdict[object, dict[tuple[bytes, bytes], list[Destination]]] = defaultdict(dict)
+        """Where each channel's exchanges and routing keys have led since the last change of the metadata."""
         self.replies = ReplyAddresses(ports, node_id, shares.memory, queues.spawn)
         self.copier = MessageCopier(ports)
         revoked = RevocationMemory()
@@ -71,6 +74,7 @@ class AmqpService:
         await publish_dead(self.ports, self.router, self.replies, self.queues.writer, queue, dead, this_round)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        self.routes.clear()
         if self._is_stopped:
             return
         before = delta.before

@@ -53,7 +53,6 @@ class ChannelPublisher:
     def __init__(self, link: ClientLink, number: int, deliveries: Deliveries) -> None:
         self._link = link
         self._service = link.service
-        self._controller = link.node.controller
         self._number = number
         self._deliveries = deliveries
         self.is_receiving = False
@@ -66,9 +65,6 @@ class ChannelPublisher:
         self._pieces: list[bytes] = []
         self._missing_bytes = 0
         self._partial_bytes = 0
-        self._routes: dict[tuple[bytes, bytes], list[Destination]] = {}
-        self._routed_at = -1
-        """The `applied_index` of the image that `_routes` are of. An idle channel must not keep that image."""
         self._last_number = 0
         self._confirms_from = 0
         self._unstored: OrderedDict[int, int] = OrderedDict()
@@ -137,10 +133,7 @@ class ChannelPublisher:
             raise AmqpError(ReplyCode.FRAME_ERROR, f"cannot decode a content header: {error}") from None
         if "user_id" in content.properties or "reply_to" in content.properties:
             content = self._with_sender(content)
-        if (applied_index := self._controller.image.applied_index) != self._routed_at:
-            self._routed_at = applied_index
-            self._routes = {}
-        destinations = None if content.copies else self._routes.get((exchange, routing_key))
+        destinations = None if content.copies else self._service.routes[self].get((exchange, routing_key))
         if destinations is None:
             destinations = self._route(exchange, routing_key, content)
         message = AmqpMessage(exchange, routing_key, content, body)
@@ -203,9 +196,10 @@ class ChannelPublisher:
             self._service.ports, topology.context, found, routed.queues.values(), keys
         )
         if not (routed.has_read_headers or content.copies):
-            if len(self._routes) == _ROUTES_MAX:
-                self._routes = {}
-            self._routes[exchange, routing_key] = destinations
+            routes = self._service.routes[self]
+            if len(routes) == _ROUTES_MAX:
+                routes.clear()
+            routes[exchange, routing_key] = destinations
         return destinations
 
     def _copies(
@@ -308,6 +302,7 @@ class ChannelPublisher:
     async def close(self) -> None:
         """Drop what is incomplete or not committed, and wait until all else is stored."""
         self._forget_message()
+        self._service.routes.pop(self, None)
         if self.transaction is not None:
             self.take_transaction()
         if self._unstored:
