@@ -104,6 +104,19 @@ def test_a_sleeper_that_does_not_come_delays_the_others_only_briefly(stage, monk
     queue.close()
 
 
+def test_a_sleeper_that_has_lost_its_credit_passes_its_turn_on(stage):
+    queue = Consumed(stage, [2, 1], {"x-message-ttl": 0})
+    sleeper = queue.consumers[0]
+    sleeper.declare("other")
+    sleeper.consume("other")
+    sleeper.call("Basic.Qos", prefetch_count=1, global_=True)
+    publish_numbers(stage, queue.publisher, "other", [1])
+    stage.until(lambda: sleeper.deliveries)
+    queue.publish([2])
+    assert queue.got() == [[1], [2]]
+    queue.close()
+
+
 def test_a_local_consumer_stays_in_line_between_messages(stage, fetches):
     queue = Consumed(stage, [1])
     fetches.clear()

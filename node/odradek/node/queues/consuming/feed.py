@@ -261,9 +261,12 @@ class Feed:
     def _on_wake(self, error: ErrorCode) -> None:
         if error:
             self._on_error(error)
-        else:
-            self._is_busy = True
-            self._ask()
+            return
+        self._is_busy = True
+        self._ask()
+        if self._state is _FeedState.NO_CREDIT:
+            # Another queue has used it, or the connection is blocked. The leader keeps the turn until it is told.
+            self._leader.acquire(Demand(self.partitions, most=0, max_bytes=1))
 
     def _on_error(self, error: ErrorCode) -> None:
         self._state = _FeedState.PAUSED

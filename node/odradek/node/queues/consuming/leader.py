@@ -32,7 +32,7 @@ DONE: Final = LeaderResult(ErrorCode.NONE)
 
 
 class Demand(NamedTuple):
-    """What an acquisition asks for. With `most` 0 it locks nothing, and only asks whether messages are ready."""
+    """What an acquisition asks for. With `most` 0 it asks whether messages are ready, and gives up its turn."""
 
     partitions: Sequence[PartitionId]
     most: int

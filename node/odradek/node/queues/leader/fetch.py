@@ -437,6 +437,7 @@ class ShareRequest:
     def _watch(self, partition: SharePartition, session: ShareSession, now_ms: int, risk_max: int) -> bool:
         """Note in the response if a partition has records, and return whether it has. Raises ShareError."""
         has_records = partition.has_records(session.member_id, now_ms, risk_max)
+        partition.pass_turn(session.member_id)
         if has_records:
             self._remark(partition.key).has_records = True
         return has_records

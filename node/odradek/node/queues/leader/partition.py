@@ -17,7 +17,7 @@ Nothing polls, and a waiter needs no deadline. Whatever keeps a record from a wa
 | the index or the page cache is behind             | `log`, or its reader                                |
 | a setting excludes the records                    | `configure`, or for the topic's `on_change`         |
 | an earlier waiter has the turn                    | `wake`, when that one is served or has left         |
-| a sleeping member has the turn (`keep_turn`)      | that member's acquisition, or else the timer        |
+| a sleeping member has the turn (`keep_turn`)      | that member's next fetch, or else the timer         |
 | the state was reset                               | `close`, which `management/resets` asks for         |
 
 `close` gives each waiter a last attempt, which raises the error.
@@ -550,6 +550,12 @@ class SharePartition:
 
         Otherwise those who wait with a fetch would take every record before a sleeping member arrives."""
         self._turn = _KeptTurn(member_id, now_ms + _TURN_MS, len(self.fetches))
+
+    def pass_turn(self, member_id: str) -> None:
+        """End the turn of a member that has come for no records, if it has one."""
+        if self._turn is not None and self._turn.member_id == member_id:
+            self._turn = None
+            self.serve_soon()
 
     def _is_turn_of_another(self, turn: _KeptTurn, member_id: str, now_ms: int) -> bool:
         if now_ms >= turn.until_ms:
