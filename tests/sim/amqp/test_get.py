@@ -82,6 +82,22 @@ def test_a_long_backlog_is_counted_without_a_look_into_it(stage, client, left, m
     assert left == [19, 18, 18]
 
 
+def test_the_count_of_a_long_backlog_has_no_delayed_or_expired_messages(stage, client, left, monkeypatch):
+    monkeypatch.setattr(counted_fetch, "EXACT_MAX", 5)
+    delaying = declared(stage, client)
+    client.declare_exchange(delaying, "x-delayed-message", arguments={"x-delayed-type": "fanout"})
+    client.bind(delaying, delaying)
+    publish_numbers(stage, client, delaying, range(2))
+    publish_numbers(stage, client, "", range(10), exchange=delaying, headers={"x-delay": 600_000})
+    expiring = declared(stage, client)
+    publish_numbers(stage, client, expiring, range(40))
+    publish_numbers(stage, client, expiring, range(10), expiration="1")
+    stage.wait(0.01)
+    for queue in delaying, delaying, expiring:
+        client.get(queue, no_ack=True)
+    assert left == [1, 0, 39]
+
+
 def test_a_get_is_a_use_of_a_queue_that_expires(stage, client):
     queue = declared(stage, client, {"x-expires": 4_000})
     for _ in range(3):

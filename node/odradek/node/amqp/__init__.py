@@ -30,8 +30,7 @@ docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the small
 * A dead letter's delivery count restarts, and the count in a publisher's own `x-death` continues. `BCC` does not route
   dead letters, and `x-dead-letter-routing-key` removes `CC`.
 * A global prefetch does not limit `no_ack` consumers. For py-amqp, a new prefetch also applies to running consumers.
-* A client that holds a message from `basic.get` is not counted as a consumer. While more than 4,000 messages wait,
-  the count in `basic.get-ok` includes those that are delayed or have just expired.
+* A client that holds a message from `basic.get` is not counted as a consumer.
 * A consumer gets no messages while its node lacks its lease, or has not reached the queue's coordinator for a session
   timeout. It is cancelled if a consumer that excludes it has begun meanwhile.
 * An exclusive consumer of an alias is refused beside other workers, but keeps out only AMQP consumers. A message that a

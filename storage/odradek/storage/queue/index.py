@@ -277,6 +277,16 @@ class QueueIndex:
             sums.ready, sums.delayed, sums.untaken, first, oldest_ms, due_ms, *overdue, sums.void_end
         )
 
+    def are_all_ready(self, first: int, end: int, now_ms: int) -> bool:
+        """Whether each of these offsets surely has a record that is due, has not expired, and is in no transaction."""
+        if self.end_offset < end:
+            return False
+        for run in self._runs_of(first, end):
+            is_timely = run.latest_due_ms <= now_ms < run.first_expiry_ms
+            if not is_timely or run.gaps is not None or run.batches:
+                return False
+        return True
+
     def expired(self, first: int, end: int, now_ms: int) -> list[tuple[int, int]]:
         """Return the (first, end) of the expired records among these offsets."""
         offsets: list[int] = []

@@ -27,7 +27,7 @@ from odradek.storage.disk.port import DiskError
 
 UNCOUNTED: Final = -1
 EXACT_MAX: Final = 4_000
-"""A longer backlog is not looked into. Its count includes the messages that are delayed or have expired."""
+"""A longer backlog is counted by its offsets, if all its records are ready. After an unclean election that is rough."""
 _TIMEOUT_S: Final = 4.0
 """Well below the timeout of a request between nodes."""
 _RECOUNT_MS: Final = 200
@@ -112,7 +112,7 @@ async def _count_exactly(shares: ShareService, group_id: str, keys: list[Partiti
 
 
 async def _count_quickly(shares: ShareService, group_id: str, keys: list[PartitionKey]) -> int:
-    """Count the waiting messages in a time that does not grow with their number. Raises ShareError and DiskError."""
+    """Count the waiting messages without asking the coordinator. Raises ShareError and DiskError."""
     waiting = 0
     for key in keys:
         share = shares.loaded(group_id, key)
@@ -131,11 +131,14 @@ def _waiting_in(share: SharePartition) -> Steps[int]:
     if share.settings.passes_failing:  # clients expect a requeued message in the count
         returned += queue.open.counts[BACKING_OFF]
     progress = queue.progress
-    if view.queue_index is None:
+    index = view.queue_index
+    if index is None:
         return returned + max(view.end_offset - progress.first_offset, 0)
     untaken = view.end_offset - progress.accounted - progress.lost_untaken
-    if untaken > EXACT_MAX:
-        return returned + untaken
+    selection = selection_of(queue)
     end = share.sweeper.decided_end(queue, view)
-    backlog = yield from view.queue_index.backlog(selection_of(queue), end, view.wall_ms, with_age=False)
+    is_plain = untaken > EXACT_MAX and selection.bindings is None and not selection.skipped.cancelled
+    if is_plain and index.are_all_ready(progress.first_offset, view.end_offset, view.wall_ms):
+        return returned + untaken
+    backlog = yield from index.backlog(selection, end, view.wall_ms, with_age=False)
     return returned + backlog.ready
