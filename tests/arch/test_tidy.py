@@ -305,6 +305,12 @@ def test_nothing_swallows_everything() -> None:
     assert not bare, _listed(bare)
 
 
+def test_the_node_asks_no_timer_when_it_is_due() -> None:
+    """For a delay below a millisecond, uvloop returns a handle without `when`. The simulation hides that."""
+    asking = [name for name in _source_modules() if name.startswith("node/") and ".when()" in _text(name)]
+    assert not asking, _listed(asking)
+
+
 #: Modules that open a file for reading themselves, with what they read.
 OPEN_FILES = {
     "client/odradek/client/backup/lock.py": "a file of the kernel",

@@ -68,6 +68,7 @@ class Settler:
         "_outbox",
         "_pending_max",
         "_renewal",
+        "_renewal_s",
         "_results",
         "_wake",
         "backlog",
@@ -88,6 +89,7 @@ class Settler:
         self.backlog = 0
         """How many ids the consumer has named without having taken their results."""
         self._renewal: asyncio.TimerHandle | None = None
+        self._renewal_s = 0.0
         self._last_ranked: dict[PartitionId, _Ranked] = {}
         self._greetings: list[Deferred[LeaderResult]] = []
 
@@ -207,10 +209,11 @@ class Settler:
         """Have `renew` called before the lock of this run needs it."""
         due_s = self._loop.time() + _renewal_pause_s(run)
         if self._renewal is not None:
-            if self._renewal.when() <= due_s:
+            if self._renewal_s <= due_s:
                 return
             self._renewal.cancel()
         if not self._outbox.is_closed:
+            self._renewal_s = due_s
             self._renewal = self._loop.call_at(due_s, self._on_renewal_due)
 
     def _on_renewal_due(self) -> None:

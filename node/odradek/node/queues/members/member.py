@@ -36,6 +36,7 @@ class QueueMember:
         "_asking",
         "_check_join",
         "_confirmed_s",
+        "_due_s",
         "_epoch",
         "_follows_topics",
         "_has_partitions",
@@ -89,6 +90,7 @@ class QueueMember:
         """Its assignment is only shown to operators, as a consumer reads all partitions."""
         self._new_until_s = 0.0
         self._timer: asyncio.TimerHandle | None = None
+        self._due_s = 0.0
         self._asking: asyncio.Task[None] | None = None
         self._sent: asyncio.Task[None] | None = None
         """The last heartbeat that has got its turn. None if the group cannot have this member."""
@@ -173,9 +175,10 @@ class QueueMember:
         if self._on_change is None or self.failure is not None:
             return
         if self._timer is not None:
-            if self._timer.when() <= after(seconds):
+            if self._due_s <= after(seconds):
                 return
             self._timer.cancel()
+        self._due_s = after(seconds)
         self._timer = self._roster.loop.call_later(seconds, self._on_timer)
 
     # -- heartbeats

@@ -74,6 +74,7 @@ class Roster:
         self._interval_s: float | None = None
         """The shortest heartbeat interval that a member was given."""
         self._timer: asyncio.TimerHandle | None = None
+        self._due_s = 0.0
         self._sending: asyncio.Task[None] | None = None
         self._is_stopped = False
 
@@ -131,9 +132,10 @@ class Roster:
         if self._is_stopped or self._sending is not None:  # that task plans the next request when it ends
             return
         if self._timer is not None:
-            if self._timer.when() <= after(seconds):
+            if self._due_s <= after(seconds):
                 return
             self._timer.cancel()
+        self._due_s = after(seconds)
         self._timer = self.loop.call_later(seconds, self._on_timer)
 
     def _on_timer(self) -> None:
