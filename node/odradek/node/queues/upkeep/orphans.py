@@ -22,8 +22,8 @@ from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.proto.amqp.names import PREFIXES
 
 _PAUSE_MS: Final = 1000
-_LOOKS: Final = 5
-"""It looks so often after its last find, because a shard may be loading, or a consumer's join be on its way."""
+_WATCH_MS: Final = 5000
+"""It looks for so long after its last find, because a shard may be loading, or a consumer's join be on its way."""
 
 
 class OrphanedGroups:
@@ -33,8 +33,8 @@ class OrphanedGroups:
         self._ports = ports
         self._timer = new_timer(self._on_due)
         self._suspects: dict[str, int] = {}
-        """The groups to look at, each with the number of looks that are left."""
-        self._searches_left = 0
+        """The groups to look at, each with the time of its last look."""
+        self._search_until_ms: int | None = None
         self._is_stopped = False
 
     def on_image(self, delta: MetadataDelta) -> None:
@@ -47,7 +47,7 @@ class OrphanedGroups:
 
     def search(self) -> None:
         """Look at all groups of the shards that this node leads."""
-        self._searches_left = _LOOKS
+        self._search_until_ms = self._timer.monotonic_ms() + _WATCH_MS
         self.wake()
 
     def stop(self) -> None:
@@ -55,7 +55,7 @@ class OrphanedGroups:
         self._timer.cancel()
 
     def _suspect(self, name: str) -> None:
-        self._suspects[name] = _LOOKS
+        self._suspects[name] = self._timer.monotonic_ms() + _WATCH_MS
         self.wake()
 
     def wake(self) -> None:
@@ -64,13 +64,14 @@ class OrphanedGroups:
 
     def _on_due(self, now_ms: int) -> int | None:
         names = list(self._suspects)
-        self._suspects = {name: left - 1 for name, left in self._suspects.items() if left > 1}
-        if self._searches_left:
-            self._searches_left -= 1
+        self._suspects = {name: until_ms for name, until_ms in self._suspects.items() if until_ms > now_ms}
+        if self._search_until_ms is not None:
             names = self._led_groups()
+            if self._search_until_ms <= now_ms:
+                self._search_until_ms = None
         if self._ports.access.authorizer.is_current:  # the metadata of a starting node lacks queues
             slices.spawn(self._look_at(names))
-        return now_ms + _PAUSE_MS if self._suspects or self._searches_left else None
+        return now_ms + _PAUSE_MS if self._suspects or self._search_until_ms else None
 
     def _led_groups(self) -> list[str]:
         names: list[str] = []
