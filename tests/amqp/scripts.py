@@ -168,7 +168,7 @@ SCRIPTS = {
         do("Queue.Declare", on=(1, 1), queue=REPLY_TO + ".1", passive=True),
         publish(REPLY_TO + ".1", b"reply", on=(1, 1)),
         do("Channel.Close"),
-        publish(REPLY_TO + ".1", b"late", on=(1, 1), mandatory=True),
+        publish(REPLY_TO + ".1", b"late", on=(1, 1)),
         do("Queue.Declare", on=(1, 1), queue=REPLY_TO + ".1", passive=True),
     ],
     "a delivery limit dead-letters": [

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 import pytest
 from tests.amqp.comparison import record, record_seed, replay, shrunk
-from tests.amqp.player import QUORUM
+from tests.amqp.player import QUORUM, REPLY_TO
 from tests.amqp.scripts import (
     AS_QUORUM,
     SCRIPTS,
@@ -175,6 +175,18 @@ INTENDED = {
         ],
         "{'headers': {'CC'",
         "{'headers': {'x-death'",
+    ),
+    "returns a mandatory direct reply whose receiver has gone": (
+        [
+            declare("a"),
+            consume(REPLY_TO, no_ack=True),
+            publish("a", reply_to=REPLY_TO),
+            get("a", no_ack=True),
+            do("Channel.Close"),
+            publish(REPLY_TO + ".1", mandatory=True),
+        ],
+        "{'queue a'",
+        "Basic.Return",
     ),
     "commits a message whose queue has been deleted meanwhile, and drops it": (
         [

@@ -53,9 +53,11 @@ def test_replies_arrive_in_order_until_the_cancel_and_nothing_is_stored(stage, n
     assert requester.deliveries[0][:4] == (1, False, address, {"correlation_id": "c"})
     assert requester.deliveries[3].routing_key == "nobody"
     requester.cancel("replies")
+    confirms.append(server.publish("", address, b"dropped"))
     confirms.append(server.publish("", address, b"late", mandatory=True))
     assert all(one.result() for one in confirms)
-    assert len(requester.deliveries) == 4 and not server.returned
+    assert len(requester.deliveries) == 4
+    assert [one.body for one in server.returned] == [b"late"]
     with pytest.raises(Closed, match="NOT_FOUND"):
         server.declare(address)
     assert stage.node.broker.node.image.applied_index == index
@@ -85,6 +87,10 @@ def test_a_reply_in_a_transaction_waits_for_the_commit(stage):
         assert not requester.deliveries
         server.call(end)
     assert requester.receive().body == b"sent"
+    requester.cancel("replies")
+    server.publish("", address, b"late", mandatory=True)
+    server.call("Tx.Commit")
+    assert [one.body for one in server.returned] == [b"late"]
 
 
 def test_a_request_whose_answer_is_lost_is_repeated_and_delivers_once(stage, monkeypatch):

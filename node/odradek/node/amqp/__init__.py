@@ -35,7 +35,8 @@ docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the small
   timeout. It is cancelled if a consumer that excludes it has begun meanwhile.
 * An exclusive consumer of an alias is refused beside other workers, but keeps out only AMQP consumers. A message that a
   Kafka client held when the leader crashed may come to an alias without `redelivered`.
-* Direct replies that wait for a slow client ignore their `expiration`.
+* A mandatory direct reply is returned if its receiver has gone. Replies that wait for a slow client ignore their
+  `expiration`.
 * A transaction commits even if a message's queue has been deleted meanwhile.
 * Names keep their line breaks, a void argument counts as missing, and an expiration with a sign gets 406. If a method
   has two mistakes, the error may name either.

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, Final
 
 from odradek.node.amqp.messages import AmqpMessage
-from odradek.node.amqp.replies.forwarding import Reply, ReplyOutbox, can_forward, is_live
+from odradek.node.amqp.replies.forwarding import Reply, ReplyOutbox, ReplyOutcome, can_forward, is_live
 from odradek.node.gateway.call import CallPorts
 from odradek.node.requests.router import after
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
@@ -62,14 +63,12 @@ class ReplyAddresses:
     def close(self, vhost: str, address: str) -> None:
         del self._consumers[vhost, address]
 
-    def publish(self, vhost: str, message: AmqpMessage, hold: Callable[[int], None]) -> bool:
-        """Send a message of the default exchange to the addresses among its keys, and return whether it has any.
+    def publish(self, vhost: str, message: AmqpMessage, hold: Callable[[int], None]) -> list[ReplyOutcome]:
+        """Send a message of the default exchange to the addresses among its keys, and return an outcome for each.
 
         The caller has checked the permissions. `hold` counts the bytes that wait for another node, and their end."""
         addresses = addresses_among([message.routing_key.decode(errors="replace"), *message.content.copies])
-        for address in addresses:
-            self._send(vhost, address, message, hold)
-        return bool(addresses)
+        return [self._send(vhost, address, message, hold) for address in addresses]
 
     def publish_dead(self, vhost: str, address: str, letter: AmqpMessage) -> None:
         """Send a dead letter. It has no connection that could be slowed down, so it is dropped if memory is short."""
@@ -79,7 +78,9 @@ class ReplyAddresses:
     def _hold_letters(self, size: int) -> None:
         self._letters.hold(self._letters.size + size)
 
-    def _send(self, vhost: str, address: str, message: AmqpMessage, hold: Callable[[int], None]) -> None:
+    def _send(
+        self, vhost: str, address: str, message: AmqpMessage, hold: Callable[[int], None]
+    ) -> ReplyOutcome:
         reply = Reply(
             vhost=vhost,
             address=address,
@@ -89,19 +90,26 @@ class ReplyAddresses:
         )
         node_id = node_of(address)
         assert node_id is not None, address
+        outcome: ReplyOutcome = asyncio.get_running_loop().create_future()
         if node_id == self._node_id:
-            self._deliver(reply)
+            outcome.set_result(self._deliver(reply))
         elif node_id in self._ports.image().brokers:
-            self._outbox(node_id).add(reply, hold)
+            self._outbox(node_id).add(reply, hold, outcome)
+        else:
+            outcome.set_result(False)
+        return outcome
 
     def _outbox(self, node_id: int) -> ReplyOutbox:
         if node_id not in self._outboxes:
             self._outboxes[node_id] = ReplyOutbox(self._ports, self._node_id, node_id, self._spawn)
         return self._outboxes[node_id]
 
-    def _deliver(self, reply: Reply) -> None:
-        if (deliver := self._consumers.get((reply.vhost, reply.address))) is not None:
+    def _deliver(self, reply: Reply) -> bool:
+        """Pass a reply to its consumer, and return whether there is one."""
+        deliver = self._consumers.get((reply.vhost, reply.address))
+        if deliver is not None:
             deliver(reply)
+        return deliver is not None
 
     async def has_consumer(self, vhost: str, address: str) -> bool:
         """Whether an address has its consumer. One whose node is live and does not answer counts as there."""
@@ -118,9 +126,11 @@ class ReplyAddresses:
     def on_request(self, request: ForwardRepliesRequest) -> ForwardRepliesResponse:
         """Deliver another node's replies, unless the request is a repeat or has been overtaken."""
         position = (request.broker_epoch, request.sequence)
+        response = ForwardRepliesResponse()
         if request.replies and position > self._last_taken.get(request.broker_id, (-1, -1)):
             self._last_taken[request.broker_id] = position
-            for reply in request.replies:
-                self._deliver(reply)
-        probed = (request.probed_vhost, request.probed_address)
-        return ForwardRepliesResponse(has_consumer=probed in self._consumers)
+            for index, reply in enumerate(request.replies):
+                if not self._deliver(reply):
+                    response.without_consumer.append(index)
+        response.has_consumer = (request.probed_vhost, request.probed_address) in self._consumers
+        return response

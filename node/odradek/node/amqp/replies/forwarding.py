@@ -20,6 +20,8 @@ from odradek.node.requests.router import after
 from odradek.proto.kafka.messages.between_nodes import ForwardRepliesRequest
 
 Reply = ForwardRepliesRequest.DirectReply
+ReplyOutcome = asyncio.Future[bool]
+"""False if a reply's consumer is known to have gone."""
 
 _REPLY_OVERHEAD_BYTES: Final = 512
 _REQUEST_BYTES: Final = 1024 * 1024
@@ -57,6 +59,7 @@ class _WaitingReply(NamedTuple):
 
     reply: Reply
     hold: Callable[[int], None]
+    outcome: ReplyOutcome
 
 
 class ReplyOutbox:
@@ -77,8 +80,8 @@ class ReplyOutbox:
         self._sequence = 0
         self._is_sending = False
 
-    def add(self, reply: Reply, hold: Callable[[int], None]) -> None:
-        self._waiting.append(_WaitingReply(reply, hold))
+    def add(self, reply: Reply, hold: Callable[[int], None], outcome: ReplyOutcome) -> None:
+        self._waiting.append(_WaitingReply(reply, hold, outcome))
         hold(size_of(reply))
         if not self._is_sending:
             self._is_sending = True
@@ -87,11 +90,7 @@ class ReplyOutbox:
     async def _send_all(self) -> None:
         try:
             while self._waiting:
-                request = self._next_request()
-                if await self._send(request):
-                    self._free(len(request.replies))
-                else:  # all, or each further request would keep its publishers waiting as long
-                    self._free(len(self._waiting))
+                await self._send(self._next_request())
         finally:
             self._is_sending = False
 
@@ -108,23 +107,29 @@ class ReplyOutbox:
                 break
         return request
 
-    async def _send(self, request: ForwardRepliesRequest) -> bool:
-        """Repeat a request until it is answered. Return False if its node has gone or does not answer."""
+    async def _send(self, request: ForwardRepliesRequest) -> None:
+        """Repeat a request until it is answered, and end its replies. If that fails, end all that wait.
+
+        Otherwise each further request would keep its publishers waiting as long."""
         router = self._ports.router
         deadline = after(_GIVE_UP_S)
-        while await is_live(self._ports, self._node_id):
+        while is_there := await is_live(self._ports, self._node_id):
             response = await router.send(router.own, request, deadline, to=self._node_id)
             if not response.error_code:
-                return True
+                gone = set(response.without_consumer)
+                for index in range(len(request.replies)):
+                    self._end_first(has_consumer=index not in gone)
+                return
             if after(_RETRY_PAUSE_S) >= deadline:
                 _warnings.warn(
                     "lost", "direct replies are dropped, because node %d does not answer", self._node_id
                 )
                 break
             await asyncio.sleep(_RETRY_PAUSE_S)
-        return False
+        for _ in range(len(self._waiting)):
+            self._end_first(has_consumer=is_there)
 
-    def _free(self, count: int) -> None:
-        for _ in range(count):
-            waiting = self._waiting.popleft()
-            waiting.hold(-size_of(waiting.reply))
+    def _end_first(self, *, has_consumer: bool) -> None:
+        waiting = self._waiting.popleft()
+        waiting.outcome.set_result(has_consumer)
+        waiting.hold(-size_of(waiting.reply))

@@ -19,6 +19,7 @@ from odradek.node.amqp.messages import (
 )
 from odradek.node.amqp.publishing import destinations_of
 from odradek.node.amqp.replies.addresses import REPLY_TO
+from odradek.node.amqp.replies.forwarding import ReplyOutcome
 from odradek.node.amqp.revocations.memory import Revoker
 from odradek.node.amqp.revocations.names import CONTROL_SUFFIX
 from odradek.node.amqp.routing import find_exchange
@@ -145,23 +146,26 @@ class ChannelPublisher:
             self._transaction_bytes += size
             self.transaction.append(_Uncommitted(message, destinations, is_mandatory))
             return
-        copies = self._copies(message, destinations, is_mandatory)
+        copies = self._copies(message, destinations)
         self._last_number += 1
         self._unstored[self._last_number] = len(copies) or 1
+        if not copies or content.copies:
+            returning = self._reply_or_return(message, is_mandatory, has_queue=bool(copies))
+            if returning is not None:
+                self._confirm_after(returning, message, self._last_number)
         if exchange.endswith(CONTROL_SUFFIX):
-            self._confirm_after_revocation(message, self._last_number)
+            self._confirm_after(self._service.spawn(self._revoke(message)), message, self._last_number)
         if copies:
             self._link.hold(self._service.queues.writer.write(copies, self._on_written, self._last_number))
         else:
             self._on_written([self._last_number], 0, "")
 
-    def _confirm_after_revocation(self, message: AmqpMessage, number: int) -> None:
-        """Count the work for a command to Celery's workers as a further copy of its message."""
+    def _confirm_after(self, work: asyncio.Task[None], message: AmqpMessage, number: int) -> None:
+        """Count the work for a message as a further copy of it."""
         size = len(message.body) + _UNROUTED_BYTES
         self._unstored[number] += 1
         self._link.hold(size)
-        revoking = self._service.spawn(self._revoke(message))
-        revoking.add_done_callback(lambda _: self._on_written([number], size, ""))
+        work.add_done_callback(lambda _: self._on_written([number], size, ""))
 
     async def _revoke(self, message: AmqpMessage) -> None:
         vhost = self._link.topology.vhost
@@ -202,30 +206,41 @@ class ChannelPublisher:
             routes[exchange, routing_key] = destinations
         return destinations
 
-    def _copies(
-        self, message: AmqpMessage, destinations: list[Destination], is_mandatory: bool
-    ) -> list[RecordCopy]:
-        """Return the records of a message. One that reaches no queue is returned if it is mandatory.
-
-        A direct reply is sent here, and counts as routed whether or not its consumer is still there."""
+    def _copies(self, message: AmqpMessage, destinations: list[Destination]) -> list[RecordCopy]:
         self._service.counts["published"] += 1
-        copies = self._service.copier.copies_of(message, destinations)
-        may_be_reply = not message.exchange and (not copies or message.content.copies)
-        if may_be_reply and self._service.replies.publish(
-            self._link.topology.vhost, message, self._link.hold
-        ):
-            return copies
-        if not copies:
-            self._service.counts["unroutable"] += 1
-        if not copies and is_mandatory:
-            exchange, routing_key, content, body = message
-            code = ReplyCode.NO_ROUTE
-            most = self._link.frame_bytes_max
-            method = method_frame(self._number, commands.Basic.Return, code, code.name, exchange, routing_key)
-            self._link.send(
-                b"".join([method, *frames.content_frames(self._number, content.encoded, body, most)])
-            )
-        return copies
+        return self._service.copier.copies_of(message, destinations)
+
+    def _reply_or_return(
+        self, message: AmqpMessage, is_mandatory: bool, *, has_queue: bool
+    ) -> asyncio.Task[None] | None:
+        """Send a message to the consumers of direct replies that it names, and return it if it reaches nobody.
+
+        The task is for a mandatory reply, which must not be confirmed before it may have been returned."""
+        replies = []
+        if not message.exchange:
+            replies = self._service.replies.publish(self._link.topology.vhost, message, self._link.hold)
+        if has_queue:
+            return None
+        if not replies:
+            self._on_unroutable(message, is_mandatory)
+        elif is_mandatory:
+            return self._service.spawn(self._return_if_gone(message, replies))
+        return None
+
+    async def _return_if_gone(self, message: AmqpMessage, replies: list[ReplyOutcome]) -> None:
+        await asyncio.wait(replies)
+        if not any(one.result() for one in replies):
+            self._on_unroutable(message, is_mandatory=True)
+
+    def _on_unroutable(self, message: AmqpMessage, is_mandatory: bool) -> None:
+        self._service.counts["unroutable"] += 1
+        if not is_mandatory:
+            return
+        exchange, routing_key, content, body = message
+        code = ReplyCode.NO_ROUTE
+        method = method_frame(self._number, commands.Basic.Return, code, code.name, exchange, routing_key)
+        parts = frames.content_frames(self._number, content.encoded, body, self._link.frame_bytes_max)
+        self._link.send(b"".join([method, *parts]))
 
     # -- confirms
 
@@ -285,9 +300,13 @@ class ChannelPublisher:
     async def commit(self) -> None:
         size = self._transaction_bytes
         copies = []
+        returns = []
         messages = self.take_transaction()
         for number, one in enumerate(messages, 1):
-            copies += self._copies(one.message, one.destinations, one.is_mandatory)
+            stored = self._copies(one.message, one.destinations)
+            copies += stored
+            if returning := self._reply_or_return(one.message, one.is_mandatory, has_queue=bool(stored)):
+                returns.append(returning)
             if not number % _COPIED_PER_TURN:
                 await asyncio.sleep(0)
         self._link.hold(size)
@@ -295,7 +314,7 @@ class ChannelPublisher:
             if failure := await self._service.queues.writer.write_all(copies):
                 raise precondition_failed(f"partial tx completion: {failure}")
             commands_sent = [one.message for one in messages if one.message.exchange.endswith(CONTROL_SUFFIX)]
-            await asyncio.gather(*map(self._revoke, commands_sent))
+            await asyncio.gather(*returns, *map(self._revoke, commands_sent))
         finally:
             self._link.hold(-size)
 

@@ -682,6 +682,8 @@ class ForwardRepliesResponse(Message, key=10020, versions="0", flexible="0+"):
     error_code: int = int16("0+")
     has_consumer: bool = boolean("0+")
     """Whether the probed address has its consumer."""
+    without_consumer: list[int] = array(int32, "0+")
+    """The indexes of the replies whose consumer has gone. Empty if the request is a repeat."""
 
 
 class RevokeTasksRequest(Message, key=10017, versions="0", flexible="0+"):
