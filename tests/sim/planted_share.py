@@ -10,7 +10,7 @@ from tests.sim.cluster import Patches, everywhere
 
 from odradek.node.queues.catalog import start as queue_start
 from odradek.node.queues.consuming.settler import Settler
-from odradek.node.queues.leader import reader
+from odradek.node.queues.leader import locks, reader
 from odradek.node.queues.leader.fetch import ShareRequest
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.reader import BatchReader, StoredBatch
@@ -32,14 +32,14 @@ from odradek.storage.queue.skipped import Skipped
 
 
 def share_acknowledgement_confirmed_before_it_is_stored(patch: Patches) -> None:
-    original = SharePartition.acknowledge
+    original = locks.acknowledge
 
-    def hasty(self: SharePartition, *arguments: Any, **keywords: Any) -> bool:
-        original(self, *arguments, **keywords)
-        self.stored()
+    def hasty(share: SharePartition, *arguments: Any, **keywords: Any) -> bool:
+        original(share, *arguments, **keywords)
+        share.stored()
         return False
 
-    patch.setattr(SharePartition, "acknowledge", hasty)
+    patch.setattr(locks, "acknowledge", hasty)
 
 
 def share_cursors_stored_without_the_records_that_they_took(patch: Patches) -> None:

@@ -6,6 +6,7 @@ import pytest
 from tests.sim.settings.stage import Stage
 
 from odradek.common import slices
+from odradek.node.queues.leader import acquiring
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.suspects import FURTHER_RETRIAL
@@ -66,7 +67,7 @@ class Waiter:
 
     def _acquire(self, partition):
         now_ms = self._timer.monotonic_ms()
-        acquired = partition.acquire("m", 1, 1000, now_ms, now_ms, True, False, FURTHER_RETRIAL)
+        acquired = acquiring.acquire(partition, "m", 1, 1000, now_ms, now_ms, True, False, FURTHER_RETRIAL)
         return None if acquired is None else acquired.ranges(None)[0][0]
 
 

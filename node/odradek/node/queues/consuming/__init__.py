@@ -9,7 +9,7 @@ There are two kinds of subscriber. Start with either:
 Both stand on the same parts:
 
 * `leader` is the interface to a partition's leader. `leaders` picks `local_leader` or `remote_leader`, which share
-  `share_requests` and `membership`.
+  `share_requests` and `share_member`.
 * `held` has the locked messages. `settler` settles and renews them, through `settlements` and `outbox`.
 * `watches` lets a subscriber sleep until a leader has a message.
 """

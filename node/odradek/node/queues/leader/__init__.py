@@ -1,6 +1,7 @@
 """Runs the queues of the partitions that this node leads, and has their changes stored.
 
-Start at `partition`, which serves one group in one partition. `service` finds or loads it.
+Start at `partition`, which serves one group in one partition. `service` finds or loads it. `acquiring` gives
+its records to a member, and `locks` applies what the member does with them.
 
 * Requests: `fetch` serves ShareFetch and ShareAcknowledge within `sessions`, and `watch` the sleeping subscriptions.
   `standing_fetch` serves a consumer in this process.

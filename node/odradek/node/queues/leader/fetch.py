@@ -13,6 +13,7 @@ from typing import Any, Final
 from odradek.common.slices import Steps, begin
 from odradek.node.metadata import guards
 from odradek.node.partition.replica import LED_ELSEWHERE
+from odradek.node.queues.leader import acquiring, locks
 from odradek.node.queues.leader.acquired import AcquiredBatches
 from odradek.node.queues.leader.ownership import SLOW_CONFIRMATION_MS
 from odradek.node.queues.leader.partition import SharePartition
@@ -222,8 +223,10 @@ class ShareRequest:
         request = self.request
         self.answered[partition.key] = None
         if session.stream_number:
-            partition.add_stream(session.member_id)
-        if partition.acknowledge(session.member_id, batches, request.is_renew_ack, request.is_unordered):
+            locks.add_stream(partition, session.member_id)
+        if locks.acknowledge(
+            partition, session.member_id, batches, request.is_renew_ack, request.is_unordered
+        ):
             self._awaited += 1
             may_linger = bool(partition.fetches) and self._will_park(session)
             partition.confirm(self._on_stored, self._started_ms, may_linger)
@@ -271,7 +274,7 @@ class ShareRequest:
                     partition = yield from self._join(session, key)
                 else:
                     if partition.streams.absent:
-                        partition.on_heard(session.member_id)
+                        locks.on_heard(partition, session.member_id)
                     if self._started_ms >= max(partition.ownership.until_ms, partition.empty_until_ms):
                         self._await_ownership(session, partition)
                 self._sources.append(partition)
@@ -300,7 +303,7 @@ class ShareRequest:
         """Find a share partition that the session has not fetched from yet. Raises ShareError."""
         partition = yield from self._find(session.group_id, key)
         if session.stream_number:
-            partition.add_stream(session.member_id)
+            locks.add_stream(partition, session.member_id)
         partition.verify()
         if key in session.partitions:
             session.partitions[key] = partition
@@ -308,7 +311,7 @@ class ShareRequest:
 
     def _await_ownership(self, session: ShareSession, partition: SharePartition) -> None:
         """Wait until a partition with records may deliver, or those with acknowledgements would always win."""
-        if partition.has_records(session.member_id, self._shares.timer.monotonic_ms()):
+        if acquiring.has_records(partition, session.member_id, self._shares.timer.monotonic_ms()):
             self._awaited += 1
             self._awaits_ownership = True
             partition.confirm(lambda error, _: self._on_stored(error), self._started_ms)
@@ -411,8 +414,16 @@ class ShareRequest:
                 if request.max_records <= 0:
                     is_answer |= self._watch(partition, session, now_ms, risk_max)
                     continue
-                acquired = partition.acquire(
-                    session.member_id, most, room, self._started_ms, now_ms, is_first, whole_batches, risk_max
+                acquired = acquiring.acquire(
+                    partition,
+                    session.member_id,
+                    most,
+                    room,
+                    self._started_ms,
+                    now_ms,
+                    is_first,
+                    whole_batches,
+                    risk_max,
                 )
             except ShareError as failure:
                 is_answer |= self._on_failure(partition, failure)
@@ -436,8 +447,8 @@ class ShareRequest:
 
     def _watch(self, partition: SharePartition, session: ShareSession, now_ms: int, risk_max: int) -> bool:
         """Note in the response if a partition has records, and return whether it has. Raises ShareError."""
-        has_records = partition.has_records(session.member_id, now_ms, risk_max)
-        partition.pass_turn(session.member_id)
+        has_records = acquiring.has_records(partition, session.member_id, now_ms, risk_max)
+        acquiring.pass_turn(partition, session.member_id)
         if has_records:
             self._remark(partition.key).has_records = True
         return has_records

@@ -1,7 +1,7 @@
-"""Runs a share group's queue on the leader of one partition, and serves those who wait for its records.
+"""Keeps a share group's queue loaded and stored on the leader of one partition, and wakes those who wait for records.
 
 `state/queue` decides who gets which record, `ownership` what the coordinator is sent, and `state/streams` which locks
-outlast this leader. This module gives them the log, the time and their turn.
+outlast this leader. This module gives them the log and the time. Members reach it through `acquiring` and `locks`.
 
 Nothing polls, and a waiter needs no deadline. Whatever keeps a record from a waiter also wakes it afterwards:
 
@@ -13,11 +13,11 @@ Nothing polls, and a waiter needs no deadline. Whatever keeps a record from a wa
 | the last owner may still deliver                  | the timer                                           |
 | the node has no lease                             | `wakeups`                                           |
 | the records are delayed, or back off              | `wakeups`, and in the last moments the timer        |
-| the records are locked, or too many are open      | `_after_release`, or the write of a dead letter     |
+| the records are locked, or too many are open      | `after_release`, or the write of a dead letter      |
 | the index or the page cache is behind             | `log`, or its reader                                |
 | a setting excludes the records                    | `configure`, or for the topic's `on_change`         |
 | an earlier waiter has the turn                    | `wake`, when that one is served or has left         |
-| a sleeping member has the turn (`keep_turn`)      | that member's next fetch, or else the timer         |
+| a sleeping member has the `turn`                  | that member's next fetch, or else the timer         |
 | the state was reset                               | `close`, which `management/resets` asks for         |
 
 `close` gives each waiter a last attempt, which raises the error.
@@ -27,9 +27,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from odradek.common.slices import Steps
 from odradek.node.controller.features import DATA_VERSION, HORIZON_LEVEL
@@ -37,7 +37,6 @@ from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.waiters import APPENDED
 from odradek.node.queues.leader import loading
-from odradek.node.queues.leader.acquired import READ_BYTES_MAX, AcquiredBatches
 from odradek.node.queues.leader.handover import LastWrite
 from odradek.node.queues.leader.log_view import ShareLogView
 from odradek.node.queues.leader.ownership import OnConfirmed, Ownership
@@ -45,20 +44,12 @@ from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.sweeping import Sweeper
 from odradek.node.queues.letters.dead_letters import DeadLetters
 from odradek.node.queues.state import claims
-from odradek.node.queues.state.acknowledgements import (
-    ACCEPT,
-    HOLD,
-    RENEW,
-    Acknowledgement,
-    ShareError,
-    parse_acknowledgements,
-)
+from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.horizon import DeliveryHorizon
 from odradek.node.queues.state.open_records import READY, Span
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
 from odradek.node.queues.state.settings import ShareSettings
-from odradek.node.queues.state.streams import StreamLocks, check_claims
-from odradek.node.queues.state.suspects import FURTHER_RETRIAL
+from odradek.node.queues.state.streams import StreamLocks
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.runtime.running_timer import RunningTimer
 from odradek.proto.kafka.errors import ErrorCode
@@ -68,27 +59,14 @@ from odradek.storage.log.retention import NEVER
 
 _IDLE_MS: Final = 300_000
 """A share partition without waiters is unloaded when nobody has used it for this long."""
-_WRITE_WITHIN_MS: Final = 10_000
+WRITE_WITHIN_MS: Final = 10_000
 """A change that no member waits for, such as an expiry, is stored after so long."""
-_UNCONFIRMED_MS: Final = 10_000
-"""A consumer that finds nothing has the coordinator asked for a reset, unless that was done within this time."""
-_TURN_MS: Final = 250
-"""How long the other waiters wait for a sleeping member that was woken. Its node may be dead."""
-_UNLOCK_SLACK_MS: Final = 20
+UNLOCK_SLACK_MS: Final = 20
 """Locks expire up to this much late, so that one look at all of them serves many."""
-_KEPT_MS: Final = 1_000
-"""How long batches stay in memory for the next fetch, at most."""
-_EMPTY_MS: Final = 100
+EMPTY_MS: Final = 100
 """How long a partition counts as empty after a fetch has found nothing. The wall clock may jump meanwhile."""
-_NEAR_MS: Final = 100
-"""The partition's own timer waits for a record that is due so soon. It would miss a jump of the wall clock."""
 _WATCHER_MS: Final = 10
 """How long a watcher that was woken has to fetch its record, before the next one is woken."""
-_WATCHERS_AT_ONCE_MAX: Final = 32
-_ATTEMPTS: Final = range(4)
-"""How often one fetch acquires again, after it got only markers or aborted records."""
-_AFTER_VOID: Final = 500
-"""How many records it looks at then, because aborted records come in long runs."""
 
 log = logging.getLogger(__name__)
 
@@ -100,7 +78,7 @@ class ParkedFetch(Protocol):
         """Try to get records from this partition. True if the wait is over."""
 
 
-class _KeptTurn(NamedTuple):
+class KeptTurn(NamedTuple):
     """The turn of a member that is on its way to acquire."""
 
     member_id: str
@@ -118,15 +96,9 @@ class SharePartition:
     __slots__ = (
         "__weakref__",
         "_is_kept_by_waiters",
-        "_leader_epoch",
         "_linger",
-        "_lock_timer",
         "_on_closed",
-        "_request_store",
         "_restore_id",
-        "_timer",
-        "_turn",
-        "_used_ms",
         "_will_serve",
         "dead_letters",
         "empty_until_ms",
@@ -134,15 +106,21 @@ class SharePartition:
         "fetches",
         "group_id",
         "key",
+        "leader_epoch",
+        "lock_timer",
         "log",
         "ownership",
         "partition",
         "pauses",
         "ports",
         "queue",
+        "request_store",
         "settings",
         "streams",
         "sweeper",
+        "timer",
+        "turn",
+        "used_ms",
         "watchers",
         "while_storing",
     )
@@ -164,23 +142,24 @@ class SharePartition:
         self.settings = settings
         self.error = ErrorCode.NONE
         """Why it is closed."""
-        self._leader_epoch = partition.replica.leader_epoch
+        self.leader_epoch = partition.replica.leader_epoch
         self._restore_id = partition.log.config.restore_id
-        self._request_store = request_store
+        self.request_store = request_store
         self._linger = linger
         self._on_closed = on_closed
 
-        self._timer = ports.new_timer(self._on_due)
-        self._lock_timer = RunningTimer(ports.new_timer, self._expire_locks)
+        self.timer = ports.new_timer(self._on_due)
+        """Wakes the waiters when it fires. It keeps only its earliest time, so a waiter that is still early sets it."""
+        self.lock_timer = RunningTimer(ports.new_timer, self._expire_locks)
         """Locks do not count the pauses of this node, but its ownership must."""
-        self._used_ms = self._timer.monotonic_ms()
+        self.used_ms = self.timer.monotonic_ms()
         self._is_kept_by_waiters = False  # the timer does not wait for `_IDLE_MS`
 
         self.log = ShareLogView(
-            partition, settings.reads_committed, ports.wall_ms, self._lock_timer.monotonic_ms
+            partition, settings.reads_committed, ports.wall_ms, self.lock_timer.monotonic_ms
         )
         self.queue: ShareQueue | None = None
-        self.ownership = Ownership(self.key, self._used_ms)
+        self.ownership = Ownership(self.key, self.used_ms)
         self.streams = StreamLocks()
         self.dead_letters = DeadLetters(ports, group_id, partition, self.stored)
         self.sweeper = Sweeper(partition)
@@ -189,7 +168,7 @@ class SharePartition:
         """The waiters that take turns at acquiring, in the order of their turns."""
         self.watchers: dict[ParkedFetch, None] = {}
         """The waiters that acquire nothing, and only wait until there is something to acquire."""
-        self._turn: _KeptTurn | None = None
+        self.turn: KeptTurn | None = None
         self.while_storing: list[Callable[[int], None]] = []
         """Each is called once with the time, when the next update is on its way to the disk."""
         self.pauses = 0
@@ -199,7 +178,7 @@ class SharePartition:
         self._will_serve = False
 
         ports.replicas.watchers.add(self, partition)
-        self._timer.schedule(self._used_ms + _IDLE_MS)
+        self.timer.schedule(self.used_ms + _IDLE_MS)
 
     def __repr__(self) -> str:
         return f"share group {self.group_id!r} in {self.partition}"
@@ -212,7 +191,7 @@ class SharePartition:
         # A restore replaces the stored state, so the one that was loaded meanwhile ends with it.
         if partition.log.config.restore_id != self._restore_id:
             return False
-        return partition.replica.is_leader and partition.replica.leader_epoch == self._leader_epoch
+        return partition.replica.is_leader and partition.replica.leader_epoch == self.leader_epoch
 
     @property
     def version(self) -> int:
@@ -238,14 +217,14 @@ class SharePartition:
         self.queue = queue
         queue.settings = self.settings  # they may have changed meanwhile
         loading.fit_to_log(queue, self.partition)
-        self.ownership.on_loaded(queue, self._timer.monotonic_ms(), is_alone=ports.lease.is_alone)
+        self.ownership.on_loaded(queue, self.timer.monotonic_ms(), is_alone=ports.lease.is_alone)
         self.streams.on_loaded(queue, self.partition.replica.log_end_offset)
         # A leader of release 0.4.0 may deliver beyond a stored horizon without any write that would remove it.
         if self.settings.flags_redeliveries and ports.image().features.get(DATA_VERSION, 0) >= HORIZON_LEVEL:
             self.ownership.horizon = DeliveryHorizon(queue)
         queue.release_gone(partial(has_ended_with_node, ports.image()), ports.wall_ms())
-        self.streams.restart_locks(queue, self._lock_timer.monotonic_ms())
-        self._watch_locks(queue)
+        self.streams.restart_locks(queue, self.lock_timer.monotonic_ms())
+        self.watch_locks(queue)
         self.dead_letters.write_soon(queue)
         if queue.is_changed:
             self.verify()
@@ -263,13 +242,13 @@ class SharePartition:
         self.queue = None
         self.empty_until_ms = 0
         self.ownership.on_lost()
-        self._timer.cancel()
+        self.timer.cancel()
         self.log.reader.forget()
         self.ports.wakeups.discard(self.serve_soon)
         self.ports.replicas.watchers.remove(self, self.partition)
         self._on_closed(self, last_write)
-        self._lock_timer.close()
-        del self._timer, self.dead_letters  # they refer to this object
+        self.lock_timer.close()
+        del self.timer, self.dead_letters  # they refer to this object
         self._fail_callbacks(error)
         for waiter in [*self.fetches, *self.watchers]:
             waiter.attempt(self)
@@ -299,14 +278,14 @@ class SharePartition:
         try:
             return self.sweeper.follow_log_start(self.queue, view, self.report_loss)
         except DiskError as error:
-            raise self._on_disk_error(error) from None
+            raise self.on_disk_error(error) from None
 
     def report_loss(self, count: int, what: str = "records that were not finished") -> None:
         log.warning("%s: retention or DeleteRecords removed %d %s", self, count, what)
         if self.queue is not None:
             self.queue.progress.last_loss_ms = self.ports.wall_ms()
 
-    def _on_disk_error(self, error: DiskError) -> ShareError:
+    def on_disk_error(self, error: DiskError) -> ShareError:
         """Close, because the queue may have locked records that nobody will get."""
         code = self.partition.log.log_dir.on_error(error)
         self.close(code)
@@ -320,7 +299,7 @@ class SharePartition:
             return Deferred.resolved(self.error)
         done: Deferred[ErrorCode] = Deferred()
         self.ownership.must_write = True
-        self.confirm(lambda error, _: done.resolve(error), self._timer.monotonic_ms())
+        self.confirm(lambda error, _: done.resolve(error), self.timer.monotonic_ms())
         return done
 
     def confirm(self, on_done: OnConfirmed, now_ms: int, may_linger: bool = False) -> None:
@@ -328,7 +307,7 @@ class SharePartition:
         if self.error:
             on_done(self.error, self.key)
             return
-        self._used_ms = now_ms
+        self.used_ms = now_ms
         ownership = self.ownership
         ownership.waiting.append(on_done)
         if ownership.is_requested:
@@ -337,11 +316,11 @@ class SharePartition:
             self._linger(self)
         else:
             ownership.is_requested = True
-            self._request_store(self)
+            self.request_store(self)
 
-    def _write_soon(self) -> None:
+    def write_soon(self) -> None:
         self.ownership.must_write = True
-        self._request_store(self)
+        self.request_store(self)
 
     def verify(self) -> None:
         """Hand out no records until the coordinator has confirmed that the state was not reset."""
@@ -357,30 +336,30 @@ class SharePartition:
 
     def next_update(self) -> SharePartitionUpdate:
         """Return what the coordinator is to be sent now."""
-        now_ms = self._timer.monotonic_ms()
+        now_ms = self.timer.monotonic_ms()
         if self.queue is not None:
             return self.ownership.next_write_or_check(self.queue, self.log.last, now_ms)
         owner = self.ports.random.getrandbits(62) + 1
         topic = self.ports.image().topics_by_id.get(self.partition.topic_id)
         partition_count = 0 if topic is None else len(topic.partitions)
-        return self.ownership.next_load(owner, self._leader_epoch, partition_count, now_ms)
+        return self.ownership.next_load(owner, self.leader_epoch, partition_count, now_ms)
 
     def on_sent(self) -> None:
         if self.error or not self.while_storing:  # it may have closed since the update was sent, a turn ago
             return
         due = self.while_storing
         self.while_storing = []
-        now_ms = self._timer.monotonic_ms()
+        now_ms = self.timer.monotonic_ms()
         for work in due:
             work(now_ms)
 
     def on_stored(self) -> None:
         ownership = self.ownership
-        confirmed = ownership.on_stored(self._timer.monotonic_ms())
+        confirmed = ownership.on_stored(self.timer.monotonic_ms())
         if ownership.waiting or ownership.must_write:  # a repeated WRITE has taken the place of their request
             self._linger(self)
         if self.fetches or self.watchers or ownership.waiting or self.empty_until_ms:
-            self._serve_rest()
+            self.serve_rest()
         for on_done in confirmed:
             on_done(ErrorCode.NONE, self.key)
 
@@ -397,7 +376,7 @@ class SharePartition:
             self.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
             return
         self.dead_letters.stop()
-        self._request_store(self)
+        self.request_store(self)
         self._fail_callbacks(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
     def _fail_callbacks(self, error: ErrorCode) -> None:
@@ -405,166 +384,7 @@ class SharePartition:
         for on_done in self.ownership.take_callbacks():
             on_done(error, self.key)
 
-    # -- acquiring
-
-    def acquire(
-        self,
-        member_id: str,
-        most: int,
-        room: int,
-        arrived_ms: int,
-        now_ms: int,
-        is_first: bool,
-        whole_batches: bool,
-        risk_max: int,
-    ) -> AcquiredBatches | None:
-        """Lock and read up to `most` records in `room` bytes. The first batch of a response may be larger.
-
-        With `whole_batches`, also lock the rest of the last batch. Raises ShareError."""
-        ownership = self.ownership
-        if now_ms >= ownership.until_ms and not ownership.has_waited(arrived_ms, now_ms):
-            if self.has_records(member_id, now_ms, risk_max):
-                self._request_store(self)
-            return None
-        waiters = len(self.fetches) if self._turn is None else self._turn.waiters
-        if waiters > 1 and self.settings.splits_bursts:
-            most = self._fair_share(most, waiters)
-        for attempt in _ATTEMPTS:
-            spans = self._choose(member_id, max(most, _AFTER_VOID) if attempt else most, risk_max, now_ms)
-            if not spans:
-                return None
-            if ownership.horizon is not None and not ownership.horizon.admits(spans):
-                self._await_horizon(spans)
-                return None
-            acquired = AcquiredBatches(most, room, is_first)
-            if self.log.read_ms != now_ms:
-                self.log.begin_reads(now_ms)
-                self._timer.schedule(now_ms + _KEPT_MS)
-            assert self.queue is not None
-            try:
-                acquired.read(
-                    self.queue, self.log.reader, spans, self.serve_soon, self.log.last, whole_batches
-                )
-            except DiskError as error:
-                raise self._on_disk_error(error) from None
-            if acquired.count:
-                self._turn = None
-                self.partition.traffic.bytes_out += room - acquired.room
-                if member_id in self.streams.members:
-                    self._lock_timer.schedule(self.log.last.monotonic_ms + claims.STORE_AFTER_MS)
-                if self.fetches or self.watchers:
-                    self._serve_rest()
-                return acquired
-            if acquired.read_bytes > READ_BYTES_MAX:
-                break
-            if not acquired.is_complete:
-                return None
-        self._timer.schedule(now_ms)  # go on after other requests have had their turn
-        return None
-
-    def _fair_share(self, most: int, waiters: int) -> int:
-        if self.queue is None:
-            return most
-        return min(most, self.queue.fair_share(self.partition.log.high_watermark, waiters))
-
-    def has_records(self, member_id: str, now_ms: int, risk_max: int = FURTHER_RETRIAL) -> bool:
-        """Whether a member would find something to acquire. Raises ShareError.
-
-        It makes a record ready for each watcher, so that a burst wakes them together."""
-        most = min(len(self.watchers), _WATCHERS_AT_ONCE_MAX) or 1
-        spans = self._choose(member_id, most, risk_max, now_ms)
-        for span in spans:
-            assert self.queue is not None
-            self.queue.put_back(span.first, span.end)
-        return bool(spans)
-
-    def _choose(self, member_id: str, most: int, risk_max: int, now_ms: int) -> list[Span]:
-        """Lock up to `most` records. If there are none, arrange that the waiters are woken. Raises ShareError."""
-        queue = self.queue
-        if not self.is_led:
-            raise ShareError(self.error or ErrorCode.NOT_LEADER_OR_FOLLOWER)
-        if queue is None or self.pauses:
-            return []
-        if self._turn is not None and self._is_turn_of_another(self._turn, member_id, now_ms):
-            return []
-        if not self.ports.lease.is_held():
-            self.ports.wakeups.with_lease(self.serve_soon)
-            return []
-        view = self.log.look(self.serve_soon, now_ms)
-        self._used_ms = now_ms
-        self.empty_until_ms = 0
-        if now_ms < self.ownership.from_ms:
-            self._timer.schedule(self.ownership.from_ms)
-            return []
-        if view.start_offset and view.start_offset > queue.start_offset and self.follow_log_start(view):
-            self._timer.schedule(now_ms)
-            return []
-        if self.settings.spares_awaited:
-            queue.is_awaited = bool(self.fetches or self._turn)
-        unlock_ms = queue.next_unlock_ms
-        try:
-            spans = queue.acquire(member_id, most, view, risk_max)
-        except DiskError as error:
-            raise self._on_disk_error(error) from None
-        if queue.next_unlock_ms < unlock_ms:
-            self._lock_timer.schedule(queue.next_unlock_ms + _UNLOCK_SLACK_MS)
-        if queue.open.archiving:
-            self.dead_letters.write_soon(queue)
-        if not spans:
-            self._on_nothing_found(queue, now_ms)
-        elif now_ms > self.ownership.renew_ms:
-            self._request_store(self)
-        return spans
-
-    def _on_nothing_found(self, queue: ShareQueue, now_ms: int) -> None:
-        """Wait for the next record that is due, if there is one. Raises ShareError."""
-        self._turn = None
-        due_ms = queue.next_ms
-        if queue.open.backing_off:
-            due_ms = min(due_ms, queue.open.backing_off[0].due_ms)
-        left_ms = due_ms - self.log.last.wall_ms
-        if left_ms <= _NEAR_MS:
-            self._timer.schedule(now_ms + max(left_ms, 1))
-        elif due_ms < NEVER:
-            self.ports.wakeups.at_wall_time(self.serve_soon, due_ms - _NEAR_MS)
-        if now_ms > self.ownership.asked_ms + _UNCONFIRMED_MS:
-            self._write_soon()
-        elif queue.has_progressed or queue.open.changed:
-            self._timer.schedule(self.ownership.asked_ms + _WRITE_WITHIN_MS)
-        if self.log.index_error:
-            raise ShareError(self.log.index_error, "The queue index cannot be built.")
-        if not queue.is_refusing:
-            self.empty_until_ms = now_ms + _EMPTY_MS
-
-    def _await_horizon(self, locked: list[Span]) -> None:
-        assert self.queue is not None
-        for span in locked:
-            self.queue.put_back(span.first, span.end)
-        self.queue.has_progressed = True
-        self.verify()
-
     # -- waiters
-
-    def keep_turn(self, member_id: str, now_ms: int) -> None:
-        """Let no other member acquire until this one has, because its watch has reached the head of `fetches`.
-
-        Otherwise those who wait with a fetch would take every record before a sleeping member arrives."""
-        self._turn = _KeptTurn(member_id, now_ms + _TURN_MS, len(self.fetches))
-
-    def pass_turn(self, member_id: str) -> None:
-        """End the turn of a member that has come for no records, if it has one."""
-        if self._turn is not None and self._turn.member_id == member_id:
-            self._turn = None
-            self.serve_soon()
-
-    def _is_turn_of_another(self, turn: _KeptTurn, member_id: str, now_ms: int) -> bool:
-        if now_ms >= turn.until_ms:
-            self._turn = None
-            return False
-        if member_id == turn.member_id:
-            return False
-        self._timer.schedule(turn.until_ms)
-        return True
 
     def leave(self, waiter: ParkedFetch) -> None:
         """End a wait, if there is one."""
@@ -573,12 +393,12 @@ class SharePartition:
         elif waiter in self.watchers:
             del self.watchers[waiter]
         if self._is_kept_by_waiters:
-            self._unload_when_idle()
+            self.unload_when_idle()
 
-    def _unload_when_idle(self) -> None:
+    def unload_when_idle(self) -> None:
         if not (self.error or self.fetches or self.watchers):
             self._is_kept_by_waiters = False
-            self._timer.schedule(self._timer.monotonic_ms() + _IDLE_MS)
+            self.timer.schedule(self.timer.monotonic_ms() + _IDLE_MS)
 
     def serve_soon(self) -> None:
         """Wake the waiters in the next turn of the event loop, because something may be ready for them."""
@@ -587,13 +407,13 @@ class SharePartition:
             self._will_serve = True
             asyncio.get_running_loop().call_soon(self.wake)
 
-    def _serve_rest(self) -> None:
+    def serve_rest(self) -> None:
         """Wake the waiters, unless there is surely nothing for them."""
         log = self.partition.log
         if self.queue is None or not self.queue.is_drained(log.offsets.high_watermark, log.queue):
             self.serve_soon()
         else:
-            self.empty_until_ms = self.log.looked_ms + _EMPTY_MS
+            self.empty_until_ms = self.log.looked_ms + EMPTY_MS
 
     def on_change(self, partition: LocalPartition, change: int) -> bool:
         """Note a change of the log, and return whether `wake` is to be called."""
@@ -609,13 +429,13 @@ class SharePartition:
             self.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
             return
         if self.ownership.waiting and not self.fetches:  # only lingering fetches are left to take the records
-            self._request_store(self)
+            self.request_store(self)
         for fetch in [*self.fetches]:
             is_over = fetch.attempt(self)
             if self._will_serve or self.empty_until_ms or self.queue is None:
                 return  # the next turn is arranged, or nothing is left
             has_left = is_over or fetch not in self.fetches
-            if not (has_left or self.queue.is_refusing or self._turn):
+            if not (has_left or self.queue.is_refusing or self.turn):
                 return
         if self.watchers:
             self._wake_watchers()
@@ -632,22 +452,22 @@ class SharePartition:
             elif watcher in self.watchers and not self.queue.is_refusing:
                 return
             if woken and woken >= self.queue.open.counts[READY]:
-                self._timer.schedule(self._timer.monotonic_ms() + _WATCHER_MS)
+                self.timer.schedule(self.timer.monotonic_ms() + _WATCHER_MS)
                 return
 
     def _on_due(self, now_ms: int) -> int | None:
         """Do whatever the timer may have been set for, and return when the partition next needs it."""
         self.log.reader.forget()
         self._is_kept_by_waiters = bool(self.fetches or self.watchers)
-        if not self._is_kept_by_waiters and now_ms >= self._used_ms + _IDLE_MS and self._may_unload():
+        if not self._is_kept_by_waiters and now_ms >= self.used_ms + _IDLE_MS and self._may_unload():
             self.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
             return None
         self.serve_soon()
         if self.queue is not None and self.queue.is_changed:
-            write_ms = self.ownership.asked_ms + _WRITE_WITHIN_MS
+            write_ms = self.ownership.asked_ms + WRITE_WITHIN_MS
             if now_ms < write_ms:
                 return write_ms
-            self._write_soon()
+            self.write_soon()
         return None if self._is_kept_by_waiters else now_ms + _IDLE_MS
 
     def _may_unload(self) -> bool:
@@ -656,121 +476,22 @@ class SharePartition:
             return True
         if queue.open.acquired or queue.open.archiving:
             return False
-        return (
-            self.streams.has_had_any or not queue.is_changed
-        )  # with streams, the last write has the changes
+        # With streams, the last write has the changes.
+        return self.streams.has_had_any or not queue.is_changed
 
-    # -- acknowledging
+    # -- locks
 
-    def acknowledge(
-        self, member_id: str, batches: Sequence[Any], allows_renew: bool, is_strict: bool
-    ) -> bool:
-        """Apply a member's acknowledgements, and return whether their answer must wait for `confirm`.
-
-        The caller has checked `is_led`. Raises ShareError."""
-        # A successor may have delivered records that this log lacks.
-        is_beyond = batches[-1].last_offset >= self.partition.log.offsets.log_end
-        if (allows_renew or is_beyond) and not self.ports.lease.is_held():
-            raise ShareError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-        parsed = parse_acknowledgements(batches, allows_renew, self.partition.log)
-        queue = self.queue
-        if queue is None:
-            raise self.streams.refusal_before_load(member_id)
-        only_accepts = len(parsed) == 1 and parsed[0].kind == ACCEPT  # which needs no clock
-        has_claims = False
-        if member_id in self.streams.members:
-            has_claims = self._acknowledge_for_stream(queue, member_id, parsed, is_strict)
-        else:
-            moment = self.log.last if only_accepts else self.log.now()
-            queue.acknowledge(member_id, parsed, moment, is_strict=is_strict)
-        if allows_renew and all(one.kind in (RENEW, HOLD) for one in parsed):
-            self._watch_locks(queue)
-            if not has_claims:
-                return False
-        if not only_accepts or self.fetches or self.watchers or self.empty_until_ms:
-            self._after_release(queue)
-        self.ownership.must_write = True
-        return True
-
-    def _acknowledge_for_stream(
-        self, queue: ShareQueue, member_id: str, parsed: list[Acknowledgement], is_strict: bool
-    ) -> bool:
-        """Apply a stream's acknowledgements, and return whether any has claimed a lock. Raises ShareError."""
-        claimed = [one for one in parsed if one.claimed_count > 0]
-        if claimed:
-            repeated = self._claim(queue, member_id, claimed)
-            parsed = [one for one in parsed if one not in repeated]
-        queue.acknowledge(member_id, parsed, self.log.now(), is_strict=is_strict)
-        self.streams.accepted.add(member_id, parsed)
-        return bool(claimed)
-
-    def _claim(
-        self, queue: ShareQueue, member_id: str, claimed: list[Acknowledgement]
-    ) -> set[Acknowledgement]:
-        check_claims(claimed, self._leader_epoch, self.partition.end_of_epoch)
-        self._lock_timer.schedule(self._lock_timer.monotonic_ms())  # it then finds the next end of a lock
-        view = self.view()
-        if self.follow_log_start(view):  # no cursor may move until that is done
-            view = view._replace(end_offset=0)
-        try:
-            return self.streams.claim(queue, member_id, claimed, view)
-        except DiskError as error:
-            raise self._on_disk_error(error) from None
-
-    def _after_release(self, queue: ShareQueue) -> None:
+    def after_release(self, queue: ShareQueue) -> None:
         if queue.open.archiving:
             self.dead_letters.write_soon(queue)
-        self._serve_rest()
-
-    # -- members and their locks
-
-    def add_stream(self, member_id: str) -> None:
-        """Note that a member is a stream, until `release_all`."""
-        if member_id not in self.streams.members:
-            self.streams.add(self.queue, member_id)
-        if self.streams.absent:
-            self.on_heard(member_id)
-
-    def on_heard(self, member_id: str) -> None:
-        # A request from before the load does not count: its node may have stopped before it could claim anything.
-        if member_id in self.streams.absent and self.queue is not None:
-            self.streams.on_heard(self.queue, member_id, self._lock_timer.monotonic_ms())
-            self._watch_locks(self.queue)
-
-    def on_new_stream(self, member_id: str) -> None:
-        if self.queue is not None:
-            claims.on_new_stream(self.queue, member_id, self._lock_timer.monotonic_ms())
-            self._watch_locks(self.queue)
+        self.serve_rest()
 
     def held_by(self, member_id: str) -> list[Span]:
         return [] if self.queue is None else self.queue.held_by(member_id)
 
-    def release_all(self, member_id: str, *, is_alone: bool) -> Deferred[ErrorCode]:
-        """Release the records of a member that has ended. The result resolves when that is stored."""
-        queue = self.queue
-        was_last_stream = self.streams.remove(queue, member_id)
-        self.on_heard(member_id)
-        self._unload_when_idle()
-        if queue is None:
-            return Deferred.resolved(ErrorCode.NONE)
-        had_records = queue.release_all(member_id, self.ports.wall_ms(), is_alone=is_alone)
-        if not (had_records or was_last_stream):
-            return Deferred.resolved(ErrorCode.NONE)
-        self._after_release(queue)
-        return self.stored()
-
-    def release_gone(self) -> None:
-        """Release the records of the members that have ended with their node."""
-        queue = self.queue
-        if queue is None or not queue.open.acquired:
-            return
-        if queue.release_gone(partial(has_ended_with_node, self.ports.image()), self.ports.wall_ms()):
-            self._after_release(queue)
-            self._write_soon()
-
-    def _watch_locks(self, queue: ShareQueue) -> None:
+    def watch_locks(self, queue: ShareQueue) -> None:
         if queue.next_unlock_ms < NEVER:
-            self._lock_timer.schedule(queue.next_unlock_ms + _UNLOCK_SLACK_MS)
+            self.lock_timer.schedule(queue.next_unlock_ms + UNLOCK_SLACK_MS)
 
     def _expire_locks(self, now_ms: int) -> int | None:
         """End the locks that have expired, and store those of streams that have lasted. Returns when to look again."""
@@ -778,14 +499,14 @@ class SharePartition:
         if queue is None:
             return None
         if queue.expire_locks(self.log.now()):
-            self._after_release(queue)
-            self._write_soon()
+            self.after_release(queue)
+            self.write_soon()
             self.serve_soon()
         has_old, next_ms = claims.store_old_locks(queue, now_ms)
         if has_old:
-            self._write_soon()
+            self.write_soon()
         if next_ms < NEVER:
             return next_ms
         if not queue.open.acquired:
             queue.next_unlock_ms = NEVER
-        return queue.next_unlock_ms + _UNLOCK_SLACK_MS if queue.next_unlock_ms < NEVER else None
+        return queue.next_unlock_ms + UNLOCK_SLACK_MS if queue.next_unlock_ms < NEVER else None

@@ -11,6 +11,7 @@ from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.partition.partition import LocalPartition
+from odradek.node.queues.leader import locks
 from odradek.node.queues.leader.handover import Handovers
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.ports import SharePorts
@@ -96,7 +97,7 @@ class ShareService:
         partitions = self._partitions_of(session)
         member_id = session.member_id
         held = sum(span.end - span.first for one in partitions for span in one.held_by(member_id))
-        return [one.release_all(member_id, is_alone=held == 1) for one in partitions]
+        return [locks.release_all(one, member_id, is_alone=held == 1) for one in partitions]
 
     def follow_stream(self, session: ShareSession, stream_number: int) -> None:
         """Hand a session to a later Receive stream of its worker. Raises ShareError for an earlier one."""
@@ -108,7 +109,7 @@ class ShareService:
             return
         session.end_waits()
         for partition in self._partitions_of(session):
-            partition.on_new_stream(session.member_id)
+            locks.on_new_stream(partition, session.member_id)
 
     def _partitions_of(self, session: ShareSession) -> list[SharePartition]:
         group = self.groups.get(session.group_id)
@@ -145,7 +146,7 @@ class ShareService:
         for session in gone:
             self.sessions.remove(session)  # first, or its parked fetch would get the released records
         for partition in [one for group in self.groups.values() for one in group.partitions.values()]:
-            partition.release_gone()
+            locks.release_gone(partition)
             yield
         for session in gone:
             self.close_session(session)

@@ -14,6 +14,7 @@ from typing import Final
 from odradek.common.slices import Steps, begin
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.node_bound import is_node_bound
+from odradek.node.queues.leader import acquiring
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.sessions import PartitionKey, ShareSession
@@ -77,9 +78,9 @@ class PartitionsWatch:
             return True
         now_ms = self._shares.timer.monotonic_ms()
         try:
-            if woken_by.has_records(self._member_id, now_ms, self._risk_max):
+            if acquiring.has_records(woken_by, self._member_id, now_ms, self._risk_max):
                 if self in woken_by.fetches:
-                    woken_by.keep_turn(self._member_id, now_ms)
+                    acquiring.keep_turn(woken_by, self._member_id, now_ms)
                 self.wake()
         except ShareError as failure:
             self.wake(failure.error)

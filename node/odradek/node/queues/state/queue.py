@@ -440,9 +440,8 @@ class ShareQueue:
             return True
         most = max(wanted, _TAKEN_AT_ONCE_MIN)
         if not has_lanes and self.topic not in self.settings.bindings:
-            most = max(
-                most, min(8 * wanted, limit // 8)
-            )  # they are consecutive, so many cost no more than few
+            # The records are consecutive, so many cost no more than few.
+            most = max(most, min(8 * wanted, limit // 8))
         if log.queue_index is None:
             return self._take_in_order(min(room, most), log.end_offset)
         if not self._may_take(lane, log):

@@ -11,7 +11,7 @@ from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
 from tests.unit.node.api.kafka.handlers.responses import error
 
 from odradek.node.api.kafka.session import KafkaSession
-from odradek.node.queues.leader import partition
+from odradek.node.queues.leader import acquiring, partition
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.codec import decode_exactly
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
@@ -88,9 +88,10 @@ async def test_the_fetch_of_a_closed_connection_acquires_nothing(indexed):
 
 
 async def test_a_partition_that_was_empty_is_looked_at_after_a_change(any_topic, monkeypatch):
-    monkeypatch.setattr(partition, "_EMPTY_MS", 600_000)
-    monkeypatch.setattr(partition, "_KEPT_MS", 600_000)
-    monkeypatch.setattr(partition, "_WRITE_WITHIN_MS", 600_000)
+    monkeypatch.setattr(acquiring, "_KEPT_MS", 600_000)
+    for module in acquiring, partition:
+        monkeypatch.setattr(module, "EMPTY_MS", 600_000)
+        monkeypatch.setattr(module, "WRITE_WITHIN_MS", 600_000)
     await make_queue(any_topic)
     member = ShareMember(Wire(any_topic))
     assert await member.nothing()

@@ -1,0 +1,208 @@
+"""Locks and reads the records of a share partition for a member, if this leader may deliver now.
+
+Whatever keeps a record back here also arranges that the waiters are woken afterwards: see the table in `partition`.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from odradek.node.queues.leader.acquired import READ_BYTES_MAX, AcquiredBatches
+from odradek.node.queues.leader.partition import (
+    EMPTY_MS,
+    UNLOCK_SLACK_MS,
+    WRITE_WITHIN_MS,
+    KeptTurn,
+    SharePartition,
+)
+from odradek.node.queues.state import claims
+from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.state.open_records import Span
+from odradek.node.queues.state.queue import ShareQueue
+from odradek.node.queues.state.suspects import FURTHER_RETRIAL
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.disk.port import DiskError
+from odradek.storage.log.retention import NEVER
+
+_UNCONFIRMED_MS: Final = 10_000
+"""A consumer that finds nothing has the coordinator asked for a reset, unless that was done within this time."""
+_TURN_MS: Final = 250
+"""How long the other waiters wait for a sleeping member that was woken. Its node may be dead."""
+_KEPT_MS: Final = 1_000
+"""How long batches stay in memory for the next fetch, at most."""
+_NEAR_MS: Final = 100
+"""The partition's own timer waits for a record that is due so soon. It would miss a jump of the wall clock."""
+_WATCHERS_AT_ONCE_MAX: Final = 32
+_ATTEMPTS: Final = range(4)
+"""How often one fetch acquires again, after it got only markers or aborted records."""
+_AFTER_VOID: Final = 500
+"""How many records it looks at then, because aborted records come in long runs."""
+
+
+def acquire(
+    share: SharePartition,
+    member_id: str,
+    most: int,
+    room: int,
+    arrived_ms: int,
+    now_ms: int,
+    is_first: bool,
+    whole_batches: bool,
+    risk_max: int,
+) -> AcquiredBatches | None:
+    """Lock and read up to `most` records in `room` bytes. The first batch of a response may be larger.
+
+    With `whole_batches`, also lock the rest of the last batch. Raises ShareError."""
+    ownership = share.ownership
+    if now_ms >= ownership.until_ms and not ownership.has_waited(arrived_ms, now_ms):
+        if has_records(share, member_id, now_ms, risk_max):
+            share.request_store(share)
+        return None
+    waiters = len(share.fetches) if share.turn is None else share.turn.waiters
+    if waiters > 1 and share.settings.splits_bursts:
+        most = _fair_share(share, most, waiters)
+    for attempt in _ATTEMPTS:
+        spans = _choose(share, member_id, max(most, _AFTER_VOID) if attempt else most, risk_max, now_ms)
+        if not spans:
+            return None
+        if ownership.horizon is not None and not ownership.horizon.admits(spans):
+            _await_horizon(share, spans)
+            return None
+        acquired = AcquiredBatches(most, room, is_first)
+        if share.log.read_ms != now_ms:
+            share.log.begin_reads(now_ms)
+            share.timer.schedule(now_ms + _KEPT_MS)
+        assert share.queue is not None
+        try:
+            acquired.read(
+                share.queue, share.log.reader, spans, share.serve_soon, share.log.last, whole_batches
+            )
+        except DiskError as error:
+            raise share.on_disk_error(error) from None
+        if acquired.count:
+            share.turn = None
+            share.partition.traffic.bytes_out += room - acquired.room
+            if member_id in share.streams.members:
+                share.lock_timer.schedule(share.log.last.monotonic_ms + claims.STORE_AFTER_MS)
+            if share.fetches or share.watchers:
+                share.serve_rest()
+            return acquired
+        if acquired.read_bytes > READ_BYTES_MAX:
+            break
+        if not acquired.is_complete:
+            return None
+    share.timer.schedule(now_ms)  # go on after other requests have had their turn
+    return None
+
+
+def _fair_share(share: SharePartition, most: int, waiters: int) -> int:
+    if share.queue is None:
+        return most
+    return min(most, share.queue.fair_share(share.partition.log.high_watermark, waiters))
+
+
+def has_records(share: SharePartition, member_id: str, now_ms: int, risk_max: int = FURTHER_RETRIAL) -> bool:
+    """Whether a member would find something to acquire. Raises ShareError.
+
+    It makes a record ready for each watcher, so that a burst wakes them together."""
+    most = min(len(share.watchers), _WATCHERS_AT_ONCE_MAX) or 1
+    spans = _choose(share, member_id, most, risk_max, now_ms)
+    for span in spans:
+        assert share.queue is not None
+        share.queue.put_back(span.first, span.end)
+    return bool(spans)
+
+
+def _choose(share: SharePartition, member_id: str, most: int, risk_max: int, now_ms: int) -> list[Span]:
+    """Lock up to `most` records. If there are none, arrange that the waiters are woken. Raises ShareError."""
+    queue = share.queue
+    if not share.is_led:
+        raise ShareError(share.error or ErrorCode.NOT_LEADER_OR_FOLLOWER)
+    if queue is None or share.pauses:
+        return []
+    if share.turn is not None and _is_turn_of_another(share, share.turn, member_id, now_ms):
+        return []
+    if not share.ports.lease.is_held():
+        share.ports.wakeups.with_lease(share.serve_soon)
+        return []
+    view = share.log.look(share.serve_soon, now_ms)
+    share.used_ms = now_ms
+    share.empty_until_ms = 0
+    if now_ms < share.ownership.from_ms:
+        share.timer.schedule(share.ownership.from_ms)
+        return []
+    if view.start_offset and view.start_offset > queue.start_offset and share.follow_log_start(view):
+        share.timer.schedule(now_ms)
+        return []
+    if share.settings.spares_awaited:
+        queue.is_awaited = bool(share.fetches or share.turn)
+    unlock_ms = queue.next_unlock_ms
+    try:
+        spans = queue.acquire(member_id, most, view, risk_max)
+    except DiskError as error:
+        raise share.on_disk_error(error) from None
+    if queue.next_unlock_ms < unlock_ms:
+        share.lock_timer.schedule(queue.next_unlock_ms + UNLOCK_SLACK_MS)
+    if queue.open.archiving:
+        share.dead_letters.write_soon(queue)
+    if not spans:
+        _on_nothing_found(share, queue, now_ms)
+    elif now_ms > share.ownership.renew_ms:
+        share.request_store(share)
+    return spans
+
+
+def _on_nothing_found(share: SharePartition, queue: ShareQueue, now_ms: int) -> None:
+    """Wait for the next record that is due, if there is one. Raises ShareError."""
+    share.turn = None
+    due_ms = queue.next_ms
+    if queue.open.backing_off:
+        due_ms = min(due_ms, queue.open.backing_off[0].due_ms)
+    left_ms = due_ms - share.log.last.wall_ms
+    if left_ms <= _NEAR_MS:
+        share.timer.schedule(now_ms + max(left_ms, 1))
+    elif due_ms < NEVER:
+        share.ports.wakeups.at_wall_time(share.serve_soon, due_ms - _NEAR_MS)
+    if now_ms > share.ownership.asked_ms + _UNCONFIRMED_MS:
+        share.write_soon()
+    elif queue.has_progressed or queue.open.changed:
+        share.timer.schedule(share.ownership.asked_ms + WRITE_WITHIN_MS)
+    if share.log.index_error:
+        raise ShareError(share.log.index_error, "The queue index cannot be built.")
+    if not queue.is_refusing:
+        share.empty_until_ms = now_ms + EMPTY_MS
+
+
+def _await_horizon(share: SharePartition, locked: list[Span]) -> None:
+    assert share.queue is not None
+    for span in locked:
+        share.queue.put_back(span.first, span.end)
+    share.queue.has_progressed = True
+    share.verify()
+
+
+# -- the turn of a sleeping member
+
+
+def keep_turn(share: SharePartition, member_id: str, now_ms: int) -> None:
+    """Let no other member acquire until this one has, because its watch has reached the head of `fetches`.
+
+    Otherwise those who wait with a fetch would take every record before a sleeping member arrives."""
+    share.turn = KeptTurn(member_id, now_ms + _TURN_MS, len(share.fetches))
+
+
+def pass_turn(share: SharePartition, member_id: str) -> None:
+    """End the turn of a member that has come for no records, if it has one."""
+    if share.turn is not None and share.turn.member_id == member_id:
+        share.turn = None
+        share.serve_soon()
+
+
+def _is_turn_of_another(share: SharePartition, turn: KeptTurn, member_id: str, now_ms: int) -> bool:
+    if now_ms >= turn.until_ms:
+        share.turn = None
+        return False
+    if member_id == turn.member_id:
+        return False
+    share.timer.schedule(turn.until_ms)
+    return True

@@ -1,0 +1,131 @@
+"""Applies what a member does with its locks in a share partition: acknowledges them, claims them, or ends."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Any
+
+from odradek.node.metadata.node_bound import has_ended_with_node
+from odradek.node.queues.leader.partition import SharePartition
+from odradek.node.queues.state import claims
+from odradek.node.queues.state.acknowledgements import (
+    ACCEPT,
+    HOLD,
+    RENEW,
+    Acknowledgement,
+    ShareError,
+    parse_acknowledgements,
+)
+from odradek.node.queues.state.queue import ShareQueue
+from odradek.node.queues.state.streams import check_claims
+from odradek.node.runtime.deferred import Deferred
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.disk.port import DiskError
+
+
+def acknowledge(
+    share: SharePartition, member_id: str, batches: Sequence[Any], allows_renew: bool, is_strict: bool
+) -> bool:
+    """Apply a member's acknowledgements, and return whether their answer must wait for `confirm`.
+
+    The caller has checked `is_led`. Raises ShareError."""
+    # A successor may have delivered records that this log lacks.
+    is_beyond = batches[-1].last_offset >= share.partition.log.offsets.log_end
+    if (allows_renew or is_beyond) and not share.ports.lease.is_held():
+        raise ShareError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+    parsed = parse_acknowledgements(batches, allows_renew, share.partition.log)
+    queue = share.queue
+    if queue is None:
+        raise share.streams.refusal_before_load(member_id)
+    only_accepts = len(parsed) == 1 and parsed[0].kind == ACCEPT  # which needs no clock
+    has_claims = False
+    if member_id in share.streams.members:
+        has_claims = _acknowledge_for_stream(share, queue, member_id, parsed, is_strict)
+    else:
+        moment = share.log.last if only_accepts else share.log.now()
+        queue.acknowledge(member_id, parsed, moment, is_strict=is_strict)
+    if allows_renew and all(one.kind in (RENEW, HOLD) for one in parsed):
+        share.watch_locks(queue)
+        if not has_claims:
+            return False
+    if not only_accepts or share.fetches or share.watchers or share.empty_until_ms:
+        share.after_release(queue)
+    share.ownership.must_write = True
+    return True
+
+
+def _acknowledge_for_stream(
+    share: SharePartition, queue: ShareQueue, member_id: str, parsed: list[Acknowledgement], is_strict: bool
+) -> bool:
+    """Apply a stream's acknowledgements, and return whether any has claimed a lock. Raises ShareError."""
+    claimed = [one for one in parsed if one.claimed_count > 0]
+    if claimed:
+        repeated = _claim(share, queue, member_id, claimed)
+        parsed = [one for one in parsed if one not in repeated]
+    queue.acknowledge(member_id, parsed, share.log.now(), is_strict=is_strict)
+    share.streams.accepted.add(member_id, parsed)
+    return bool(claimed)
+
+
+def _claim(
+    share: SharePartition, queue: ShareQueue, member_id: str, claimed: list[Acknowledgement]
+) -> set[Acknowledgement]:
+    check_claims(claimed, share.leader_epoch, share.partition.end_of_epoch)
+    share.lock_timer.schedule(share.lock_timer.monotonic_ms())  # it then finds the next end of a lock
+    view = share.view()
+    if share.follow_log_start(view):  # no cursor may move until that is done
+        view = view._replace(end_offset=0)
+    try:
+        return share.streams.claim(queue, member_id, claimed, view)
+    except DiskError as error:
+        raise share.on_disk_error(error) from None
+
+
+# -- members that come and go
+
+
+def add_stream(share: SharePartition, member_id: str) -> None:
+    """Note that a member is a stream, until `release_all`."""
+    if member_id not in share.streams.members:
+        share.streams.add(share.queue, member_id)
+    if share.streams.absent:
+        on_heard(share, member_id)
+
+
+def on_heard(share: SharePartition, member_id: str) -> None:
+    # A request from before the load does not count: its node may have stopped before it could claim anything.
+    if member_id in share.streams.absent and share.queue is not None:
+        share.streams.on_heard(share.queue, member_id, share.lock_timer.monotonic_ms())
+        share.watch_locks(share.queue)
+
+
+def on_new_stream(share: SharePartition, member_id: str) -> None:
+    if share.queue is not None:
+        claims.on_new_stream(share.queue, member_id, share.lock_timer.monotonic_ms())
+        share.watch_locks(share.queue)
+
+
+def release_all(share: SharePartition, member_id: str, *, is_alone: bool) -> Deferred[ErrorCode]:
+    """Release the records of a member that has ended. The result resolves when that is stored."""
+    queue = share.queue
+    was_last_stream = share.streams.remove(queue, member_id)
+    on_heard(share, member_id)
+    share.unload_when_idle()
+    if queue is None:
+        return Deferred.resolved(ErrorCode.NONE)
+    had_records = queue.release_all(member_id, share.ports.wall_ms(), is_alone=is_alone)
+    if not (had_records or was_last_stream):
+        return Deferred.resolved(ErrorCode.NONE)
+    share.after_release(queue)
+    return share.stored()
+
+
+def release_gone(share: SharePartition) -> None:
+    """Release the records of the members that have ended with their node."""
+    queue = share.queue
+    if queue is None or not queue.open.acquired:
+        return
+    if queue.release_gone(partial(has_ended_with_node, share.ports.image()), share.ports.wall_ms()):
+        share.after_release(queue)
+        share.write_soon()
