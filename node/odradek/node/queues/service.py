@@ -127,7 +127,8 @@ class QueueService:
         self.rosters.on_image(delta, image)
         self.watches.on_image(delta)
         self.watch_sessions.on_image(delta)
-        if delta.changed_brokers or delta.changed_topics or image.amqp_queues is not delta.before.amqp_queues:
+        has_other_queues = image.amqp_queues is not delta.before.amqp_queues
+        if has_other_queues or delta.changed_brokers or delta.changed_topics or delta.deleted_topics:
             self._follow_queues(delta, image)
 
     def _follow_queues(self, delta: MetadataDelta, image: MetadataImage) -> None:
