@@ -90,6 +90,15 @@ def test_an_idle_consumer_gets_a_message_with_a_ttl_of_0(stage, node_id):
     queue.close()
 
 
+def test_a_new_queue_does_not_wait_for_an_earlier_leader(stage):
+    client = StagedClient(stage, pause_s=0.1)
+    name = client.declare(exclusive=True).queue
+    client.consume(name)
+    client.publish("", name, b"reply")
+    assert client.deliveries
+    client.close()
+
+
 def test_a_sleeper_that_does_not_come_delays_the_others_only_briefly(stage, monkeypatch):
     queue = Consumed(stage, [2, 1])
     (subscription,) = (

@@ -94,10 +94,12 @@ class Ownership:
         return update
 
     def on_loaded(self, queue: ShareQueue, now_ms: int, *, is_alone: bool) -> None:
-        """Begin to wait for the end of the last owner. The only node of a cluster has had no other."""
+        """Begin to wait for the end of the last owner, which may be on another node.
+
+        The only node of a cluster need not, nor a partition's first leader: so a new queue delivers at once."""
         if queue.progress.has_streams:
             self.from_ms = now_ms + claims.CLAIMS_WAIT_MS
-        elif not is_alone:
+        elif not is_alone and queue.progress.leader_epoch != 0:
             self.from_ms = now_ms + OWNED_MS + 1
 
     def next_write_or_check(self, queue: ShareQueue, view: LogMoment, now_ms: int) -> SharePartitionUpdate:
