@@ -136,6 +136,20 @@ def test_a_waiter_hears_that_the_coordinator_has_another_state(stage, queue, cha
     assert waiter.outcome == "NOT_LEADER_OR_FOLLOWER"
 
 
+def test_a_write_that_is_due_and_has_to_wait_does_not_spin(stage, queue, monkeypatch):
+    partition = queue.partition
+    waiter = Waiter(queue)
+    monkeypatch.setattr(partition, "request_store", lambda _: None)  # as behind another queue's write
+    partition.queue.has_progressed = True
+    attempts = waiter.attempts
+    stage.node.machine.loop.call_soon(partition.serve_soon)
+    until_us = stage.scheduler.now_us + 11_000_000
+    stage.scheduler.run_while(lambda: waiter.attempts < attempts + 10, until_us)
+    spent = waiter.attempts - attempts
+    partition.queue.has_progressed = False
+    assert partition.ownership.must_write and spent < 10
+
+
 def test_a_change_of_the_topic_wakes_only_its_own_waiters(stage, queue):
     own = Waiter(queue)
     other = Waiter(Queue(stage))

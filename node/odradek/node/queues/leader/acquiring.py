@@ -163,7 +163,7 @@ def _on_nothing_found(share: SharePartition, queue: ShareQueue, now_ms: int) -> 
         share.timer.schedule(now_ms + max(left_ms, 1))
     elif due_ms < NEVER:
         share.ports.wakeups.at_wall_time(share.serve_soon, due_ms - _NEAR_MS)
-    if now_ms > share.ownership.asked_ms + _UNCONFIRMED_MS:
+    if now_ms >= share.ownership.asked_ms + _UNCONFIRMED_MS:
         share.write_soon()
     elif queue.has_progressed or queue.open.changed:
         share.timer.schedule(share.ownership.asked_ms + WRITE_WITHIN_MS)
