@@ -183,7 +183,8 @@ class LogCleaner:
 
         def is_wanted() -> bool:
             is_same = not partition.is_closed and partition.replica.leader_epoch == leader_epoch
-            return is_same and self._may_rewrite(log) and log.damaged_offset < 0
+            # A topic that has ceased to be a queue's may get the compaction by keys at any time.
+            return is_same and log.config.queue_enable and self._may_rewrite(log) and log.damaged_offset < 0
 
         async with self._queue_turns:
             if not (is_wanted() and log.is_loaded and log.log_dir.responds):

@@ -68,7 +68,9 @@ class Compaction(Rewrite):
                 break
         old, horizon_ms = self._local.cleaned, cleaner.horizon_ms
         first_dirty = max(old.first_dirty, min(output.end_offset, cleaner.mapped_end))
-        cleaned = CleanerCheckpoint(first_dirty, min(old.horizon_ms, horizon_ms) if left else horizon_ms)
+        if left:
+            horizon_ms = min(old.horizon_ms, horizon_ms)
+        cleaned = CleanerCheckpoint(first_dirty, horizon_ms, old.finished_end)
         purge_point = None
         if cleaner.purged_end > output.segment.base_offset:
             purge_point = self._local.purge_point.after_purge(cleaner.purged_end, self.now_ms)

@@ -24,7 +24,6 @@ from odradek.storage.compaction.rewrite import MERGED_MAX, Rewrite
 from odradek.storage.compaction.segment_swap import CleanedSegment
 from odradek.storage.disk.maintenance_steps import BlockingJob, MaintenanceSteps
 from odradek.storage.disk.port import DiskFullError
-from odradek.storage.log.cleaner_checkpoint import CleanerCheckpoint
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
@@ -42,7 +41,7 @@ _Steps = Generator[BlockingJob | Wait | None, None, T]
 def is_worth_compacting(log: PartitionLog) -> bool:
     """Whether any replica of a queue's log may be large enough for compaction, going by this one."""
     local = log.local
-    if local is None or log.queue is None:
+    if local is None or log.queue is None or not log.config.queue_enable:
         return False
     has_gaps = any(run.gaps is not None for run in log.queue.runs)
     return has_gaps or len(local.segments) > 1 or local.active.size >= _small_bytes(log, local)
@@ -150,7 +149,7 @@ class FinishedCompaction(Rewrite):
 
     def _has_aborts(self, segment: Segment) -> Work[bool]:
         producers = self._log.producers
-        if segment.next_offset <= self._local.cleaned.first_dirty:
+        if segment.next_offset <= self._local.cleaned.compacted_end:
             return False
         while (aborted := producers.aborted(segment.base_offset, segment.next_offset)) is None:
             yield from producers.rebuild_index()
@@ -245,7 +244,7 @@ class FinishedCompaction(Rewrite):
             purge_point = purge_point.after_purge(cleaner.purged_end, self.now_ms)
             # A replay from an earlier snapshot would miss the markers that were removed.
             local.remove_snapshots(self._log.producers.on_removed(0, base_offset))
-        cleaned = CleanerCheckpoint(max(local.cleaned.first_dirty, output.end_offset))
+        cleaned = local.cleaned._replace(finished_end=max(local.cleaned.finished_end, output.end_offset))
         yield from output.swap(self.now_ms, cleaned, purge_point)
         self._output = None
         new = output.segment

@@ -45,7 +45,8 @@ def plan_compaction(log: PartitionLog, now_ms: int, *, may_purge: bool) -> Steps
 
 
 def _plan(log: PartitionLog, local: LocalLog, now_ms: int, may_purge: bool) -> Steps[CompactionPlan]:
-    config, (first_dirty, horizon_ms) = log.config, local.cleaned
+    config = log.config
+    first_dirty, horizon_ms, _ = local.cleaned
     limit = min(log.offsets.last_stable, log.offsets.durable_end)
     end = dirty_bytes = all_bytes = 0
     is_due = may_purge and horizon_ms <= now_ms
@@ -88,11 +89,11 @@ def may_be_due(log: PartitionLog, now_ms: int) -> bool:
     disk = log.log_dir.disk
     if not log.config.is_compacted or not disk.exists(log.path):
         return False
-    first_dirty, horizon_ms = read_cleaner_checkpoint(disk, log.path)
-    if first_dirty and log.config.is_deleted:
+    cleaned = read_cleaner_checkpoint(disk, log.path)
+    if cleaned.compacted_end and log.config.is_deleted:
         return True  # compaction has rewritten the files, so their times tell retention nothing
     newest = max((name for name in disk.listdir(log.path) if name.endswith(".log")), default="")
     if not newest[:-4].isdecimal():
         return False
     may_roll = _max_lag_ms(log) < NEVER and disk.stat(f"{log.path}/{newest}").size > 0
-    return may_roll or horizon_ms <= now_ms or int(newest[:-4]) > first_dirty
+    return may_roll or cleaned.horizon_ms <= now_ms or int(newest[:-4]) > cleaned.first_dirty

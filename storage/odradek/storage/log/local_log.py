@@ -454,7 +454,7 @@ class LocalLog:
             if not isinstance(found, range):
                 return found
             assert copied_max is not None
-            has_gaps = is_compacted or self.cleaned.first_dirty > 0
+            has_gaps = is_compacted or self.cleaned.compacted_end > 0
             region = Region(
                 self.log_dir, self.segments, offset, found, skips_empty, end, self.offsets.high_watermark
             )

@@ -177,7 +177,7 @@ class StoredProducers:
         elif replayed is not None:
             self.state, self.aborts = replayed
             self.state.advance_log_start_offset(local.offsets.log_start)
-            self.aborts.forget_segments_before(local.cleaned.first_dirty)
+            self.aborts.forget_segments_before(local.cleaned.compacted_end)
             if had_aborts:
                 self.aborts.trim(local.active.base_offset)
             self._write_index()

@@ -302,7 +302,7 @@ class _Loader:
         cleaned = after_cut(self._disk, self._path, self._listing.cleaned, active)
         if cleaned != self._listing.cleaned:
             yield from self._sync(self._path)
-        aborts.forget_segments_before(cleaned.first_dirty)
+        aborts.forget_segments_before(cleaned.compacted_end)
         for segment in self._segments[:-1]:
             segment.unload()
             yield

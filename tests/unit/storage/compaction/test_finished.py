@@ -5,6 +5,7 @@ from itertools import count
 from random import Random
 
 import pytest
+from tests.support.in_process import compacting
 from tests.support.in_process.compacting import commit, copy, fetches, headers, read_committed, seal
 from tests.support.in_process.storage_kit import NOW_MS, Storage, end_txn, keyed, produce, queued
 from tests.support.in_process.truncating import truncate
@@ -284,6 +285,20 @@ def test_an_open_transaction_ends_the_compaction(storage):
     seal(storage, log)
     compact(log, [0])
     assert list(stored(log)) == [0, *range(20, 61)]
+
+
+def test_keys_are_still_dirty_when_the_topic_gets_the_policy_compact(storage):
+    log = storage.open(QUEUE)
+    for number in range(60):
+        produce(log, [(b"key", b"%d" % number + VALUE)])
+    seal(storage, log)
+    compact(log, [0, 30, 59])
+    storage.restart()
+    log = storage.open(compacting.COMPACT)
+    log.load()
+    commit(log)
+    assert compacting.compact(log)
+    assert list(stored(log)) == [59]
 
 
 def test_a_compacted_log_does_not_count_as_purged_after_a_restart(storage):
