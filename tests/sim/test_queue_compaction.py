@@ -2,10 +2,11 @@
 
 import pytest
 from tests.sim.amqp.stored import limit_segments, stored_values
-from tests.sim.settings.of_groups import ACCEPT, REJECT, Worker
+from tests.sim.settings.of_groups import ACCEPT, REJECT, RELEASE, Worker
 from tests.sim.test_queue_upkeep import QUEUE, managed, offsets, staged, start_at
 from tests.support.clients.kafka_messages import build
 
+from odradek.node.log_dirs.cleaner import LogCleaner
 from odradek.node.queues.upkeep import compaction
 from odradek.node.queues.upkeep.retention import RetentionUpkeep
 from odradek.proto.kafka.api import ApiKey, request_class
@@ -130,3 +131,38 @@ def test_a_reset_or_a_new_queue_makes_the_list_of_a_round_void(stage, monkeypatc
     stage.wait(FREED_S)
     assert compaction._PartitionCompaction._list is make_list
     assert kept(stage) == [b"delayed", *[FINISHED] * 12]
+
+
+@pytest.mark.parametrize("change", ["reset", "longer retention"])
+def test_a_list_that_has_become_void_is_not_sent_again(stage, monkeypatch, change):
+    stage.write("t", b"delayed", headers=delay(1000))
+    stage.write("t", FINISHED, times=12)
+    start_at(stage, 13)
+    refused = []
+    with monkeypatch.context() as patch:
+        patch.setattr(LogCleaner, "is_compacting_queue", lambda self, log: refused.append(log.name) or True)
+        stage.until(lambda: refused)
+        # Retention checks are minutes apart, so no new round replaces the list.
+        monkeypatch.setattr(compaction.QueueCompactions, "request", lambda *_: None)
+        refused.clear()
+        stage.until(lambda: len(refused) > 1)
+    if change == "reset":
+        start_at(stage, 0)
+    else:
+        stage.configure("TOPIC", "t", {"retention.ms": 1_000_000})
+    stage.wait(FREED_S)
+    assert kept(stage) == [b"delayed", *[FINISHED] * 12]
+
+
+def test_a_list_that_comes_just_after_a_reset_leaves_no_message_open(stage):
+    stage.write("t", FINISHED, times=12)
+    stage.write("t", b"waiting")
+    worker = Worker(stage, "t", is_used=False)
+    held = worker.fetch()
+    stage.ask("COMPACT_QUEUE", topic_id=stage.topic_ids["t"], epochs=[0, 0], unfinished=[0, 1, 12])
+    assert kept(stage) == [FINISHED, b"waiting"]
+    assert worker.acknowledge(held, RELEASE) == "NONE"
+    stage.wait(2)
+    assert worker.fetch() == [0, 12]
+    assert worker.acknowledge([0], ACCEPT) == worker.acknowledge([12], ACCEPT) == "NONE"
+    assert managed(stage, "DESCRIBE").counts.lag == 0

@@ -8,7 +8,8 @@ from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.amqp.stored import limit_segments, segments_of, stored_values
 from tests.sim.settings.stage import Stage
 
-from odradek.node.controller.features import QUEUES_LEVEL
+from odradek.node.controller import features
+from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.upkeep import compaction
 from odradek.node.runtime.deferred import Deferred
@@ -174,6 +175,46 @@ def test_a_replica_that_was_away_a_new_one_and_a_new_leader_all_free_their_disks
         assert counts(stage, third) == {"delayed": 2}
 
 
+@pytest.mark.ci
+def test_messages_at_the_offsets_of_finished_ones_stay_after_an_unclean_election():
+    with staged(brokers=2) as (stage, client):
+        first, second = stage.cluster.brokers
+        stage.configure("TOPIC", TOPIC, {"min.insync.replicas": 1, "unclean.leader.election.enable": "true"})
+        send_task(stage, client, "q", "task", DAY_S)
+        stage.stop(second)
+        pass_traffic(stage, client)
+        stage.wait(FREED_S)
+        assert unfinished_on(first) == [b"task"]
+        stage.stop(first)
+        stage.start(second)
+        stage.node = second
+        stage.until(lambda: second.broker._node.image.partition(TOPIC, 0).leader == 2)
+        client = StagedClient(stage, pause_s=0.01)
+        bodies = [b"%500d" % number for number in range(20)]
+        for body in bodies:
+            stage.until(client.publish("", "q", body).done)
+        finish(client, 1)
+        stage.start(first)
+        stage.wait(FREED_S)
+        assert stored_values(first, TOPIC)[-19:] == stored_values(second, TOPIC)[-19:] == bodies[1:]
+        assert take_ready(client, "q") == [body.decode() for body in bodies[1:]]
+
+
+@pytest.mark.ci
+def test_a_queue_that_is_declared_again_during_a_round_keeps_its_messages():
+    with staged() as (stage, client):
+        send_task(stage, client, "q", "task", DAY_S)
+        pass_traffic(stage, client)
+        compactions = stage.node.broker._node.queues.upkeep.compactions
+        stage.until(lambda: compactions._led)
+        stage.wait(1)
+        client.delete("q")
+        client.declare("q")
+        publish(stage, client)
+        stage.wait(FREED_S)
+        assert has_all_finished(stage.node) and counts(stage) == {"ready": 24}
+
+
 def test_nothing_goes_that_is_not_stored_as_finished(monkeypatch):
     with staged() as (stage, client):
         send_task(stage, client, "q", "task", DAY_S)
@@ -202,14 +243,15 @@ def test_a_finished_message_stays_five_seconds_for_a_backup():
 
 @pytest.mark.ci
 def test_nothing_goes_below_the_feature_level_and_all_once_it_is_raised(monkeypatch):
+    earlier = {**features.BOOTSTRAP_LEVELS, DATA_VERSION: QUEUES_LEVEL - 1}
+    monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)
     with staged() as (stage, client):
-        monkeypatch.setattr(compaction, "QUEUES_LEVEL", QUEUES_LEVEL + 1)
         send_task(stage, client, "q", "task", DAY_S)
         pass_traffic(stage, client)
         stage.wait(FREED_S)
         assert has_all_finished(stage.node)
-        monkeypatch.setattr(compaction, "QUEUES_LEVEL", QUEUES_LEVEL)
-        stage.restart()
+        update = {"feature": DATA_VERSION, "max_version_level": QUEUES_LEVEL, "upgrade_type": 1}
+        assert not stage.ask("UPDATE_FEATURES", feature_updates=[update], timeout_ms=3000).error_code
         stage.wait(FREED_S)
         assert unfinished_on(stage.node) == [b"task"]
 

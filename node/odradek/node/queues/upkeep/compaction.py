@@ -1,8 +1,9 @@
 """Has all replicas of a partition remove the finished messages that lie behind an unfinished one.
 
 A *round* on the leader copies the state of each queue, waits until that is stored, and lists the unfinished offsets.
-Five seconds later, so that a backup can copy what was unfinished at its snapshot, it checks that no queue was created
-or reset. Then it sends the list to the replicas (`replica_compaction`), and repeats it until each has applied it.
+Five seconds later, so that a backup can copy what was unfinished at its snapshot, it sends the list to the replicas
+(`replica_compaction`), and repeats it until each has applied it. Before each attempt it checks that no queue was
+created or reset, and that the topic's configs are the same.
 
 A finished message stays finished, so a list may be applied late or twice. No list is stored: a new leader makes its
 own, and so does this one when a replica returns.
@@ -13,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection
+from functools import partial
 from typing import Final, NamedTuple
 
 from odradek.common import slices
@@ -39,6 +41,7 @@ from odradek.storage.compaction.finished import holds_finished, is_worth_compact
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.retention import NEVER
 from odradek.storage.log.upkeep import retained_from
+from odradek.storage.log_config import LogConfig
 from odradek.storage.queue.unfinished import UnfinishedOffsets
 
 FINISHED_STAY_S: Final = 5.0
@@ -162,7 +165,7 @@ class _PartitionCompaction:
 
     async def _run(self) -> None:
         try:
-            while self._needs_round and self.is_led():
+            while self._needs_round and self.is_led() and self.partition.log.config.queue_enable:
                 self._needs_round = False
                 await self._try_round()
         finally:
@@ -189,9 +192,9 @@ class _PartitionCompaction:
         unfinished = await self._list(snapshots.values(), delayed, end)
         if holds_finished(self.partition.log, unfinished):
             await asyncio.sleep(FINISHED_STAY_S)
-            if not await self._is_still_held(snapshots, unfinished) or self.partition.log.config != config:
-                return
-            if not await self._spread(unfinished):
+            if not await self._spread(
+                unfinished, partial(self._is_still_held, snapshots, config, unfinished)
+            ):
                 return
         count = unfinished.count(0, end)
         has_only_delayed = count == sum(stop - first for first, stop in delayed.ranges)
@@ -247,7 +250,7 @@ class _PartitionCompaction:
         return await slices.run(union(lists, end))
 
     async def _is_still_held(
-        self, snapshots: dict[str, QueueSnapshot], unfinished: UnfinishedOffsets
+        self, snapshots: dict[str, QueueSnapshot], config: LogConfig, unfinished: UnfinishedOffsets
     ) -> bool:
         """Whether the list is still of use. Raises ShareError if it has become void."""
         for name in await self.readers.queues():
@@ -256,19 +259,22 @@ class _PartitionCompaction:
                 raise ShareError(ErrorCode.STALE_MEMBER_EPOCH, "A queue was created, reset or changed.")
             if not self.readers.has_retention and _is_passed(unfinished, count.counts.start_offset):
                 return False  # trimming deletes all of that, without a copy
+        if self.partition.log.config != config:
+            self._needs_round = True
+            return False
         return not _is_passed(unfinished, self.partition.log.offsets.log_start)
 
     # -- the replicas
 
-    async def _spread(self, unfinished: UnfinishedOffsets) -> bool:
-        """Send a list until each live replica has applied it. False if a newer list is wanted before."""
+    async def _spread(self, unfinished: UnfinishedOffsets, is_of_use: Callable[[], Awaitable[bool]]) -> bool:
+        """Send a list until each live replica has applied it. False if it is outdated before. Raises ShareError."""
         if unfinished.borders != self._sent.borders:
             self._sent = unfinished
             self._done = set()
         retry_s = _RETRY_S
         while lacking := [one for one in self._live_replicas() if one not in self._done]:
-            if _is_passed(unfinished, self.partition.log.offsets.log_start):
-                break
+            if not await is_of_use():
+                return False
             errors = await asyncio.gather(*(self._send(unfinished, one) for one in lacking))
             self._done.update(one for one, error in zip(lacking, errors, strict=True) if not error)
             if not any(errors):

@@ -4,6 +4,9 @@ Only the coordinators know which queues read a topic, and only their loaded stat
 first asks its own log whether a record has expired, or a segment is older than `retention.ms`. If so, it *visits* the
 partition: it counts each of its queues, which expires what is due, and raises the log start offset as far as both
 retention and the queues allow. Old records that an unfinished one still holds are left to `compaction`.
+
+While an unfinished message is overdue, each retention check visits its partition. Nothing else would reliably tell the
+leader that the queue which held it was deleted.
 """
 
 from __future__ import annotations
