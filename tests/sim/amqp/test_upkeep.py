@@ -8,6 +8,8 @@ from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.errors import unavailable
 from odradek.node.queues.upkeep import trimming, unused
 from odradek.node.queues.upkeep.declared import DeclaredUpkeep
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.queue.index import QueueIndex
 
 TO_WORK = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work"}
 
@@ -92,6 +94,21 @@ def test_a_message_that_is_returned_after_its_time_expires(stage, client):
     stage.wait(12)
     client.nack(held)
     stage.until(lambda: client.deliveries)
+
+
+def test_a_message_expires_although_the_index_could_not_be_built_at_first(stage, client, monkeypatch):
+    def failing(index):
+        yield
+        return ErrorCode.KAFKA_STORAGE_ERROR
+
+    client.declare("work")
+    client.declare("q", TO_WORK | {"x-message-ttl": 2_000})
+    with monkeypatch.context() as patch:
+        patch.setattr(QueueIndex, "add_recent", lambda *_: False)
+        patch.setattr(QueueIndex, "catch_up", failing)
+        client.publish("", "q", b"x")
+        stage.wait(1)
+    stage.until(lambda: stored_bytes(stage, "work"))
 
 
 def test_a_message_expires_when_the_wall_clock_jumps_past_its_time(stage, client):

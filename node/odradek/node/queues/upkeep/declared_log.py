@@ -90,6 +90,7 @@ class DeclaredLog:
             self._has_turn = False
             self._expiries = ExpiryWatch()
             return NEVER  # the next append leads to a visit
+        index_error = await slices.run(index.catch_up())
         await self._watch_expiries(partition, index)
         count = None
         if self._needs_round and now_ms >= self._round_ms:
@@ -97,10 +98,11 @@ class DeclaredLog:
             self._round_ms = now_ms + ROUND_MS
         if self._must_count and count is None:
             count = await self._count(queue, partition)
-        return self._wait_ms(count, now_ms)
+        wait_ms = self._wait_ms(count, now_ms)
+        # The records that the index lacks may expire, and nothing else would lead to a visit.
+        return min(wait_ms, ROUND_MS) if index_error else wait_ms
 
     async def _watch_expiries(self, partition: LocalPartition, index: QueueIndex) -> None:
-        await slices.run(index.catch_up())
         runs = [run for run in index.runs if run.end > self._start_offset]
         end = partition.log.offsets.high_watermark
         if await slices.run(self._expiries.advance(runs, end, self._ports.shares.ports.wall_ms())):
