@@ -20,6 +20,7 @@ from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import ResourceType
 from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.proto.amqp.names import PREFIXES
+from odradek.proto.kafka.errors import ErrorCode
 
 _PAUSE_MS: Final = 1000
 _WATCH_MS: Final = 5000
@@ -67,11 +68,15 @@ class OrphanedGroups:
         self._suspects = {name: until_ms for name, until_ms in self._suspects.items() if until_ms > now_ms}
         if self._search_until_ms is not None:
             names = self._led_groups()
-            if self._search_until_ms <= now_ms:
+            if self._search_until_ms <= now_ms and not self._is_loading():
                 self._search_until_ms = None
         if self._ports.access.authorizer.is_current:  # the metadata of a starting node lacks queues
             slices.spawn(self._look_at(names))
         return now_ms + _PAUSE_MS if self._suspects or self._search_until_ms else None
+
+    def _is_loading(self) -> bool:
+        shards = self._ports.coordinators.state_machines()
+        return any(shard.error is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS for shard in shards)
 
     def _led_groups(self) -> list[str]:
         names: list[str] = []
