@@ -21,7 +21,7 @@ from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
 from odradek.node.queues.catalog import bindings, lookup, topics
 from odradek.node.queues.catalog.configs import change_configs
 from odradek.node.queues.catalog.deletion import finish_deletion
-from odradek.node.queues.catalog.spec import BindingEffect, CreatedQueue, QueueSpec
+from odradek.node.queues.catalog.spec import BindingEffect, QueueCreation, QueueSpec
 from odradek.node.queues.catalog.start import find_start
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.errors import ErrorCode
@@ -44,7 +44,7 @@ class _GroupConfigs(NamedTuple):
     dead_letter_topic: str
 
 
-async def create_queue(call: ClientCall, spec: QueueSpec) -> CreatedQueue:
+async def create_queue(call: ClientCall, spec: QueueSpec) -> QueueCreation:
     """Create the queue for a client that may read its group. Raises CallError."""
     had = await _topics_so_far(call, spec.name)
     is_new = had is None
@@ -61,7 +61,7 @@ async def create_queue(call: ClientCall, spec: QueueSpec) -> CreatedQueue:
     source = await _topic_spec(call, spec, topic)
     await _apply(call, spec, configs, source, validate_only=True)
     effect = await _apply_and_count(call, spec, configs, source, has_topic=topic in had)
-    created = CreatedQueue(topic, configs.dead_letter_topic, effect)
+    created = QueueCreation(topic, configs.dead_letter_topic, effect)
     if start is None:
         return created
     await _set_offsets(call, spec.name, topic, start.offsets, is_new=is_new)

@@ -8,7 +8,7 @@ from typing import Any
 from odradek.common.slices import Steps, run
 from odradek.node.gateway.call import ClientCall, check
 from odradek.node.queues.catalog import bindings, creation, deletion, lookup
-from odradek.node.queues.catalog.spec import BindingChange, ChangedBindings, CreatedQueue, QueueSpec
+from odradek.node.queues.catalog.spec import BindingChange, ChangedBindings, QueueCreation, QueueSpec
 from odradek.node.requests.api import Operation
 from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
@@ -26,7 +26,7 @@ class NativeCatalog:
     async def exists(self, name: str) -> bool:
         return await lookup.queue_exists(self._call, name)
 
-    async def create(self, spec: QueueSpec) -> CreatedQueue:
+    async def create(self, spec: QueueSpec) -> QueueCreation:
         return await creation.create_queue(self._call, spec)
 
     async def bind(self, change: BindingChange) -> ChangedBindings:

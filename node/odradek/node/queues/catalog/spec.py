@@ -40,7 +40,7 @@ class BindingEffect(NamedTuple):
     added: int | None
 
 
-class CreatedQueue(NamedTuple):
+class QueueCreation(NamedTuple):
     """What `creation` has done."""
 
     topic: str
