@@ -3,7 +3,7 @@
 import pytest
 from tests.sim.amqp.stored import limit_segments, stored_values
 from tests.sim.settings.of_groups import ACCEPT, REJECT, RELEASE, Worker
-from tests.sim.test_queue_upkeep import QUEUE, managed, offsets, staged, start_at
+from tests.sim.staged_queue import QUEUE, managed, offsets, staged, start_at
 from tests.support.clients.kafka_messages import build
 
 from odradek.node.log_dirs.cleaner import LogCleaner

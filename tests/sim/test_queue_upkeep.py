@@ -1,10 +1,8 @@
 """Retention and expiry in the topic `t` of a queue whose workers do not ask, in virtual time."""
 
-from contextlib import contextmanager
-
 import pytest
-from tests.sim.settings.of_groups import ACCEPT, LETTER_TOPIC, REJECT, RELEASE, Worker
-from tests.sim.settings.stage import Stage
+from tests.sim.settings.of_groups import ACCEPT, REJECT, RELEASE, Worker
+from tests.sim.staged_queue import QUEUE, managed, offsets, staged, start_at
 from tests.support.clients.kafka_messages import build
 
 from odradek.node.api.kafka.handlers import backup
@@ -17,38 +15,16 @@ from odradek.proto.kafka.messages.between_nodes import (
     ExportShardResponse,
     ManageSharePartitionRequest,
     ShareAction,
-    ShareRecordState,
 )
-from odradek.proto.queue_configs import QUEUE_MARK
 from odradek.storage.log_config import LogConfig
 
-TOPIC = {"odradek.queue.enable": "true", "retention.ms": 3000, "file.delete.delay.ms": 0}
-QUEUE = QUEUE_MARK | {LETTER_TOPIC: "dlq.t"}
 LATER_S = 7
-
-
-@contextmanager
-def staged(settings=(), brokers=1):
-    with Stage(settings, brokers) as stage:
-        stage.create("t", TOPIC, range(1, brokers + 1))
-        stage.create("dlq.t", {"errors.deadletterqueue.group.enable": "true"})
-        stage.configure("GROUP", "t", QUEUE)
-        start_at(stage, 0)
-        yield stage
 
 
 @pytest.fixture
 def stage():
     with staged() as started:
         yield started
-
-
-def offsets(offset, group="t", topic="t"):
-    return {"group_id": group, "topics": [{"topic_name": topic, "partitions": [{"start_offset": offset}]}]}
-
-
-def start_at(stage, *place):
-    assert not stage.ask("ALTER_SHARE_GROUP_OFFSETS", **offsets(*place)).error_code
 
 
 def later_start(stage, index=0):
@@ -129,13 +105,6 @@ def test_a_message_stays_for_the_retention_after_its_death(stage):
     worker.acknowledge([3], REJECT)
     stage.restart()
     assert [later_start(stage) for _ in range(3)] == [1, 3, 4]
-
-
-def managed(stage, action, *states):
-    asked = {"action": ShareAction[action], "states": [ShareRecordState[one] for one in states]}
-    return stage.ask(
-        "MANAGE_SHARE_PARTITION", group_id="t", topic="t", topic_id=stage.topic_ids["t"], **asked
-    )
 
 
 @pytest.mark.parametrize(
