@@ -97,10 +97,10 @@ class OrphanedGroups:
 
     def _is_orphan(self, name: str) -> bool:
         image = self._ports.image()
-        shard = self._ports.coordinators.shard(name)
-        if image.config(ResourceType.GROUP, name) or not shard.is_leading:
+        if image.config(ResourceType.GROUP, name):
             return False
-        group = shard.machine(GroupShard).groups.get(name)
+        shard = self._ports.coordinators.shard(name)
+        group = shard.machine(GroupShard).groups.get(name) if shard.is_leading else None
         if group is None or group.TYPE != SHARE:
             return False
         topic_ids = shard.machine(ShareStates).groups.get(name, ())
