@@ -116,3 +116,18 @@ def test_consumers_wake_after_the_level_is_raised_and_after_each_fault(monkeypat
         stage.until(lambda: sleepers.node.broker.node.image.partition(topic_of("jobs"), 0).leader >= 0)
         sleepers.check_wake_up(b"after a restart of the leader")
         sleepers.worker.close(stage)
+
+
+def test_sleeping_workers_get_their_part_beside_a_busy_one():
+    with Stage(brokers=2) as stage:
+        run(stage, call(stage.node, create_queue, pb.CreateQueueRequest(queue="native", partition_count=1)))
+        workers = [Worker(stage, node, "native") for node in 2 * stage.cluster.brokers]
+        stage.wait(2)
+        request = PublishRequest(topic="native", records=[{"value": b"task"}])
+        for _ in range(36):
+            run(stage, call(stage.node, publish, request))
+            stage.wait(0.03)
+        counts = [len(worker.values) for worker in workers]
+        for worker in workers:
+            worker.close(stage)
+        assert sum(counts) == 36 and min(counts) >= 6, counts

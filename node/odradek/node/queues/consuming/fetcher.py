@@ -5,7 +5,8 @@ credit, and must not wait long at one leader while another has messages. It goes
 and the ready sources take turns. Every other source has a watch.
 
 A busy worker with a single source has nothing to overlook. Its acquisition waits a little longer, in place of a watch,
-which saves a round trip.
+which saves a round trip. That wait gets every message before the watches of other workers do, so it ends `_TURN_MS`
+after the worker became busy. The worker then watches behind the others.
 
 An acquisition is never cancelled while its leader may answer.
 """
@@ -25,13 +26,14 @@ from odradek.node.queues.consuming.leader import Demand
 from odradek.node.queues.consuming.leaders import MemberLeaders
 from odradek.node.queues.consuming.watches import Watch, Watches
 from odradek.node.queues.state.suspects import NO_TRIALS
+from odradek.node.requests.router import after
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
 
 SOURCE_PARTITIONS_MAX: Final = 32
 """A message costs an acquisition and a watch, and both look at all partitions of its source."""
 _OPEN_S: Final = 0.5
-_BUSY_WAIT_MS: Final = 100
+_TURN_MS: Final = 100
 _QUIET_WAIT_MS: Final = 10
 """A leader may report a message that it has yet to read from disk. Without a wait, its watch would wake in a loop."""
 _SHARE_MIN: Final = 32
@@ -49,6 +51,7 @@ class PartitionSource:
     """Whether it may have messages. It stays so during an acquisition."""
     is_busy: bool = False
     """Whether its last acquisition has brought messages."""
+    busy_since_s: float = 0.0
     watch: Watch | None = None
 
     def cancel_watch(self) -> None:
@@ -173,7 +176,10 @@ class ShareFetcher:
         if not source.is_busy:
             return _QUIET_WAIT_MS
         # An acquisition keeps its reservation of memory while it waits.
-        return _BUSY_WAIT_MS if len(self._sources) == 1 and not self._memory.is_tight else 0
+        if len(self._sources) > 1 or self._memory.is_tight:
+            return 0
+        busy_ms = int((after(0) - source.busy_since_s) * 1000)
+        return max(0, _TURN_MS - busy_ms)
 
     def _keep_watch(self, source: PartitionSource, caution: int) -> None:
         """See that a source has a watch which wakes for every message that the worker can take."""
@@ -213,6 +219,8 @@ class ShareFetcher:
     def _learn_from(self, source: PartitionSource, acquisition: Acquisition) -> None:
         """Decide whether a source is still ready. Raises ConsumeError."""
         result = acquisition.acquired.result
+        if not source.is_busy:
+            source.busy_since_s = after(0)
         source.is_busy = acquisition.count > 0
         if _is_lasting(result.error):
             raise ConsumeError(*result)

@@ -1,10 +1,12 @@
 """How a worker shares its credit among leaders, and when it watches them."""
 
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 from tests.support.in_process.stream_node import on_node
 
+from odradek.node.queues.consuming import fetcher
 from odradek.node.queues.consuming.fetcher import ShareFetcher
 from odradek.node.queues.consuming.leader import Acquired, AcquiredPart, AcquiredRange
 from odradek.node.queues.state.suspects import NO_TRIALS, TAKES_ALL
@@ -84,7 +86,8 @@ async def test_an_empty_leader_is_asked_again_only_when_its_watch_wakes(node):
 @on_node
 async def test_a_busy_worker_with_one_leader_waits_in_its_acquisition_before_it_watches(node):
     scene = Scene(node, 1, {0: 3})
-    assert [scene.fetch() for _ in range(3)] == [3, 0, 0]
+    with patch.object(fetcher, "after", return_value=0.0):
+        assert [scene.fetch() for _ in range(3)] == [3, 0, 0]
     assert ([one.wait_ms for one in scene.demands], list(scene.watches)) == ([10, 100], [0])
 
 
