@@ -16,7 +16,8 @@ import logging
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import NamedTuple
+from math import ceil
+from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, finish, in_order
 from odradek.proto.topic_ids import is_temporary
@@ -37,6 +38,8 @@ from odradek.storage.manager.future_log import FutureLog
 from odradek.storage.manager.log_schedule import LogSchedule
 
 log = logging.getLogger(__name__)
+
+_REMOVAL_STEP_MS: Final = 250
 
 
 class DescribedDir(NamedTuple):
@@ -336,7 +339,7 @@ class LogDirs:
             unique = found.topic_id.hex()
             delay_ms = found.config.file_delete_delay_ms
         try:
-            log_dir.discard(name, unique, now_ms + delay_ms)
+            log_dir.discard(name, unique, _removal_ms(now_ms, delay_ms))
         except DiskError as error:
             log_dir.fail(error)
 
@@ -542,3 +545,11 @@ def _set_aside(unused: LogDirectory, name: str, topic_id: bytes) -> None:
         unused.forget(name)
     except DiskError as error:
         log.warning("the unused copy of %s in %s stays: %s", name, unused.path, error)
+
+
+def _removal_ms(now_ms: int, delay_ms: int) -> int:
+    """Return when a deleted log is removed. That is rounded up, so that one job of the worker removes many logs."""
+    due_ms = now_ms + delay_ms
+    if not delay_ms:
+        return due_ms
+    return ceil(due_ms / _REMOVAL_STEP_MS) * _REMOVAL_STEP_MS

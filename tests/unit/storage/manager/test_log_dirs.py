@@ -94,6 +94,15 @@ def test_a_deleted_log_is_renamed_at_once_and_removed_later(storage, log):
     assert again.flushed_offset == 1, "what was submitted for the old log does not disturb"
 
 
+def test_logs_that_are_deleted_in_quick_succession_are_removed_together_and_none_early(storage):
+    for partition in range(3):
+        append(storage.open(partition=partition))
+        storage.dirs.delete("t", partition, NOW_MS + 10 * (partition + 1))
+    (log_dir,) = storage.dirs.dirs
+    (due_ms,) = {due_ms for due_ms, _ in log_dir.removals}
+    assert 30 <= due_ms - NOW_MS - SMALL.file_delete_delay_ms <= 250
+
+
 def test_what_a_stop_left_half_deleted_goes_at_the_start(storage):
     append(storage.open())
     storage.dirs.delete("t", 0, NOW_MS)
