@@ -9,6 +9,7 @@ from tests.sim.month.memory import objects_of
 from tests.sim.settings.stage import Stage
 
 from odradek.node.api.amqp.connection import AmqpConnection
+from odradek.node.groups.share.state import ShareStates
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 
 
@@ -38,6 +39,27 @@ def test_a_connection_forgets_its_deleted_exclusive_queues_however_many_queues_o
         client.delete(f"reply{number}")
     of_connections = [one for one, holders in objects_of(stage.node) if "ClientTopology" in holders]
     assert len({one for one in of_connections if type(one) is str and one.startswith("amqp.reply")}) <= 2
+
+
+def test_the_state_of_a_queue_with_a_generated_name_goes_in_one_entry_with_its_group(stage, monkeypatch):
+    client = StagedClient(stage)
+    name = client.declare("", exclusive=True).queue
+    client.consume(name, no_ack=True)
+    client.publish("", name, b"reply")
+    client.receive()
+    (states,) = [one for one, _ in objects_of(stage.node) if isinstance(one, ShareStates) and one.groups]
+    removed = []
+    remove = ShareStates._remove
+
+    def noting(self, tombstone):
+        removed.append(tombstone.topic_ids)
+        remove(self, tombstone)
+
+    monkeypatch.setattr(ShareStates, "_remove", noting)
+    client.delete(name)
+    stage.wait(10)
+    assert not states.groups
+    assert removed == [None]
 
 
 def test_the_connection_of_a_consumer_is_freed_without_the_garbage_collector(stage, request):

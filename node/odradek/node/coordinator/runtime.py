@@ -211,8 +211,9 @@ class Shard:
 
     def on_image(self, delta: MetadataDelta) -> None:
         if self.is_leading:
+            now = self._runtime.now()
             for machine in self._machines:
-                self._execute(machine, machine.on_image(delta, self._runtime.now()))
+                self._execute(machine, machine.on_image(delta, now))
 
     async def confirm(self) -> ErrorCode:
         """Check that a read from this shard is not stale: return NONE if it has every acknowledged write, or an error.

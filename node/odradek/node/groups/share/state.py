@@ -21,6 +21,7 @@ from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.groups.share.records import QueueEnd, ShareStateRecord, ShareStateTombstone
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import TopicImage
+from odradek.proto.amqp.names import is_generated
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     RestoreShareGroupRequest,
@@ -219,11 +220,18 @@ class ShareStates(Machine):
         return self._forget(clock().deleted_topics)
 
     def on_image(self, delta: MetadataDelta, now: MachineContext) -> Result[None]:
-        return self._forget(delta.deleted_topics)
+        if not delta.deleted_topics:
+            return Result()
+        # A generated name is never used again, so the deletion of its group follows, and drops the state anyway.
+        ending = {name for name in delta.deleted_ids if is_generated(name)}
+        return self._forget(delta.deleted_topics, except_in=ending)
 
-    def _forget(self, deleted: Mapping[bytes, object]) -> Result[None]:
+    def _forget(self, deleted: Mapping[bytes, object], except_in: Collection[str] = ()) -> Result[None]:
+        """Drop the state in deleted topics, but not that of the groups `except_in`."""
         out: Result[None] = Result()
         for group_id in self.readers_of(deleted):
+            if group_id in except_in:
+                continue
             gone = [topic_id for topic_id in self._topics_of(group_id) if topic_id in deleted]
             out.records.append(ShareStateTombstone(group_id=group_id, topic_ids=gone))
         return out
