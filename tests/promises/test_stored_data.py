@@ -82,11 +82,12 @@ def test_the_data_of_a_release_comes_back(release, form, tmp_path, monkeypatch):
             assert sample_data.migration_notes(broker) == ({} if form == "backup" else sample_data.NOTES)
         if release not in ("release-0.3.0", "release-0.4.0"):
             sample_data.check_format_17(broker)
+            sample_data.check_format_18(broker)
         assert broker.run(topics_seen_by(broker.broker, "alice", "alice-secret")) == "orders"
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("number", [11, 13, 14, 16])
+@pytest.mark.parametrize("number", [11, 13, 14, 16, 17])
 def test_the_sample_data_of_a_format_opens_whole(number, tmp_path):
     """These archives have only what `sample_data` wrote, after a kill. In format 13, Raft's log ends with zeros."""
     unpack(f"format-{number}", tmp_path)
@@ -95,6 +96,8 @@ def test_the_sample_data_of_a_format_opens_whole(number, tmp_path):
         sample_data.check_format_11(broker)
         if number >= 14:
             sample_data.check_format_14(broker)
+        if number >= 17:
+            sample_data.check_format_17(broker)
 
 
 @pytest.mark.ci
