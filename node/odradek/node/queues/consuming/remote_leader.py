@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
+import logging
+from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -35,6 +36,9 @@ from odradek.proto.kafka.messages.share import (
 T = TypeVar("T")
 
 _UNPAUSED_STEPS: Final = 32
+_BUG: Final = LeaderResult(ErrorCode.UNKNOWN_SERVER_ERROR)
+
+log = logging.getLogger(__name__)
 
 
 class RemoteLeader:
@@ -47,7 +51,7 @@ class RemoteLeader:
         self._node_id = node_id
 
     def acquire(self, demand: Demand) -> Deferred[Acquired]:
-        return _start(self._fetch(fetch_request(demand)))
+        return _start(self._fetch(fetch_request(demand)), lambda: Acquired(result=_BUG))
 
     async def take(self, demand: Demand) -> Acquired:
         request = fetch_request(demand)
@@ -55,13 +59,13 @@ class RemoteLeader:
         return await self._fetch(request)
 
     def settle(self, acknowledgements: dict[PartitionId, list[Acknowledgement]]) -> Deferred[Settled]:
-        return _start(self._settle(acknowledgements))
+        return _start(self._settle(acknowledgements), lambda: Settled(dict.fromkeys(acknowledgements, _BUG)))
 
     def open(self) -> Deferred[LeaderResult]:
-        return _start(self._set_session(ANY_EPOCH))
+        return _start(self._set_session(ANY_EPOCH), lambda: _BUG)
 
     def close(self) -> Deferred[LeaderResult]:
-        return _start(self._set_session(CLOSING))
+        return _start(self._set_session(CLOSING), lambda: _BUG)
 
     async def _fetch(self, request: ShareFetchRequest) -> Acquired:
         timeout_s = request.max_wait_ms / 1000 + REQUEST_TIMEOUT_S
@@ -96,10 +100,11 @@ class RemoteLeader:
         return response
 
 
-def _start(work: Coroutine[Any, Any, T]) -> Deferred[T]:
+def _start(work: Coroutine[Any, Any, T], after_bug: Callable[[], T]) -> Deferred[T]:
+    """Run a call in a task. If that raises, `after_bug` gives the answer, so that nobody waits for ever."""
     task = asyncio.create_task(work)
     answer: Deferred[T] = Deferred(partial(_cancel, task))
-    task.add_done_callback(partial(_resolve, answer))
+    task.add_done_callback(partial(_resolve, answer, after_bug))
     return answer
 
 
@@ -107,9 +112,15 @@ def _cancel(task: asyncio.Task[T]) -> None:
     task.cancel()
 
 
-def _resolve(answer: Deferred[T], task: asyncio.Task[T]) -> None:
-    if not task.cancelled():
+def _resolve(answer: Deferred[T], after_bug: Callable[[], T], task: asyncio.Task[T]) -> None:
+    if task.cancelled():
+        return
+    bug = task.exception()
+    if bug is None:
         answer.resolve(task.result())
+    else:
+        log.error("bug: a call to the leader of a queue has failed", exc_info=bug)
+        answer.resolve(after_bug())
 
 
 def _acquired_of(response: ShareFetchResponse) -> Acquired:
