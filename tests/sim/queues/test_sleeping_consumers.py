@@ -11,6 +11,7 @@ from odradek.node.api.grpc.records.record_service import publish
 from odradek.node.controller import features
 from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.queues.consuming.remote_leader import RemoteLeader
+from odradek.node.queues.consuming.share_member import ShareMember
 from odradek.v1 import queue_service_pb2 as pb
 from odradek.v1.record_service_pb2 import PublishRequest
 
@@ -131,3 +132,37 @@ def test_sleeping_workers_get_their_part_beside_a_busy_one():
         for worker in workers:
             worker.close(stage)
         assert sum(counts) == 36 and min(counts) >= 6, counts
+
+
+@pytest.mark.parametrize("pause_s", [0.15, 1.2])
+def test_sleeping_workers_take_turns_with_the_consumers_of_an_alias(pause_s):
+    with listening(Stage(brokers=2)) as stage:
+        run(stage, call(stage.node, create_queue, pb.CreateQueueRequest(queue="native", partition_count=1)))
+        workers = [Worker(stage, node, "native") for node in stage.cluster.brokers]
+        stage.wait(2)
+        consumers = [StagedClient(stage, node) for node in stage.cluster.brokers]
+        for consumer in consumers:
+            consumer.declare("alias", {"x-odradek-queue": "native"})
+            consumer.consume("alias", no_ack=True)
+        request = PublishRequest(topic="native", records=[{"value": b"task"}])
+        for _ in range(16):
+            run(stage, call(stage.node, publish, request))
+            stage.wait(pause_s)
+        counts = [len(one.values) for one in workers] + [len(one.deliveries) for one in consumers]
+        for worker in workers:
+            worker.close(stage)
+        assert sum(counts) == 16 and min(counts) >= 3, counts
+
+
+def test_a_bug_in_a_call_to_another_node_ends_the_consumer(monkeypatch, caplog):
+    async def failing(*_):
+        raise RuntimeError("planted")
+
+    with listening(Stage(brokers=2)) as stage:
+        client = StagedClient(stage, stage.other)
+        client.declare("jobs")
+        stage.reassign(topic_of("jobs"), 1)
+        monkeypatch.setattr(ShareMember, "ask", failing)
+        client.consume("jobs")
+        stage.wait(2)
+        assert "are cancelled: it answers UNKNOWN_SERVER_ERROR" in caplog.text

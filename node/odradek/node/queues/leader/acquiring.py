@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from odradek.node.metadata.node_bound import is_node_bound
 from odradek.node.queues.leader.acquired import READ_BYTES_MAX, AcquiredBatches
 from odradek.node.queues.leader.partition import (
     EMPTY_MS,
@@ -27,7 +28,9 @@ from odradek.storage.log.retention import NEVER
 _UNCONFIRMED_MS: Final = 10_000
 """A consumer that finds nothing has the coordinator asked for a reset, unless that was done within this time."""
 _TURN_MS: Final = 250
-"""How long the other waiters wait for a sleeping member that was woken. Its node may be dead."""
+"""How long the other waiters wait for a sleeping subscription that was woken. Its node may be dead."""
+_WORKER_TURN_MS: Final = 20
+"""The same for a worker. It does not come if it has spent its credit at another leader."""
 _KEPT_MS: Final = 1_000
 """How long batches stay in memory for the next fetch, at most."""
 _NEAR_MS: Final = 100
@@ -58,6 +61,8 @@ def acquire(
         if has_records(share, member_id, now_ms, risk_max):
             share.request_store(share)
         return None
+    if share.turn is not None and is_worker(share, member_id) and is_worker(share, share.turn.member_id):
+        share.turn = None  # or busy workers would find nothing, fall asleep, and then all wait for turns
     waiters = len(share.fetches) if share.turn is None else share.turn.waiters
     if waiters > 1 and share.settings.splits_bursts:
         most = _fair_share(share, most, waiters)
@@ -188,7 +193,13 @@ def keep_turn(share: SharePartition, member_id: str, now_ms: int) -> None:
     """Let no other member acquire until this one has, because its watch has reached the head of `fetches`.
 
     Otherwise those who wait with a fetch would take every record before a sleeping member arrives."""
-    share.turn = KeptTurn(member_id, now_ms + _TURN_MS, len(share.fetches))
+    turn_ms = _TURN_MS if is_node_bound(member_id) else _WORKER_TURN_MS
+    share.turn = KeptTurn(member_id, now_ms + turn_ms, len(share.fetches))
+
+
+def is_worker(share: SharePartition, member_id: str) -> bool:
+    """Whether a member is a worker, and neither a subscription nor a Kafka client."""
+    return member_id in share.streams.members and not is_node_bound(member_id)
 
 
 def pass_turn(share: SharePartition, member_id: str) -> None:

@@ -373,11 +373,24 @@ class ShareRequest:
         if not self._is_parked:
             self._is_parked = True
             for partition in self._sources:
-                waiters = partition.fetches if request.max_records > 0 else partition.watchers
-                waiters[self] = None
+                if request.max_records > 0:
+                    self._line_up(partition)
+                else:
+                    partition.watchers[self] = None
         if request.max_wait_ms != FOREVER_MS:
             shares.deadlines.add(self._fetch, deadline_ms)
             shares.timer.schedule(deadline_ms)
+
+    def _line_up(self, partition: SharePartition) -> None:
+        """Go to the end of a partition's `fetches`.
+
+        Kafka's and AMQP's consumers are always in that line, and would leave the sleeping workers nothing. So they let
+        the workers' watches in first. A request that only watches stays out, because it cannot keep a turn."""
+        if partition.watchers and not acquiring.is_worker(partition, self.request.member_id):
+            watches = [one for one in partition.watchers if not isinstance(one, ShareRequest)]
+            for watch in watches:
+                partition.fetches[watch] = partition.watchers.pop(watch)
+        partition.fetches[self] = None
 
     def _delays_failure(self, failure: ShareError) -> bool:
         """Whether an error waits for the deadline. Kafka clients that get no session try again without a pause."""

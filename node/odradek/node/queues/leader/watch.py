@@ -37,7 +37,7 @@ class PartitionsWatch:
     """Calls `on_wake` once, when one of some share partitions may have a record for a member, or has failed.
 
     That of a subscription stands in line with the fetches and keeps its member's turn, because the subscription of
-    this node never leaves that line."""
+    this node never leaves that line. That of a worker does so only beside consumers of another protocol."""
 
     __slots__ = ("_member_id", "_on_wake", "_risk_max", "_session", "_shares", "_watched")
 
