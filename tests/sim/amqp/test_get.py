@@ -1,5 +1,6 @@
 """`basic.get` takes one call to the leader, which says truly whether the queue is empty and how much is left."""
 
+import asyncio
 from itertools import count
 
 import pytest
@@ -9,6 +10,7 @@ from tests.sim.amqp.staged import StagedClient
 
 from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.management import counted_fetch
+from odradek.node.queues.service import QueueService
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.queue.index import QueueIndex
 
@@ -104,3 +106,18 @@ def test_a_get_is_a_use_of_a_queue_that_expires(stage, client):
         assert client.get(queue) is None
         stage.wait(2.5)
     assert f"amqp.{queue}" in stage.node.broker.node.image.amqp_queues
+
+
+def test_a_get_that_outlasts_its_queue_subscribes_with_the_arguments_of_the_next(stage, client, monkeypatch):
+    queue = declared(stage, client)
+    other = StagedClient(stage)
+    monkeypatch.setattr(QueueService, "caught_up", lambda *_: asyncio.sleep(5))
+    getting = client.begin("Basic.Get", queue=queue)
+    stage.wait(0.1)
+    monkeypatch.undo()
+    other.delete(queue)
+    other.declare(queue, {"x-max-priority": 5})
+    stage.until(getting.done)
+    nodes = [one.broker.node for one in stage.cluster.brokers]
+    records = [one.queue for node in nodes for one in node.queues.subscriptions if one.queue.name == queue]
+    assert [b"x-max-priority" in one.arguments for one in records] == [True]

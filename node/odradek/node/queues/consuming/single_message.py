@@ -52,9 +52,8 @@ async def get_one(service: QueueService, queue: AmqpQueueRecord, topics: list[st
             if counts.ready == counts.backing_off:
                 return False
             getting.counted = counts.ready
-        if queue.key not in service.ports.image().amqp_queues:
-            raise not_found(queue)
-        outcome = await getting.attempt(service, service.subscription(queue, topics))
+        subscription = service.subscription(_as_declared_now(service, queue), topics)
+        outcome = await getting.attempt(service, subscription)
         if outcome is not _Outcome.UNKNOWN:
             return outcome is _Outcome.DELIVERED
         if after(0) >= give_up_s:
@@ -62,6 +61,16 @@ async def get_one(service: QueueService, queue: AmqpQueueRecord, topics: list[st
         await asyncio.sleep(pause_s)
         pause_s = min(2 * pause_s, _PAUSE_MAX_S)
         must_count = True
+
+
+def _as_declared_now(service: QueueService, queue: AmqpQueueRecord) -> AmqpQueueRecord:
+    """Return the record of a queue that may have been declared anew, for its subscription. Raises QueueError.
+
+    The client's permissions were checked for the old record, so the new one must name the same topic and group."""
+    now = service.ports.image().amqp_queues.get(queue.key)
+    if now is None or (now.topic, now.group) != (queue.topic, queue.group):
+        raise not_found(queue)
+    return now
 
 
 class _Getting:
