@@ -18,6 +18,7 @@ from odradek.common.addresses import format_address
 from odradek.node.net.connection import ConnectionOwner, FrameHandler, KafkaConnection
 from odradek.node.net.limits import ConnectionLimits, ConnectionRate
 from odradek.node.net.peer import HANDSHAKE_PREFIX, LOGIN_CLIENT_ID
+from odradek.node.net.unproven_logins import UnprovenLogins
 from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.codec import DecodeError
@@ -108,6 +109,7 @@ class SocketListener(ConnectionOwner):
         self._connections: dict[Closable, None] = {}  # oldest first
         self._counted: set[Admitted] = set()
         self._unidentified: dict[Admitted, asyncio.TimerHandle] = {}  # oldest first
+        self._logins = UnprovenLogins()
         self._per_ip: Counter[str] = Counter()
         self._server: asyncio.Server | None = None
 
@@ -189,6 +191,8 @@ class SocketListener(ConnectionOwner):
             key = header.api_key
             client_id = header.client_id or ""
         if key in _LOGIN and client_id == LOGIN_CLIENT_ID:
+            if connection in self._unidentified and not self._logins.admit(connection.peer_host, connection):
+                self._take_for_client(connection)
             return False
         if client_id in self._node.broker_ids:
             self.exempt(connection)
@@ -202,6 +206,7 @@ class SocketListener(ConnectionOwner):
     def exempt(self, connection: Admitted) -> None:
         """Stop counting a connection against the limits, because it is a broker's."""
         self.accepted += connection in self._unidentified
+        self._logins.discard(connection.peer_host, connection)
         self._release(connection)
 
     def add_link(self, link: Closable) -> None:
@@ -226,7 +231,8 @@ class SocketListener(ConnectionOwner):
     def _take_for_client(self, connection: Admitted) -> None:
         self._unidentified.pop(connection).cancel()
         self._uncount(connection)
-        self._admit_client(connection)
+        if self._admit_client(connection):
+            self._logins.discard(connection.peer_host, connection)
 
     def _admit_client(self, connection: Admitted) -> bool:
         """Apply the limits and rates to a connection: count it, perhaps with a delay, or else close it."""

@@ -7,6 +7,10 @@ from tests.support.in_process.metered import Node, row
 from odradek.node.config import NodeConfig
 from odradek.node.net.limits import connection_limits
 from odradek.node.net.listener import NodeConnections
+from odradek.node.net.peer import LOGIN_CLIENT_ID
+from odradek.node.net.unproven_logins import COUNTED_S, LOGINS_MAX
+from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.messages.sasl import SaslHandshakeRequest, SaslHandshakeResponse
 
 LISTENERS = {
     "listeners": "A://:1,B://:2,INNER://:3",
@@ -136,3 +140,36 @@ async def test_a_broker_frees_its_place_when_its_registration_arrives():
     assert asking(node, "c").is_closed
     connections.on_brokers({BROKER, "odradek 03"})
     assert asking(node, "c").responses
+
+
+def logging_in(node, host="10.0.0.1"):
+    node.handle(ApiKey.SASL_HANDSHAKE, SaslHandshakeResponse)
+    client = node.connect(LOGIN_CLIENT_ID, host)
+    client.send(SaslHandshakeRequest(mechanism="PLAIN"), version=1)
+    return client
+
+
+async def test_logins_that_prove_no_broker_soon_count_against_the_rate():
+    node = Node(row({"ip": "10.0.0.1"}, connection_creation_rate=2), quota_window_num="1")
+    shared_listener(node)
+    for _ in range(2):
+        answered = 0
+        for _ in range(100):
+            client = logging_in(node)
+            answered += len(client.responses)
+            client.close()
+            await node.pass_time()
+        assert answered == LOGINS_MAX + 2
+        await node.pass_time(int(1000 * COUNTED_S) + 1)
+
+
+async def test_brokers_log_in_any_number_of_times_at_a_full_listener():
+    node = Node()
+    shared_listener(node, max_connections="1")
+    assert asking(node, "c").responses
+    for _ in range(100):
+        logging_in(node, "10.0.0.9")
+        broker = logging_in(node)
+        broker.client_id = BROKER
+        broker.send(FETCH)
+        assert len(broker.responses) == 2
