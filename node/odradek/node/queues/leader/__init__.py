@@ -9,5 +9,6 @@ its records to a member, and `locks` applies what the member does with them.
   `sweeping` takes out what no consumer will get.
 * The coordinator: `ownership` decides what it is sent, `shard_writer` sends that for all queues of a shard, and
   `loading` builds a queue from its state. `handover` passes the locks on at a planned change of leader.
+  `store` connects a group's partitions to their writer. `state_requests` and `request_line` are the ways to a shard.
 * The node: `ports` lists what a partition takes from it, and `wakeups` watches its clock and its lease.
 """
