@@ -5,10 +5,12 @@ from __future__ import annotations
 from contextlib import suppress
 from itertools import islice
 
+from odradek.proto.kafka.record_batch import BatchHeader
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.retention import SegmentSummary
 from odradek.storage.log_config import LogConfig
 from odradek.storage.segment.segment import CorruptSegmentError, Segment
+from odradek.storage.validation.arrival import NEAR_MS
 
 
 def summary_by_arrival(local: LocalLog, segment: Segment, config: LogConfig, now_ms: int) -> SegmentSummary:
@@ -20,13 +22,17 @@ def summary_by_arrival(local: LocalLog, segment: Segment, config: LogConfig, now
         return found._replace(max_timestamp=0)
     if config.retention_ms < 0 or 0 <= now_ms - found.max_timestamp <= config.retention_ms:
         return found
-    times: list[int] = []
+    headers: list[BatchHeader] = []
     if segment.size and segment.max_timestamp >= 0:
         local.segments.use(segment)
         with suppress(CorruptSegmentError):  # retention is how a log gets rid of damage
             # The last batch arrived last, but one from before the topic had a queue does not say when.
             for offset in (segment.max_timestamp_offset, segment.next_offset - 1):
-                times += (header.written_ms for _, header in islice(segment.scan(segment.locate(offset)), 1))
+                headers += (header for _, header in islice(segment.scan(segment.locate(offset)), 1))
+    times = [header.written_ms for header in headers]
+    if len(headers) == 2 and headers[0].arrival_ms and not (headers[1].arrival_ms or headers[1].is_control):
+        # Neither is the latest then: the last batch may have waited in its producer, and others have passed it.
+        times.append(min(found.max_timestamp, headers[1].written_ms + NEAR_MS))
     return found._replace(max_timestamp=max(times, default=found.max_timestamp))
 
 

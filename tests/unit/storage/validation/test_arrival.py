@@ -97,3 +97,12 @@ def test_large_records_are_rewritten_one_at_a_time():
     with patch.object(arrival, "encode_entries", wraps=arrival.encode_entries) as encode:
         assert [validate(batch, one, 0, 0, NOW_MS).header.arrival_ms for one in configs] == [None, NOW_MS]
     assert encode.call_count == 8
+
+
+def test_a_record_between_a_future_timestamp_and_a_late_batch_gets_its_retention(storage):
+    log = storage.open(QUEUE)
+    log.append_as_leader(queued({"delay.ms": 5}, timestamp=NOW_MS + 4000), 0, NOW_MS)
+    log.append_as_leader(queued({}, timestamp=NOW_MS + 900), 0, NOW_MS + 900)
+    log.append_as_leader(queued({}, timestamp=NOW_MS + 100), 0, NOW_MS + 900)
+    storage.flush()
+    assert summary_by_arrival(log.local, log.local.active, QUEUE, NOW_MS + 1500).max_timestamp >= NOW_MS + 900
