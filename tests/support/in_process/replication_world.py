@@ -92,6 +92,14 @@ class Delta:
     created_ids: set[bytes]
     deleted_earlier: dict[bytes, str] = field(default_factory=dict)
 
+    @property
+    def changes_broker_configs(self):
+        return any(kind == 4 for kind, _ in self.changed_configs)
+
+    @property
+    def reconfigures_topics(self):
+        return any(kind == 2 for kind, _ in self.changed_configs)
+
 
 def delta_between(before, after):
     old, new = before.topics_by_id, after.topics_by_id

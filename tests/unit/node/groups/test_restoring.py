@@ -38,7 +38,12 @@ def test_a_group_rebalances_until_it_has_let_go_and_at_the_end():
     rebalance(world, member)
     assert restore(world) == (ErrorCode.NONE, "Stable")
     ended = SimpleNamespace(
-        restored_topics={"t"}, deleted_topics={}, created_ids=(), changed_topics={}, before=world.image
+        restored_topics={"t"},
+        deleted_topics={},
+        deleted_ids={},
+        created_ids=(),
+        changed_topics={},
+        before=world.image,
     )
     world.carry_out(world.shard.on_image(ended, world.now()))
     assert world.shard.groups["g"].state_name == "PreparingRebalance"

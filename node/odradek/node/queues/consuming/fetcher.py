@@ -247,6 +247,12 @@ class ShareFetcher:
         for source in self._sources:
             source.cancel_watch()
 
+    def end_waits(self) -> None:
+        """Displace the acquisitions that wait, or they would take what the worker is about to release."""
+        for source, acquisition in self._acquisitions.items():
+            if acquisition.demand.wait_ms and not acquisition.is_over:
+                self._leaders.at(source.leader).acquire(Demand(source.partitions, most=0, max_bytes=1))
+
     async def close(self) -> None:
         """End the member's sessions. What it still holds there counts as not delivered."""
         in_flight = [source for source, acquisition in self._acquisitions.items() if not acquisition.is_over]

@@ -427,6 +427,8 @@ class StreamWorker:
             return True
         if self._is_broken:
             await self.commit_before_error()
+        if self._held.count:
+            self._fetcher.end_waits()
         if self.last_seen_id is not None:
             self.settler.abandon(self.last_seen_id, is_crash=False)
         elif self._held.count:

@@ -27,6 +27,7 @@ from tests.support.security.kafka_permissions import (
 )
 
 from odradek.common.slices import finish
+from odradek.node.api.kafka.handlers import share_states
 from odradek.node.api.kafka.table import TABLE
 from odradek.node.dataplane.fetch import FetchClient
 from odradek.node.requests.api import Api, CloseConnection, Operation, Owner, Resource, settled
@@ -331,7 +332,11 @@ async def test_one_denied_topic_keeps_all_out_of_a_transaction(kafka):
 
 @pytest.mark.parametrize(
     "row",
-    [next(row for row in ROWS if row.api == api.key.name) for api in TABLE if api.fast_path],
+    [
+        next(row for row in ROWS if row.api == api.key.name)
+        for api in TABLE
+        if api.fast_path and api.key.name != "UPDATE_SHARE_STATES"
+    ],
     ids=lambda row: row.api,
 )
 async def test_a_fast_path_follows_the_acls(start, row, monkeypatch):
@@ -349,6 +354,23 @@ async def test_a_fast_path_follows_the_acls(start, row, monkeypatch):
         assert not any([await denials() for _ in range(3)])  # the first two open the log and the shortcut
         await revoke(kafka.node, "ANONYMOUS")
         assert await denials()
+
+
+async def test_the_fast_path_for_the_state_of_queues_is_only_for_nodes(start, monkeypatch):
+    monkeypatch.setattr(KafkaFaults, "route", lambda _, route: route)
+    writes = []
+    monkeypatch.setattr(share_states, "write_at_once", lambda *arguments: writes.append(arguments))
+    kafka = await start(AUTHORIZER | {"super.users": ""})
+    request = request_class(ApiKey.UPDATE_SHARE_STATES)()
+    stream = await KafkaStream.open(kafka.broker.bootstrap_servers)
+    with closing(stream):
+        await grant(kafka.node, "ANONYMOUS", NODE)
+        assert not any([denials_in(await stream.ask(request, 0)) for _ in range(3)])
+        assert writes
+        writes.clear()
+        await revoke(kafka.node, "ANONYMOUS")
+        assert denials_in(await stream.ask(request, 0)) == {"CLUSTER"}
+        assert not writes
 
 
 async def test_the_fast_path_of_produce_decides_on_each_topic(start, monkeypatch):

@@ -29,7 +29,7 @@ async def test_each_producer_is_warned_once_and_the_controller_logs_the_new_topi
             for topic in "cashier", "cashier", "events", "mails", "plain":
                 await producer.publish(topic, b"hello")
     assert logged(caplog, "odradek.client") == [WARNING, WARNING]
-    assert logged(caplog, "odradek.node.gateway") == [f"topic cashier was created, but {WARNING}"]
+    assert logged(caplog, "odradek.node.queues") == [f"topic cashier was created, but {WARNING}"]
 
 
 @pytest.mark.parametrize(("topic", "expected"), [("cashier", WARNING), ("mails", "")])
