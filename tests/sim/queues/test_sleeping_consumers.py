@@ -1,10 +1,13 @@
 """A worker and an AMQP consumer that sleep at another node than their leader get the next message after any event."""
 
+from itertools import count
+
 import pytest
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.amqp.topology import topic_of
 from tests.sim.grpc_link import call, open_call
 from tests.sim.settings.stage import Stage
+from tests.support.clients.kafka_messages import build
 
 from odradek.node.api.grpc.queues.queue_service import create_queue, receive
 from odradek.node.api.grpc.records.record_service import publish
@@ -12,6 +15,7 @@ from odradek.node.controller import features
 from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.queues.consuming.remote_leader import RemoteLeader
 from odradek.node.queues.consuming.share_member import ShareMember
+from odradek.proto.kafka.messages.share import ShareFetchRequest, ShareFetchResponse
 from odradek.v1 import queue_service_pb2 as pb
 from odradek.v1.record_service_pb2 import PublishRequest
 
@@ -166,3 +170,36 @@ def test_a_bug_in_a_call_to_another_node_ends_the_consumer(monkeypatch, caplog):
         client.consume("jobs")
         stage.wait(2)
         assert "are cancelled: it answers UNKNOWN_SERVER_ERROR" in caplog.text
+
+
+def test_a_kafka_consumer_whose_fetches_expire_takes_turns_with_sleeping_workers():
+    with Stage() as stage:
+        run(stage, call(stage.node, create_queue, pb.CreateQueueRequest(queue="shared", partition_count=1)))
+        topic_id = stage.node.broker.node.image.topic("shared").topic_id
+        workers = [Worker(stage, stage.node, "shared") for _ in range(2)]
+        topics = [{"topic_id": topic_id, "partitions": [{}]}]
+        fields = {"group_id": "shared", "member_id": "kafka", "topics": topics}
+        limits = {"max_records": 10, "max_wait_ms": 500, "min_bytes": 1}
+        acquired = []
+
+        async def poll():
+            for epoch in count():
+                request = build(ShareFetchRequest, fields | limits | {"share_session_epoch": epoch})
+                response = await stage.client.ask(
+                    stage.node.address, request, 1, ShareFetchResponse, purpose="poll"
+                )
+                for topic in response.responses:
+                    acquired.extend(topic.partitions[0].acquired_records)
+
+        polling = stage.client.loop.create_task(poll())
+        stage.wait(2)
+        for _ in range(9):
+            run(
+                stage, call(stage.node, publish, PublishRequest(topic="shared", records=[{"value": b"task"}]))
+            )
+            stage.wait(0.7)
+        polling.cancel()
+        counts = [len(worker.values) for worker in workers] + [len(acquired)]
+        for worker in workers:
+            worker.close(stage)
+        assert counts == [3, 3, 3]

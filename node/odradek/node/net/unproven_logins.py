@@ -6,7 +6,6 @@ A broker can prove that it is one only after its login, so anybody can log in as
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Hashable
 from typing import Final
 
 LOGINS_MAX: Final = 16
@@ -17,9 +16,9 @@ class UnprovenLogins:
     """Lets each address have `LOGINS_MAX` such logins. One counts for `COUNTED_S`, also if its connection ends."""
 
     def __init__(self) -> None:
-        self._by_host: dict[str, dict[Hashable, asyncio.TimerHandle]] = {}
+        self._by_host: dict[str, dict[object, asyncio.TimerHandle]] = {}
 
-    def admit(self, host: str, connection: Hashable) -> bool:
+    def admit(self, host: str, connection: object) -> bool:
         """Count the login of a connection, once. False if its address has too many."""
         logins = self._by_host.setdefault(host, {})
         if connection not in logins and len(logins) < LOGINS_MAX:
@@ -27,7 +26,7 @@ class UnprovenLogins:
             logins[connection] = loop.call_later(COUNTED_S, self.discard, host, connection)
         return connection in logins
 
-    def discard(self, host: str, connection: Hashable) -> None:
+    def discard(self, host: str, connection: object) -> None:
         """Stop counting a login, because it was a broker's, or its connection has passed the limits after all."""
         logins = self._by_host.get(host, {})
         if connection in logins:

@@ -61,9 +61,10 @@ def acquire(
         if has_records(share, member_id, now_ms, risk_max):
             share.request_store(share)
         return None
-    if share.turn is not None and is_worker(share, member_id) and is_worker(share, share.turn.member_id):
-        share.turn = None  # or busy workers would find nothing, fall asleep, and then all wait for turns
-    waiters = len(share.fetches) if share.turn is None else share.turn.waiters
+    waiters = len(share.fetches)
+    if share.turn is not None:
+        waiters = share.turn.waiters
+        _overtake_worker(share, share.turn, member_id)
     if waiters > 1 and share.settings.splits_bursts:
         most = _fair_share(share, most, waiters)
     for attempt in _ATTEMPTS:
@@ -207,6 +208,16 @@ def pass_turn(share: SharePartition, member_id: str) -> None:
     if share.turn is not None and share.turn.member_id == member_id:
         share.turn = None
         share.serve_soon()
+
+
+def _overtake_worker(share: SharePartition, turn: KeptTurn, member_id: str) -> None:
+    """End a worker's turn if a worker comes to acquire, and several records wait.
+
+    Otherwise busy workers would find nothing beside a backlog, fall asleep, and then be served one at a time."""
+    if share.queue is None or not (is_worker(share, member_id) and is_worker(share, turn.member_id)):
+        return
+    if share.queue.fair_share(share.partition.log.high_watermark, members=1) > 1:
+        share.turn = None
 
 
 def _is_turn_of_another(share: SharePartition, turn: KeptTurn, member_id: str, now_ms: int) -> bool:

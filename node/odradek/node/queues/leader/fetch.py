@@ -373,24 +373,11 @@ class ShareRequest:
         if not self._is_parked:
             self._is_parked = True
             for partition in self._sources:
-                if request.max_records > 0:
-                    self._line_up(partition)
-                else:
-                    partition.watchers[self] = None
+                waiters = partition.fetches if request.max_records > 0 else partition.watchers
+                waiters[self] = None
         if request.max_wait_ms != FOREVER_MS:
             shares.deadlines.add(self._fetch, deadline_ms)
             shares.timer.schedule(deadline_ms)
-
-    def _line_up(self, partition: SharePartition) -> None:
-        """Go to the end of a partition's `fetches`.
-
-        Kafka's and AMQP's consumers are always in that line, and would leave the sleeping workers nothing. So they let
-        the workers' watches in first. A request that only watches stays out, because it cannot keep a turn."""
-        if partition.watchers and not acquiring.is_worker(partition, self.request.member_id):
-            watches = [one for one in partition.watchers if not isinstance(one, ShareRequest)]
-            for watch in watches:
-                partition.fetches[watch] = partition.watchers.pop(watch)
-        partition.fetches[self] = None
 
     def _delays_failure(self, failure: ShareError) -> bool:
         """Whether an error waits for the deadline. Kafka clients that get no session try again without a pause."""
@@ -444,6 +431,8 @@ class ShareRequest:
             if acquired is None:
                 continue
             self.answered[partition.key] = acquired
+            if partition.watchers and not acquiring.is_worker(partition, session.member_id):
+                _line_up_watches(partition)
             if session.stream_number or self.remarks:
                 self._note_lock(partition)
             if acquired.risk >= TRIAL:  # it comes alone. A stream looks after its own, at all leaders
@@ -501,6 +490,15 @@ class ShareRequest:
         self.on_answer = None
         self._put_back()
         self._finish()
+
+
+def _line_up_watches(partition: SharePartition) -> None:
+    """Let the sleeping workers into the line of `fetches`, because a Kafka or AMQP consumer has had its turn.
+
+    Those are always in that line, and would leave the workers nothing. A mere request cannot keep a turn."""
+    watches = [one for one in partition.watchers if not isinstance(one, ShareRequest)]
+    for watch in watches:
+        partition.fetches[watch] = partition.watchers.pop(watch)
 
 
 def _check_opening(request: Any, is_fetch: bool) -> None:

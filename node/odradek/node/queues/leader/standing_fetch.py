@@ -30,8 +30,7 @@ class StandingFetch(ShareRequest):
             self.on_answer = None
             on_answer()
             if self.on_answer is not None:
-                del woken_by.fetches[self]
-                self._line_up(woken_by)
+                woken_by.fetches[self] = woken_by.fetches.pop(self)  # to the end of the line
                 return False
         self._finish()
         return True
