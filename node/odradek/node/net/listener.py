@@ -191,7 +191,7 @@ class SocketListener(ConnectionOwner):
             key = header.api_key
             client_id = header.client_id or ""
         if key in _LOGIN and client_id == LOGIN_CLIENT_ID:
-            if connection in self._unidentified and not self._logins.admit(connection.peer_host, connection):
+            if connection in self._unidentified and not self._may_log_in_uncounted(connection):
                 self._take_for_client(connection)
             return False
         if client_id in self._node.broker_ids:
@@ -202,6 +202,13 @@ class SocketListener(ConnectionOwner):
         if connection in self._unidentified:
             self._take_for_client(connection)
         return True
+
+    def _may_log_in_uncounted(self, connection: Admitted) -> bool:
+        is_banned = self._limit_of(connection.peer_host) == 0
+        return not is_banned and self._logins.admit(connection.peer_host, connection)
+
+    def _limit_of(self, host: str) -> int:
+        return self.limits.by_address.get(host, self.limits.connections_per_ip_max)
 
     def exempt(self, connection: Admitted) -> None:
         """Stop counting a connection against the limits, because it is a broker's."""
@@ -274,7 +281,7 @@ class SocketListener(ConnectionOwner):
             )
         if self._node.count >= limits.connections_max and not limits.is_protected:
             return f"max.connections={limits.connections_max} reached"
-        most = limits.by_address.get(connection.peer_host, limits.connections_per_ip_max)
+        most = self._limit_of(connection.peer_host)
         return (
             f"max.connections.per.ip={most} reached" if self._per_ip[connection.peer_host] >= most else None
         )

@@ -173,3 +173,11 @@ async def test_brokers_log_in_any_number_of_times_at_a_full_listener():
         broker.client_id = BROKER
         broker.send(FETCH)
         assert len(broker.responses) == 2
+
+
+async def test_an_address_with_a_limit_of_0_cannot_try_a_login():
+    node = Node()
+    shared_listener(node, max_connections_per_ip_overrides="10.0.0.9:0")
+    banned = logging_in(node, "10.0.0.9")
+    assert banned.is_closed and not banned.responses
+    assert logging_in(node).responses
