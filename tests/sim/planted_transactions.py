@@ -19,7 +19,7 @@ from odradek.node.transactions.markers import MarkerSender
 from odradek.node.transactions.shard import TransactionShard
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.compaction import plan as compaction_plan
-from odradek.storage.compaction.batch_cleaner import BatchCleaner
+from odradek.storage.compaction.batch_filter import BatchFilter
 from odradek.storage.compaction.loop import DROP, KeyMap
 from odradek.storage.log.fetch_reads import aborted_transactions
 from odradek.storage.log.partition_log import PartitionLog
@@ -157,7 +157,7 @@ def compaction_keeps_aborted_records_as_latest(patch):
         return False
         yield
 
-    patch.setattr(BatchCleaner, "_is_aborted", is_aborted)
+    patch.setattr(BatchFilter, "_is_aborted", is_aborted)
 
 
 def compaction_passes_the_last_stable_offset(patch):
@@ -201,7 +201,7 @@ def markers_go_before_their_records(patch):
         return None
         yield
 
-    patch.setattr(BatchCleaner, "_clean_marker", clean_marker)
+    patch.setattr(BatchFilter, "_clean_marker", clean_marker)
 
 
 def follower_copies_past_a_purge(patch):
