@@ -28,7 +28,13 @@ _last_rates = {}
 
 class AmqpCluster(Cluster):
     def properties_of(self, node, port=None):
-        return super().properties_of(node, port) | {_LISTENER: f"{HOST}:{free_port()}"}
+        own = {
+            _LISTENER: f"{HOST}:{free_port()}",
+            "default.replication.factor": str(
+                len(self.controller_ports)
+            ),  # release 0.4.0 would make one replica
+        }
+        return super().properties_of(node, port) | own
 
 
 def is_served_by(checkout):
