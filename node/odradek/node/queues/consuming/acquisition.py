@@ -31,6 +31,7 @@ class Acquisition:
         "count",
         "demand",
         "is_over",
+        "may_wait",
         "risk",
     )
 
@@ -38,6 +39,8 @@ class Acquisition:
         self.demand = demand
         self.claim = claim
         self.is_over = False
+        self.may_wait = demand.wait_ms > 0
+        """Whether it may still be waiting at its leader for messages."""
         self.acquired = Acquired()
         self.answered_s = 0.0
         self.count = 0
@@ -91,6 +94,7 @@ class Acquisition:
 
     def _end(self) -> None:
         self.is_over = True
+        self.may_wait = False
         self._answer = None
         if self._give_up is not None:
             self._give_up.cancel()

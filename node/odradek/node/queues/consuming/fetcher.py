@@ -137,6 +137,8 @@ class ShareFetcher:
 
     def fetch(self, room: int, max_bytes: int, credit: int, caution: int) -> None:
         """Acquire up to `room` messages in all from the ready sources, and watch the others."""
+        if room < self.reserved:
+            self.end_waits()
         if room <= self.reserved:
             return
         occupied = {source.leader for source in self._acquisitions}
@@ -248,9 +250,10 @@ class ShareFetcher:
             source.cancel_watch()
 
     def end_waits(self) -> None:
-        """Displace the acquisitions that wait, or they would take what the worker is about to release."""
+        """Displace the acquisitions that wait, because the worker wants no more messages."""
         for source, acquisition in self._acquisitions.items():
-            if acquisition.demand.wait_ms and not acquisition.is_over:
+            if acquisition.may_wait:
+                acquisition.may_wait = False
                 self._leaders.at(source.leader).acquire(Demand(source.partitions, most=0, max_bytes=1))
 
     async def close(self) -> None:

@@ -428,7 +428,7 @@ class StreamWorker:
         if self._is_broken:
             await self.commit_before_error()
         if self._held.count:
-            self._fetcher.end_waits()
+            self._fetcher.end_waits()  # or they would take what is released next
         if self.last_seen_id is not None:
             self.settler.abandon(self.last_seen_id, is_crash=False)
         elif self._held.count:

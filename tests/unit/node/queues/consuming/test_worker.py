@@ -227,6 +227,18 @@ async def test_credit_0_is_confirmed_when_no_acquisition_is_left(node):
     assert worker.responses[-2].deliveries and worker.responses[-1] == pb.ReceiveResponse(credit=0)
 
 
+@on_node
+async def test_a_busy_worker_gets_no_message_after_its_credit_has_gone(node):
+    queue = await queue_with(node, b"a")
+    worker = await queue.worker(credit=5)
+    await worker.message(1)
+    worker.send(credit=0)
+    await settle()
+    await queue.publish(b"b")
+    await asyncio.sleep(1)
+    assert worker.values == [b"a"]
+
+
 @pytest.mark.parametrize("end", ["half-close", "disconnect", "bad request"])
 @on_node
 @with_remote_leader
