@@ -64,6 +64,9 @@ class SubscribedConsumer:
         self.wake: Callable[[SubscribedConsumer], None] = unsubscribed
         """Tells its subscription that it may have credit again."""
 
+    def usable_credit(self) -> int:
+        return min(self.own.free, self.shared.free) if self.is_open() else 0
+
     def take_credit(self, most: int) -> int:
         """Use up to `most` of the credit, and return how much."""
         count = min(most, self.own.free, self.shared.free)
@@ -71,10 +74,13 @@ class SubscribedConsumer:
             if self.shared.free <= 0:
                 self.shared.waiting[self] = None
             return 0
+        self.use_credit(count)
+        return count
+
+    def use_credit(self, count: int) -> None:
         self.own.free -= count
         self.shared.free -= count
         self.shared.waiting.pop(self, None)
-        return count
 
     def return_credit(self, count: int) -> None:
         self.own.free += count

@@ -65,6 +65,8 @@ class MessageDealer:
         hungry = self.hungry
         hands: dict[object, _Hand] = {}  # by channel
         dealt = 0
+        if len(deliveries) >= 2 * len(hungry) > 2:
+            dealt = self._deal_whole_rounds(deliveries, hands)
         while dealt < len(deliveries) and hungry:
             consumer, _ = hungry.popitem(last=False)
             count = consumer.take_credit(1 if hungry else len(deliveries) - dealt)
@@ -83,3 +85,26 @@ class MessageDealer:
         for hand in hands.values():
             hand.consumer.deliver(hand.deliveries)
         return deliveries[dealt:]
+
+    def _deal_whole_rounds(self, deliveries: list[Delivery], hands: dict[object, _Hand]) -> int:
+        """Deal many turns at once, for as long as each consumer with credit gets a message. Returns how many are dealt.
+
+        It deals none to consumers that share a channel, because they also share a credit and an order."""
+        if len({consumer.channel for consumer in self.hungry}) < len(self.hungry):
+            return 0
+        credits = {consumer: consumer.usable_credit() for consumer in self.hungry}
+        dealt = 0
+        while takers := [consumer for consumer, credit in credits.items() if credit > 0]:
+            least_credit = min(credits[consumer] for consumer in takers)
+            rounds = min(least_credit, (len(deliveries) - dealt) // len(takers))
+            if not rounds:
+                break
+            end = dealt + rounds * len(takers)
+            for first, consumer in enumerate(takers, dealt):
+                credits[consumer] -= rounds
+                hand = hands.setdefault(consumer.channel, _Hand(consumer, []))
+                hand.deliveries.extend(deliveries[first : end : len(takers)])
+            dealt = end
+        for hand in hands.values():
+            hand.consumer.use_credit(len(hand.deliveries))
+        return dealt

@@ -33,7 +33,7 @@ from odradek.node.queues.options import queue_options
 from odradek.node.queues.state.acknowledgements import Answer, ShareError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import Record
-from odradek.proto.queue_headers import lane_of, valid_queue_headers
+from odradek.proto.queue_headers import PRIORITY, TENANT, lane_of, valid_queue_headers
 
 ACCEPT: Final = Verdict(Answer.ACCEPT)
 REJECT: Final = Verdict(Answer.REJECT)
@@ -166,7 +166,9 @@ class QueueSubscription:
             by_offset = {record.offset: record for record in records}
             for locked in part.ranges:
                 deliveries += self._hold_range(part, locked, by_offset, acquired.lock_ms / 1000)
-        if self._has_priorities and len(deliveries) > 1:  # a leader sends them by offset
+        if (
+            self._has_priorities and len(deliveries) > 1 and _name_a_lane(deliveries)
+        ):  # a leader sends them by offset
             deliveries.sort(key=_lane, reverse=True)
         return deliveries
 
@@ -314,6 +316,13 @@ class QueueSubscription:
     async def close_sessions(self) -> None:
         for closing in [leader.close() for leader in self.leaders.used()]:
             await closing.wait()
+
+
+def _name_a_lane(deliveries: list[Delivery]) -> bool:
+    """Whether any has a header that chooses its lane. Most have none, and parsing the headers of each is slow."""
+    runs = groupby([record.headers for _, record, _, _ in deliveries])
+    names = {name for headers, _ in runs for name, _ in headers}
+    return any(name.strip() in (PRIORITY, TENANT) for name in names)
 
 
 def _lane(delivery: Delivery) -> int:
