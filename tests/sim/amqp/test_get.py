@@ -121,3 +121,18 @@ def test_a_get_that_outlasts_its_queue_subscribes_with_the_arguments_of_the_next
     nodes = [one.broker.node for one in stage.cluster.brokers]
     records = [one.queue for node in nodes for one in node.queues.subscriptions if one.queue.name == queue]
     assert [b"x-max-priority" in one.arguments for one in records] == [True]
+
+
+def test_a_get_that_outlasts_its_queue_takes_nothing_from_an_exclusive_one(stage, client, monkeypatch):
+    queue = declared(stage, client)
+    other = StagedClient(stage)
+    monkeypatch.setattr(QueueService, "caught_up", lambda *_: asyncio.sleep(5))
+    getting = client.begin("Basic.Get", queue=queue)
+    stage.wait(0.1)
+    monkeypatch.undo()
+    other.delete(queue)
+    declaring = other.begin("Queue.Declare", queue=queue, exclusive=True)
+    stage.until(declaring.done)
+    other.publish("", queue, b"private")
+    stage.until(getting.done)
+    assert "NOT_FOUND" in str(getting.exception())

@@ -66,9 +66,9 @@ async def get_one(service: QueueService, queue: AmqpQueueRecord, topics: list[st
 def _as_declared_now(service: QueueService, queue: AmqpQueueRecord) -> AmqpQueueRecord:
     """Return the record of a queue that may have been declared anew, for its subscription. Raises QueueError.
 
-    The client's permissions were checked for the old record, so the new one must name the same topic and group."""
+    The client's permissions were checked for the old record, so the new one needs the same topic, group and owner."""
     now = service.ports.image().amqp_queues.get(queue.key)
-    if now is None or (now.topic, now.group) != (queue.topic, queue.group):
+    if now is None or (now.topic, now.group, now.owner) != (queue.topic, queue.group, queue.owner):
         raise not_found(queue)
     return now
 
