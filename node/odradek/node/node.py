@@ -51,7 +51,7 @@ from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.limits import memory_limit
 from odradek.node.net.links import Links
 from odradek.node.net.listener import NodeConnections
-from odradek.node.net.peer import Peers
+from odradek.node.net.peer import Peers, login_id_of
 from odradek.node.offsets_view.view import OffsetsView
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.ports import NodePorts
@@ -178,12 +178,13 @@ class Node:
         """Construct the controller, the coordinators, the connections to other nodes, and the router."""
         settings, listener = ControllerSettings.of(config), config.inter_broker_listener_name
         self.lease = Lease(config.broker_session_timeout_ms, ports.elapsed_ms, is_alone=settings.is_alone)
-        self.dialer = Dialer(config, listener, self.certificates)
+        handshake_id = handshake_id_of(self.incarnation_id)
+        self.dialer = Dialer(config, listener, self.certificates, login_id_of(handshake_id))
         private = config.process and config.process.addresses
         self._peers = Peers(
             private.get if private else BrokerEndpoints(listener, self.broker),
             self.dialer.connect,
-            handshake_id=handshake_id_of(self.incarnation_id),
+            handshake_id=handshake_id,
         )
         self._links = [Links(self._peers, self._may_link)]
         to_voters: ControllerRequests | Links

@@ -1,7 +1,8 @@
 """A listener for Kafka's or AMQP's clients: binds an address, and admits connections within its limits.
 
-The limits are for clients. A broker proves with its first request after the login that it is one, by a client id that
-only the nodes know. So the listener that nodes connect to gives a new connection a moment before it applies the limits.
+The limits are for clients. A broker proves with its first request that it is one, by a client id that only the nodes
+know. So the listener that nodes connect to gives a new connection a moment before it applies the limits. Without that
+proof, a connection has passed the limits before any password is checked.
 """
 
 from __future__ import annotations
@@ -17,10 +18,8 @@ from typing import Any, Protocol
 from odradek.common.addresses import format_address
 from odradek.node.net.connection import ConnectionOwner, FrameHandler, KafkaConnection
 from odradek.node.net.limits import ConnectionLimits, ConnectionRate
-from odradek.node.net.peer import HANDSHAKE_PREFIX, LOGIN_CLIENT_ID
-from odradek.node.net.unproven_logins import UnprovenLogins
+from odradek.node.net.peer import HANDSHAKE_PREFIX, LOGIN_CLIENT_ID, login_id_of
 from odradek.node.runtime.memory_limit import MemoryLimit
-from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.headers import decode_request_header
 from odradek.storage.disk.descriptors import refusal
@@ -31,7 +30,6 @@ _CANDIDATES = 100
 _UNIDENTIFIED_MAX = 256
 _UNIDENTIFIED_S = 2.0
 """How long a new connection may take to prove that it is a broker's. A broker gives up its connect after as long."""
-_LOGIN = (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE)
 
 
 class Closable(Protocol):
@@ -63,11 +61,14 @@ class NodeConnections:
         self.rate = ConnectionRate()
         self.broker_ids: Set[str] = frozenset()
         """The client ids by which the registered brokers identify themselves."""
+        self.login_ids: Set[str] = frozenset()
+        """The same for their SASL requests."""
         self.claims: dict[Admitted, tuple[SocketListener, str]] = {}
         """The connections that gave another such id. Their broker's registration may not have arrived here yet."""
 
     def on_brokers(self, broker_ids: Set[str]) -> None:
         self.broker_ids = broker_ids
+        self.login_ids = {login_id_of(one) for one in broker_ids}
         for connection, (listener, claimed) in list(self.claims.items()):
             if claimed in broker_ids:
                 listener.exempt(connection)
@@ -109,7 +110,6 @@ class SocketListener(ConnectionOwner):
         self._connections: dict[Closable, None] = {}  # oldest first
         self._counted: set[Admitted] = set()
         self._unidentified: dict[Admitted, asyncio.TimerHandle] = {}  # oldest first
-        self._logins = UnprovenLogins()
         self._per_ip: Counter[str] = Counter()
         self._server: asyncio.Server | None = None
 
@@ -184,36 +184,22 @@ class SocketListener(ConnectionOwner):
         return True
 
     def identify(self, connection: KafkaConnection, frame: memoryview) -> bool:
-        key = None
         client_id = ""
         with suppress(DecodeError):  # the session reports it
-            header = decode_request_header(frame)[0]
-            key = header.api_key
-            client_id = header.client_id or ""
-        if key in _LOGIN and client_id == LOGIN_CLIENT_ID:
-            if connection in self._unidentified and not self._may_log_in_uncounted(connection):
-                self._take_for_client(connection)
-            return False
-        if client_id in self._node.broker_ids:
+            client_id = decode_request_header(frame)[0].client_id or ""
+        if client_id in self._node.broker_ids or client_id in self._node.login_ids:
             self.exempt(connection)
             return True
         if client_id.startswith(HANDSHAKE_PREFIX) and connection in self._connections:
             self._node.claims[connection] = (self, client_id)
         if connection in self._unidentified:
             self._take_for_client(connection)
-        return True
-
-    def _may_log_in_uncounted(self, connection: Admitted) -> bool:
-        is_banned = self._limit_of(connection.peer_host) == 0
-        return not is_banned and self._logins.admit(connection.peer_host, connection)
-
-    def _limit_of(self, host: str) -> int:
-        return self.limits.by_address.get(host, self.limits.connections_per_ip_max)
+        # A broker of an older release, or one that is not registered here yet, identifies itself after its login.
+        return not client_id.startswith(LOGIN_CLIENT_ID)
 
     def exempt(self, connection: Admitted) -> None:
         """Stop counting a connection against the limits, because it is a broker's."""
         self.accepted += connection in self._unidentified
-        self._logins.discard(connection.peer_host, connection)
         self._release(connection)
 
     def add_link(self, link: Closable) -> None:
@@ -227,7 +213,7 @@ class SocketListener(ConnectionOwner):
         self._release(connection)
 
     def _await_identity(self, connection: Admitted) -> None:
-        """Keep a new connection until its requests show whose it is. It takes a client's place if one is free."""
+        """Keep a new connection until its first request shows whose it is. It takes a client's place if one is free."""
         if len(self._unidentified) >= _UNIDENTIFIED_MAX:
             self._take_for_client(next(iter(self._unidentified)))
         if self._refusal(connection) is None and self._node.count < self.limits.connections_max:
@@ -238,8 +224,7 @@ class SocketListener(ConnectionOwner):
     def _take_for_client(self, connection: Admitted) -> None:
         self._unidentified.pop(connection).cancel()
         self._uncount(connection)
-        if self._admit_client(connection):
-            self._logins.discard(connection.peer_host, connection)
+        self._admit_client(connection)
 
     def _admit_client(self, connection: Admitted) -> bool:
         """Apply the limits and rates to a connection: count it, perhaps with a delay, or else close it."""
@@ -281,7 +266,7 @@ class SocketListener(ConnectionOwner):
             )
         if self._node.count >= limits.connections_max and not limits.is_protected:
             return f"max.connections={limits.connections_max} reached"
-        most = self._limit_of(connection.peer_host)
+        most = limits.by_address.get(connection.peer_host, limits.connections_per_ip_max)
         return (
             f"max.connections.per.ip={most} reached" if self._per_ip[connection.peer_host] >= most else None
         )

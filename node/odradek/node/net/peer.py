@@ -12,6 +12,7 @@ import math
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
+from hashlib import sha256
 from struct import Struct
 from typing import cast
 
@@ -34,7 +35,7 @@ from odradek.raft.ports import Address
 
 CLIENT_ID = "odradek"
 LOGIN_CLIENT_ID = "odradek-login"
-"""The client id during SASL. The usual one would make the peer check for a node's principal before there is one."""
+"""Begins the client id during SASL. The usual one would make the peer check a principal before there is one."""
 HANDSHAKE_PREFIX = CLIENT_ID + " "
 """Begins the client id of the ApiVersions request with which a broker identifies a new connection."""
 _RECEIVE_BUFFER_BYTES = 256 * 1024
@@ -59,6 +60,13 @@ class PeerUnavailableError(ConnectionError):
 
 class PeerNotReachedError(PeerUnavailableError):
     """No connection to the node could be made, so the request was not sent."""
+
+
+def login_id_of(handshake_id: str) -> str:
+    """Return the client id of a broker's SASL requests, which exempts its connection from the limits and nothing else.
+
+    It is a digest, because it goes to a peer that SCRAM has not authenticated yet."""
+    return f"{LOGIN_CLIENT_ID} {sha256(handshake_id.encode()).hexdigest()}"
 
 
 def api_key_of(message: Message) -> ApiKey:

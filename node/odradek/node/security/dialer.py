@@ -26,7 +26,11 @@ log = logging.getLogger(__name__)
 class Dialer:
     """Opens connections to one listener of other nodes, with its TLS and its login."""
 
-    def __init__(self, config: NodeConfig, listener: str, certificates: Certificates) -> None:
+    def __init__(
+        self, config: NodeConfig, listener: str, certificates: Certificates, login_id: str = LOGIN_CLIENT_ID
+    ) -> None:
+        """`login_id` is the client id of the SASL requests."""
+        self._login_id = login_id
         self._config = config
         self._security = config.security_of(listener)
         self._certificates = certificates
@@ -49,7 +53,7 @@ class Dialer:
         try:
             self.prepare()  # a node that started without peers has not read the SASL settings yet
             assert self._login is not None
-            await log_in(connection, self._login)
+            await log_in(connection, self._login, self._login_id)
         except BaseException as error:
             connection.close()
             if not isinstance(error, (LoginError, ConfigError)):
@@ -60,13 +64,13 @@ class Dialer:
             raise ConnectionError(reason) from None
 
 
-async def log_in(connection: PeerConnection, login: SaslClient) -> None:
+async def log_in(connection: PeerConnection, login: SaslClient, client_id: str = LOGIN_CLIENT_ID) -> None:
     """Runs SASL on a new connection. Raises LoginError and OSError."""
 
     async def send(message: bytes) -> bytes:
         sent_at = asyncio.get_running_loop().time()
         response: Any = await connection.request(
-            SaslAuthenticateRequest(auth_bytes=message), 2, _LOGIN_MS_MAX, LOGIN_CLIENT_ID
+            SaslAuthenticateRequest(auth_bytes=message), 2, _LOGIN_MS_MAX, client_id
         )
         if response.error_code:
             raise LoginError(response.error_message)
@@ -76,7 +80,7 @@ async def log_in(connection: PeerConnection, login: SaslClient) -> None:
 
     mechanism = login.mechanism
     handshake: Any = await connection.request(
-        SaslHandshakeRequest(mechanism=mechanism), 1, _LOGIN_MS_MAX, LOGIN_CLIENT_ID
+        SaslHandshakeRequest(mechanism=mechanism), 1, _LOGIN_MS_MAX, client_id
     )
     if handshake.error_code:
         offered = ", ".join(handshake.mechanisms) or "no SASL"

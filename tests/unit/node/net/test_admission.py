@@ -7,8 +7,7 @@ from tests.support.in_process.metered import Node, row
 from odradek.node.config import NodeConfig
 from odradek.node.net.limits import connection_limits
 from odradek.node.net.listener import NodeConnections
-from odradek.node.net.peer import LOGIN_CLIENT_ID
-from odradek.node.net.unproven_logins import COUNTED_S, LOGINS_MAX
+from odradek.node.net.peer import LOGIN_CLIENT_ID, login_id_of
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.messages.sasl import SaslHandshakeRequest, SaslHandshakeResponse
 
@@ -142,42 +141,53 @@ async def test_a_broker_frees_its_place_when_its_registration_arrives():
     assert asking(node, "c").responses
 
 
-def logging_in(node, host="10.0.0.1"):
+UNPROVEN = [LOGIN_CLIENT_ID, login_id_of("odradek 03")]
+"""The client ids during SASL of a broker of release 0.4.0, and of one whose registration has not arrived."""
+
+
+def logging_in(node, client_id):
     node.handle(ApiKey.SASL_HANDSHAKE, SaslHandshakeResponse)
-    client = node.connect(LOGIN_CLIENT_ID, host)
+    client = node.connect(client_id)
     client.send(SaslHandshakeRequest(mechanism="PLAIN"), version=1)
     return client
 
 
-async def test_logins_that_prove_no_broker_soon_count_against_the_rate():
+@pytest.mark.parametrize("client_id", UNPROVEN)
+async def test_logins_without_proof_count_against_the_rate_and_keep_no_broker_out(client_id):
     node = Node(row({"ip": "10.0.0.1"}, connection_creation_rate=2), quota_window_num="1")
     shared_listener(node)
-    for _ in range(2):
-        answered = 0
-        for _ in range(100):
-            client = logging_in(node)
-            answered += len(client.responses)
-            client.close()
-            await node.pass_time()
-        assert answered == LOGINS_MAX + 2
-        await node.pass_time(int(1000 * COUNTED_S) + 1)
+    answered = 0
+    for _ in range(30):
+        assert logging_in(node, login_id_of(BROKER)).responses
+        client = logging_in(node, client_id)
+        answered += len(client.responses)
+        client.close()
+        await node.pass_time()
+    assert answered == 2
 
 
-async def test_brokers_log_in_any_number_of_times_at_a_full_listener():
+@pytest.mark.parametrize(
+    "limit", [{"max_connections": "1"}, {"max_connections_per_ip_overrides": "10.0.0.1:0"}]
+)
+async def test_only_brokers_log_in_beyond_a_limit(limit):
     node = Node()
-    shared_listener(node, max_connections="1")
+    shared_listener(node, **limit)
+    asking(node, "c")
+    for client_id in UNPROVEN:
+        refused = logging_in(node, client_id)
+        assert refused.is_closed and not refused.responses
+    broker = logging_in(node, login_id_of(BROKER))
+    await node.pass_time(2001)
+    assert broker.responses and not broker.is_closed
+
+
+@pytest.mark.parametrize("client_id", UNPROVEN)
+async def test_a_broker_that_logs_in_without_proof_frees_its_place_afterwards(client_id):
+    node = Node()
+    connections = shared_listener(node, max_connections="1")
+    broker = logging_in(node, client_id)
+    broker.client_id = "odradek 03"
+    broker.send(FETCH)
+    assert asking(node, "c").is_closed
+    connections.on_brokers({BROKER, "odradek 03"})
     assert asking(node, "c").responses
-    for _ in range(100):
-        logging_in(node, "10.0.0.9")
-        broker = logging_in(node)
-        broker.client_id = BROKER
-        broker.send(FETCH)
-        assert len(broker.responses) == 2
-
-
-async def test_an_address_with_a_limit_of_0_cannot_try_a_login():
-    node = Node()
-    shared_listener(node, max_connections_per_ip_overrides="10.0.0.9:0")
-    banned = logging_in(node, "10.0.0.9")
-    assert banned.is_closed and not banned.responses
-    assert logging_in(node).responses

@@ -247,7 +247,7 @@ class SaslGate:
         authenticator = self._node.authenticator
         if self._mechanism not in scram.MECHANISMS or not authenticator.users.exists(self._user):
             return  # the owner of a delegation token need not be a SCRAM user
-        if context is not None and context.client_id == LOGIN_CLIENT_ID:
+        if context is not None and (context.client_id or "").startswith(LOGIN_CLIENT_ID):
             logged_in = replace(context, principal=self._connection.principal)
             if not self._node.access.can_decide(logged_in) or self._node.access.is_node(logged_in):
                 return

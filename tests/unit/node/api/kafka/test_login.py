@@ -484,6 +484,25 @@ async def test_a_node_logs_in_and_a_refusal_names_the_settings(node, provider, m
     assert "hunter2" not in caplog.text
 
 
+async def test_a_broker_logs_in_while_a_client_at_its_address_has_the_last_place(start):
+    own = f'{PLAIN} username=alice password="{PASSWORDS["PLAIN"]}" user_alice="{PASSWORDS["PLAIN"]}";'
+    settings = {
+        "sasl.mechanism.inter.broker.protocol": "PLAIN",
+        "listener.name.plaintext.plain.sasl.jaas.config": own,
+        "max.connections.per.ip": 1,
+    }
+    node = await start(settings)
+    node.connections.on_brokers({*node.connections.broker_ids, "odradek 02"})
+    await node.connect("alice")
+    with contextlib.closing(Peers(lambda _: node.address, node.dialer.connect)) as peers:
+        assert (await peers.request(1, METADATA, 1, 9000)).brokers
+    with (
+        contextlib.closing(peers_of(node, "PLAIN", own[:-1])) as unproven,
+        pytest.raises(PeerNotReachedError),
+    ):
+        await unproven.request(1, METADATA, 1, 9000)
+
+
 async def test_a_pooled_connection_is_replaced_before_its_session_expires(start):
     unsecured = {"sasl.oauthbearer.jwks.endpoint.url": "", "sasl.jaas.config": f"{OAUTH};"}
     node = await start(unsecured | {"connections.max.reauth.ms": 1000})
