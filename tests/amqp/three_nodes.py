@@ -39,8 +39,9 @@ class AmqpCluster(Cluster):
                     connection.close()
 
     def queue(self, arguments=None):
-        """A new durable queue, whose replicas are in sync."""
+        """A new durable queue, whose replicas are in sync. The nodes take turns to lead such queues."""
         name = f"queue-{next(_numbers)}"
+        arguments = {"x-queue-leader-locator": "balanced"} | (arguments or {})
         self.channel(1).queue_declare(name, durable=True, arguments=arguments)
         self.await_in_sync({f"amqp.{name}": 1}, 3)
         return name

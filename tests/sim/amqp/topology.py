@@ -20,6 +20,8 @@ DELAY = "delay"
 DEAD = "dead"
 QUEUES = (WORK, AUDIT, DELAY, DEAD)
 EVENTS = "events"
+BALANCED = {"x-queue-leader-locator": "balanced"}
+"""One client declares all queues. With this argument, dead letters and copies still cross nodes."""
 
 
 class Route(NamedTuple):
@@ -52,10 +54,10 @@ class Topology:
         self._ttl_ms = random.choice([100, 700, 2_000])
 
     async def declare(self, client: AmqpClient) -> None:
-        await client.declare(DEAD)
-        await client.declare(AUDIT)
-        await client.declare(WORK, _dead_letters_to(DEAD) | {"x-queue-type": self._queue_type})
-        await client.declare(DELAY, _dead_letters_to(WORK) | {"x-message-ttl": self._ttl_ms})
+        await client.declare(DEAD, BALANCED)
+        await client.declare(AUDIT, BALANCED)
+        await client.declare(WORK, BALANCED | _dead_letters_to(DEAD) | {"x-queue-type": self._queue_type})
+        await client.declare(DELAY, BALANCED | _dead_letters_to(WORK) | {"x-message-ttl": self._ttl_ms})
         await client.declare_exchange(EVENTS, self._exchange_type)
         await client.bind(WORK, EVENTS, "order.*")
         await client.bind(AUDIT, EVENTS, "#")

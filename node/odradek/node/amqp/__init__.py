@@ -19,8 +19,9 @@ docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the small
   deliveries.
 * Classic and quorum queues accept each other's flags, arguments and methods. In a quorum queue without
   `x-max-priority`, priorities above 4 always come first.
-* A redeclaration may differ in `x-queue-type`, `x-queue-mode`, `x-queue-version`, `x-overflow` and
-  `x-dead-letter-strategy`. The first declaration stays in effect.
+* A redeclaration may differ in `x-queue-type`, `x-queue-mode`, `x-queue-version`, `x-overflow`,
+  `x-dead-letter-strategy` and `x-queue-leader-locator`. The first declaration stays in effect.
+* An unknown `x-queue-leader-locator` counts as `client-local`, and `x-queue-master-locator` has no effect.
 * A declaration waits until all nodes know it, which takes up to 9 s while a node hangs.
 * A TTL of 0 lasts 100 ms. A TTL includes the time to store the message, except for 100 ms if a consumer is waiting.
 * The TTL of a delayed message starts when it is due. A purge, or the end of a temporary queue, drops delayed messages.

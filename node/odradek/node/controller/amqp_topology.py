@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from copy import copy
+from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.node.controller.item_error import ItemError
-from odradek.node.controller.topics import NewTopic, TopicOutcome
+from odradek.node.controller.topics import NewTopic, TopicOutcome, load_of
 from odradek.node.metadata.amqp_tables import (
     FROM_EXCHANGE,
     TO_EXCHANGE,
@@ -30,6 +31,9 @@ from odradek.proto.kafka.errors import ErrorCode
 
 CreateTopics = Callable[[Sequence[NewTopic]], Steps[ControllerResult[list[TopicOutcome]]]]
 
+EXTRA_LEADERSHIPS_MAX: Final = 100
+"""A broker that leads so many partitions more than the average has no claim to the queues that are declared at it."""
+
 
 def create_queue(
     image: MetadataImage,
@@ -37,6 +41,7 @@ def create_queue(
     topic_configs: dict[str, str],
     group_configs: dict[str, str],
     create_topics: CreateTopics,
+    asked_leader: int,
 ) -> Steps[list[Record]]:
     """Raises ItemError, above all if a topic or a group that is not AMQP's has the name."""
     if queue.key in image.amqp_queues:
@@ -51,12 +56,24 @@ def create_queue(
         num_partitions=1,
         configs=topic_configs,
         is_temporary=_is_temporary(queue),
-        preferred_leader=node_of(queue.owner),  # only that node consumes an exclusive queue
+        preferred_leader=_choose_leader(image, queue, asked_leader),
     )
     created = yield from create_topics([topic])
     if (outcome := created.response[0]).error:
         raise ItemError(outcome.error, outcome.message or outcome.error.name)
     return [*created.records, ConfigRecord.of(ResourceType.GROUP, queue.key, group_configs), queue]
+
+
+def _choose_leader(image: MetadataImage, queue: AmqpQueueRecord, asked: int) -> int | None:
+    """Return the broker that should lead a new queue, or None to place it like any topic."""
+    if queue.owner:
+        return node_of(queue.owner)  # only that node consumes an exclusive queue
+    broker = image.brokers.get(asked)
+    if broker is None or broker.unwritable:
+        return None
+    led = load_of(image).preferred
+    average = sum(led.values()) / len(image.brokers)
+    return asked if led[asked] < average + EXTRA_LEADERSHIPS_MAX else None
 
 
 def _is_temporary(queue: AmqpQueueRecord) -> bool:

@@ -56,9 +56,11 @@ def place_replicas(
     random: Random,
     topic: BrokerLoad | None = None,
     cluster: BrokerLoad | None = None,
+    leader: int | None = None,
 ) -> Steps[list[tuple[int, ...]]]:
     """Return the replicas of `count` new partitions, the preferred leader first. Raises `PlacementError`. `topic` is
-    the load of the existing partitions of a growing topic, `cluster` that of all topics."""
+    the load of the existing partitions of a growing topic, `cluster` that of all topics. If `leader` is an active one
+    of `brokers`, it is the preferred leader of all."""
     known = list(brokers)
     hosts = len({broker.host_id for broker in known})
     most = len(known) if hosts == 1 else hosts
@@ -69,7 +71,7 @@ def place_replicas(
         raise PlacementError("no broker is available to lead new partitions: all are fenced")
     if len(known) == 1:
         return [(known[0].broker_id,)] * count
-    dealer = _ReplicaPlacer(known, topic or BrokerLoad(), cluster or BrokerLoad(), random)
+    dealer = _ReplicaPlacer(known, topic or BrokerLoad(), cluster or BrokerLoad(), random, leader)
     placements: list[tuple[int, ...]] = []
     while len(placements) < count:
         yield
@@ -94,9 +96,15 @@ class _ReplicaPlacer:
     """Assigns one partition after the other to the least loaded brokers."""
 
     def __init__(
-        self, brokers: list[BrokerImage], topic: BrokerLoad, cluster: BrokerLoad, random: Random
+        self,
+        brokers: list[BrokerImage],
+        topic: BrokerLoad,
+        cluster: BrokerLoad,
+        random: Random,
+        leader: int | None,
     ) -> None:
         self._brokers = brokers
+        self._leader = leader
         self._topic = BrokerLoad(topic.replicas, topic.preferred)
         self._cluster = cluster
         self._random = random
@@ -135,6 +143,7 @@ class _ReplicaPlacer:
         leader = min(
             (one for one in chosen if one.is_active),
             key=lambda one: (
+                one.broker_id != self._leader,
                 *self._led(one),
                 sum([self._successors[one.broker_id, other.broker_id] for other in chosen]),
             ),
@@ -149,7 +158,7 @@ class _ReplicaPlacer:
         return self._made.setdefault(ids, ids)
 
     def _order(self, broker: BrokerImage, chosen: list[BrokerImage]) -> tuple[float, ...]:
-        """Return the sort key: active brokers first, then unused racks, then less loaded racks, hosts and brokers."""
+        """Return the sort key: active brokers, the given leader, unused racks, less loaded racks, hosts, brokers."""
         rack, number = broker.rack, broker.broker_id
         size = self._sizes.get(rack, 1)
         led, led_in_cluster = self._led(broker)
@@ -157,6 +166,7 @@ class _ReplicaPlacer:
         sign = -1 if chosen else 1
         return (
             not broker.is_active,
+            number != self._leader,
             sum(one.rack == rack for one in chosen),
             self._of_racks[rack] / size,
             self._cluster_of_racks[rack] / size,

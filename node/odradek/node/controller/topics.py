@@ -62,7 +62,7 @@ class NewTopic:
     is_temporary: bool = False
     """See `proto/topic_ids`."""
     preferred_leader: int | None = None
-    """A broker that leads each partition of which it gets a replica."""
+    """A broker that leads all partitions, unless it is fenced, shutting down or cordoned."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +125,7 @@ def create_topics(
     new_names: dict[str, str] = {}
     too_many = (yield from _partitions_asked(topics, defaults)) > PARTITIONS_PER_REQUEST_MAX
     seen: set[str] = set()
-    load = _load_of(image)
+    load = load_of(image)
     for topic in topics:
         yield
         if topic.name in seen:
@@ -204,7 +204,7 @@ def create_partitions(
     repeated = yield from _repeated(topic.name for topic in topics)
     records: list[Record] = []
     outcomes: list[TopicOutcome] = []
-    load = _load_of(image)
+    load = load_of(image)
     budget = PARTITIONS_PER_REQUEST_MAX
     for topic in {topic.name: topic for topic in topics}.values():
         yield
@@ -341,20 +341,23 @@ def _placements(
         )
     count = defaults.num_partitions if topic.num_partitions == -1 else topic.num_partitions
     factor = defaults.replication_factor if topic.replication_factor == -1 else topic.replication_factor
-    placements = yield from _placed(image, count, factor, random, None, load)
-    if topic.preferred_leader is None:
-        return placements
-    return [tuple(sorted(one, key=lambda broker: broker != topic.preferred_leader)) for one in placements]
+    return (yield from _placed(image, count, factor, random, None, load, topic.preferred_leader))
 
 
 def _placed(
-    image: MetadataImage, count: int, factor: int, random: Random, own: BrokerLoad | None, load: BrokerLoad
+    image: MetadataImage,
+    count: int,
+    factor: int,
+    random: Random,
+    own: BrokerLoad | None,
+    load: BrokerLoad,
+    leader: int | None = None,
 ) -> Steps[list[tuple[int, ...]]]:
     """Place new partitions on the brokers that are not cordoned."""
     cordoned = sorted(filter(image.is_cordoned, image.brokers))
     brokers = [broker for broker in image.brokers.values() if broker.broker_id not in cordoned]
     try:
-        return (yield from place_replicas(brokers, count, factor, random, own, load))
+        return (yield from place_replicas(brokers, count, factor, random, own, load, leader))
     except PlacementError as error:
         note = f" (not counting the cordoned brokers {cordoned})" if cordoned else ""
         raise ItemError(ErrorCode.INVALID_REPLICATION_FACTOR, f"{error}{note}") from None
@@ -446,7 +449,8 @@ def _grow(
     return record, added
 
 
-def _load_of(image: MetadataImage) -> BrokerLoad:
+def load_of(image: MetadataImage) -> BrokerLoad:
+    """Count the replicas and preferred leaderships of all topics."""
     load = BrokerLoad()
     for (replicas, _, _), count in image.layouts.items():
         load.add(replicas, count)

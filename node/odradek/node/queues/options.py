@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from odradek.proto.amqp.tables import read_table, value_of
+
+_BALANCED_LOCATORS: Final = ("balanced", "least-leaders", "random")
+"""RabbitMQ takes the last two as old names of the first."""
 
 
 class QueueArguments(NamedTuple):
@@ -22,6 +25,8 @@ class QueueArguments(NamedTuple):
     is_quorum: bool
     keeps_unrouted: bool
     """Whether a dead letter that reaches no queue waits for one."""
+    is_balanced: bool
+    """Whether the least loaded broker should lead it, in place of the one at which it is declared."""
 
 
 @lru_cache(1024)
@@ -43,4 +48,5 @@ def queue_options(arguments: bytes) -> QueueArguments:
         target_group=value("x-odradek-queue"),
         is_quorum=value("x-queue-type") == "quorum",
         keeps_unrouted=is_at_least_once and value("x-overflow") == "reject-publish",  # RabbitMQ needs both
+        is_balanced=value("x-queue-leader-locator") in _BALANCED_LOCATORS,
     )

@@ -129,3 +129,20 @@ def test_the_only_host_holds_a_replica_in_each_of_its_processes(make_broker, ran
     assert {one[0] for one in placements} == {0, 10, 20}
     with pytest.raises(PlacementError, match="larger than the number of brokers, 3"):
         finish(place_replicas(brokers, 1, 4, random))
+
+
+@pytest.mark.parametrize("factor", [1, 2, 3])
+def test_a_given_leader_leads_and_the_other_replicas_keep_to_other_racks_and_hosts(
+    make_broker, random, factor
+):
+    brokers = processes(make_broker, (2, 2, 2, 2), "aabc")
+    busy = BrokerLoad({10: 50}, {10: 50})
+    for placement in finish(place_replicas(brokers, 12, factor, random, cluster=busy, leader=10)):
+        assert placement[0] == 10
+        assert len({"aabc"[one % 10] for one in placement}) == factor
+
+
+@pytest.mark.parametrize("leader", [3, 9], ids=["fenced", "no broker"])
+def test_a_given_leader_that_cannot_lead_gets_no_replica(make_broker, random, leader):
+    brokers = [make_broker(1), make_broker(2), make_broker(3, fenced=True)]
+    assert set(finish(place_replicas(brokers, 2, 2, random, leader=leader))) == {(1, 2), (2, 1)}

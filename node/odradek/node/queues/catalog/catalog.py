@@ -21,6 +21,7 @@ from odradek.node.queues.catalog.declared_configs import TOPIC_CONFIGS, group_co
 from odradek.node.queues.catalog.lookup import offsets_by_topic, queue_exists
 from odradek.node.queues.catalog.native import NativeCatalog
 from odradek.node.queues.errors import ErrorKind, QueueError, named, not_found, refused
+from odradek.node.queues.options import queue_options
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -43,6 +44,7 @@ class QueueCatalog:
     def __init__(self, ports: CallPorts, node_id: int, data_format: DataFormatUpgrade) -> None:
         self._ports = ports
         self._router = ports.router
+        self._node_id = node_id
         self._changes = MetadataChanges(ports, node_id, data_format)
         self.change = self._changes.change
         self.spread = self._changes.spread
@@ -63,6 +65,7 @@ class QueueCatalog:
             queue,
             topic_configs=[f"{name}={value}" for name, value in TOPIC_CONFIGS.items()],
             group_configs=[f"{name}={value}" for name, value in group_configs(queue).items()],
+            leader_id=-1 if queue_options(queue.arguments).is_balanced else self._node_id,
         )
         # Most exclusive queues get a consumer at once, whose join creates the group. For the others, upkeep does.
         if not (queue.target_topic or queue.owner):

@@ -600,6 +600,8 @@ class ChangeAmqpRequest(Message, key=10013, versions="0", flexible="0+"):
     topic_configs: list[str] = array(string, "0+")
     group_configs: list[str] = array(string, "0+")
     """Those of a new queue, as name=value."""
+    leader_id: int = int32("0+", default=-1, tag=0)
+    """The broker that should lead a new queue, or -1 for any. Release 0.4.0 ignores it."""
 
 
 class ChangeAmqpResponse(Message, key=10013, versions="0", flexible="0+"):

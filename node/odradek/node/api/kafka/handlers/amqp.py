@@ -61,7 +61,11 @@ def _records(node: Node, image: MetadataImage, request: ChangeAmqpRequest) -> St
         for configs in (request.topic_configs, request.group_configs)
     )
     create_topics = partial(node.controller.topic_records, image)
-    return (yield from amqp_topology.create_queue(image, queue, of_topic, of_group, create_topics))
+    return (
+        yield from amqp_topology.create_queue(
+            image, queue, of_topic, of_group, create_topics, request.leader_id
+        )
+    )
 
 
 async def await_metadata(
