@@ -51,6 +51,10 @@ class Acquisition:
         self._answer: Deferred[Acquired] | None = None
         self._give_up: asyncio.TimerHandle | None = None
 
+    @property
+    def waits_for_memory(self) -> bool:
+        return self._answer is None and not self.is_over
+
     def send(self, leader: Leader) -> None:
         if not self.is_over:
             self._answer = leader.acquire(self.demand)

@@ -250,9 +250,11 @@ class ShareFetcher:
             source.cancel_watch()
 
     def end_waits(self) -> None:
-        """Displace the acquisitions that wait, because the worker wants no more messages."""
+        """End the acquisitions that wait for memory or for messages, because the worker wants no more."""
         for source, acquisition in self._acquisitions.items():
-            if acquisition.may_wait:
+            if acquisition.waits_for_memory:
+                acquisition.cancel()
+            elif acquisition.may_wait:
                 acquisition.may_wait = False
                 self._leaders.at(source.leader).acquire(Demand(source.partitions, most=0, max_bytes=1))
 

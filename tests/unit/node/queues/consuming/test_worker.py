@@ -10,7 +10,8 @@ from tests.support.in_process.stream_node import on_node, settle, with_remote_le
 
 from odradek.node.api.grpc.admin import group_service
 from odradek.node.api.grpc.queues import queue_stream
-from odradek.node.gateway.consume.delivery import MESSAGE_BYTES_MAX
+from odradek.node.gateway.consume.delivery import FETCH_BYTES_MAX, MESSAGE_BYTES_MAX, TIGHT_DIVISOR
+from odradek.node.gateway.consume.fetcher import RECORD_COPIES
 from odradek.node.net.peer import PeerNotReachedError
 from odradek.node.queues.catalog.lookup import queue_exists
 from odradek.node.queues.consuming import fetcher
@@ -305,6 +306,27 @@ async def test_a_worker_gets_messages_while_memory_is_short(node):
     await settle()
     assert node.services.memory.used_bytes == claim.size, "no acquisition waits with a reservation"
     claim.release()
+
+
+@on_node
+async def test_a_pause_ends_an_acquisition_that_waits_for_memory(node):
+    queue = await queue_with(node, b"a")
+    claim = queue.call().claim
+    claim.hold(node.services.memory.limit_bytes)
+    other = queue.call().claim
+    assert other.reserve(RECORD_COPIES * (FETCH_BYTES_MAX // TIGHT_DIVISOR), "own share fetch", lambda: None)
+    worker = await queue.worker()
+    await asyncio.sleep(1)
+    assert worker.values == []
+    worker.send(credit=0)
+    await settle()
+    other.release()
+    claim.release()
+    await asyncio.sleep(1)
+    assert worker.values == []
+    assert worker.responses[-1] == pb.ReceiveResponse(credit=0)
+    worker.send(credit=1)
+    assert (await worker.message(1)).deliveries == 1
 
 
 @pytest.mark.parametrize("source_partitions", [6, 2])
