@@ -56,6 +56,14 @@ def test_retention_stops_at_the_oldest_unfinished_message_also_after_a_restart(s
     assert later_start(stage) == 3
 
 
+def test_retention_counts_from_the_arrival_whatever_the_timestamps_are(stage):
+    stage.configure("TOPIC", "t", {"retention.ms": 12_000, "odradek.queue.keep.unfinished": "false"})
+    stage.node.disk.now_ms = stage.now_ms()
+    stage.write("t", b"from yesterday", age_ms=86_400_000)
+    stage.write("t", b"has waited in its producer", age_ms=9_000)
+    assert [later_start(stage), later_start(stage)] == [0, 2]
+
+
 def test_only_the_queues_of_the_topic_hold_it_and_only_while_they_exist(stage):
     stage.write("t", times=3)
     for group, configs, offset, topic in (

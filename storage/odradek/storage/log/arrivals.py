@@ -30,9 +30,12 @@ def summary_by_arrival(local: LocalLog, segment: Segment, config: LogConfig, now
             for offset in (segment.max_timestamp_offset, segment.next_offset - 1):
                 headers += (header for _, header in islice(segment.scan(segment.locate(offset)), 1))
     times = [header.written_ms for header in headers]
-    if len(headers) == 2 and headers[0].arrival_ms and not (headers[1].arrival_ms or headers[1].is_control):
-        # Neither is the latest then: the last batch may have waited in its producer, and others have passed it.
-        times.append(min(found.max_timestamp, headers[1].written_ms + NEAR_MS))
+    if headers and not (headers[-1].arrival_ms or headers[-1].is_control):
+        # The last batch may have waited in its producer for up to NEAR_MS, while others arrived. The time of the file
+        # says for how long, but a copy renews that time, and a power cut may set it back.
+        modified_ms = local.log_dir.disk.stat(segment.log_path).modified_ms
+        latest_ms = max(modified_ms, found.max_timestamp)
+        times.append(min(latest_ms, headers[-1].written_ms + NEAR_MS))
     return found._replace(max_timestamp=max(times, default=found.max_timestamp))
 
 

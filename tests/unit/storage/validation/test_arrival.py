@@ -106,3 +106,13 @@ def test_a_record_between_a_future_timestamp_and_a_late_batch_gets_its_retention
     log.append_as_leader(queued({}, timestamp=NOW_MS + 100), 0, NOW_MS + 900)
     storage.flush()
     assert summary_by_arrival(log.local, log.local.active, QUEUE, NOW_MS + 1500).max_timestamp >= NOW_MS + 900
+
+
+@pytest.mark.parametrize(("modified_ms", "latest_ms"), [(NOW_MS, NOW_MS), (NOW_MS * 2, NOW_MS + 1000)])
+def test_a_late_batch_counts_from_the_time_of_its_file_unless_that_is_a_copy(storage, modified_ms, latest_ms):
+    log = storage.open(QUEUE)
+    storage.disk.now_ms = modified_ms
+    log.append_as_leader(queued({}, timestamp=5), 0, NOW_MS)
+    log.append_as_leader(queued({}, timestamp=NOW_MS + 1000 - NEAR_MS), 0, NOW_MS)
+    storage.flush()
+    assert summary_by_arrival(log.local, log.local.active, QUEUE, NOW_MS).max_timestamp == latest_ms
