@@ -33,8 +33,8 @@ def start_at(stage, *place):
     assert not stage.ask("ALTER_SHARE_GROUP_OFFSETS", **offsets(*place)).error_code
 
 
-def managed(stage, action, *states):
+def managed(stage, action, *states, **fields):
     asked = {"action": ShareAction[action], "states": [ShareRecordState[one] for one in states]}
     return stage.ask(
-        "MANAGE_SHARE_PARTITION", group_id="t", topic="t", topic_id=stage.topic_ids["t"], **asked
+        "MANAGE_SHARE_PARTITION", group_id="t", topic="t", topic_id=stage.topic_ids["t"], **asked, **fields
     )

@@ -32,6 +32,13 @@ def pass_traffic(stage, worker, count=12, value=FINISHED):
         assert worker.acknowledge(taken, ACCEPT) == "NONE"
 
 
+def fetch_all(worker):
+    held = []
+    while taken := worker.fetch():
+        held += taken
+    return held
+
+
 def kept(stage):
     """Return the values on disk, without the one that each `Worker` begins with."""
     return [one for one in stored_values(stage.node, "t") if one != b"v"]
@@ -166,3 +173,52 @@ def test_a_list_that_comes_just_after_a_reset_leaves_no_message_open(stage):
     assert worker.fetch() == [0, 12]
     assert worker.acknowledge([0], ACCEPT) == worker.acknowledge([12], ACCEPT) == "NONE"
     assert managed(stage, "DESCRIBE").counts.lag == 0
+
+
+def test_a_dead_letter_stays_if_its_original_went_just_after_a_reset(stage):
+    stage.configure("GROUP", "t", {"errors.deadletterqueue.copy.record.enable": "true"})
+    stage.write("t", FINISHED, times=12)
+    stage.write("t", b"waiting")
+    worker = Worker(stage, "t", is_used=False)
+    assert fetch_all(worker) == [*range(13)]
+    assert worker.acknowledge([1], REJECT) == "NONE"
+    stage.until(lambda: stage.values("dlq.t"))
+    stage.ask("COMPACT_QUEUE", topic_id=stage.topic_ids["t"], epochs=[0, 0], unfinished=[0, 1, 12])
+    redriven = managed(stage, "REDRIVE")
+    assert (redriven.changed, redriven.gone) == (0, 1)
+    assert managed(stage, "DESCRIBE").counts.dead == 1
+    assert managed(stage, "REDRIVE", copies=True).changed == 1
+    assert worker.fetch() == [13]
+    assert kept(stage) == [FINISHED, b"waiting", FINISHED]
+
+
+@pytest.mark.parametrize("outcome", [ACCEPT, REJECT])
+def test_a_worker_can_settle_a_record_that_went_just_after_a_reset(stage, outcome):
+    stage.write("t", FINISHED, times=12)
+    stage.write("t", b"waiting")
+    worker = Worker(stage, "t", is_used=False)
+    held = fetch_all(worker)
+    stage.ask("COMPACT_QUEUE", topic_id=stage.topic_ids["t"], epochs=[0, 0], unfinished=[0, 1, 12])
+    assert worker.acknowledge(held, outcome) == "NONE"
+    stage.wait(1)
+    counts = managed(stage, "DESCRIBE").counts
+    assert (counts.lag, counts.archiving, counts.start_offset) == (0, 0, 13)
+    assert counts.dead == len(stage.values("dlq.t"))
+
+
+@pytest.mark.parametrize("rewriter", [1, 2])
+def test_a_new_leader_counts_right_if_only_one_replica_was_rewritten_after_a_reset(monkeypatch, rewriter):
+    limit_segments(monkeypatch, 2000)
+    with staged(brokers=2) as stage:
+        stage.write("t", FINISHED, times=12)
+        stage.write("t", b"waiting")
+        assert managed(stage, "DESCRIBE").counts.ready == 13
+        stage.wait(1)
+        nodes = {1: stage.node, 2: stage.other}
+        request = {"topic_id": stage.topic_ids["t"], "epochs": [0, 0], "unfinished": [0, 1, 12]}
+        assert not stage.ask("COMPACT_QUEUE", to=nodes[rewriter], **request).error_code
+        stage.reassign("t", 2, 1)
+        stage.until(lambda: stage.partition("t").leader_id == 2)
+        stage.wait(1)
+        counts = managed(stage, "DESCRIBE", to=stage.other).counts
+        assert (counts.ready, counts.lost) == (len(stored_values(stage.other, "t")), 0)

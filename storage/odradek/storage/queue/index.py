@@ -338,6 +338,10 @@ class QueueIndex:
         except LostRunError as error:
             self._on_lost(error)
 
+    def is_gap(self, offset: int) -> bool:
+        """Whether compaction has removed the record at an offset. False if that is not indexed."""
+        return any(any(run.gaps_between(offset, offset + 1)) for run in self._runs_of(offset, offset + 1))
+
     def is_taken(self, offset: int, cursors: Mapping[int, Cursor]) -> bool:
         """Whether the cursor of its lane has taken an offset. False if that is not indexed, and True in a gap."""
         try:

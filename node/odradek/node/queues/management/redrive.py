@@ -284,12 +284,19 @@ def _is_lane_unknown(share: SharePartition, offset: int) -> bool:
     return index is not None and max(index.end_offset, offsets.log_start) <= offset < offsets.log_end
 
 
+def _is_gone(share: SharePartition, offset: int) -> bool:
+    """Whether the log no longer has a record. A compaction that began before a reset may remove one that has died."""
+    if offset < share.partition.replica.offsets.log_start:
+        return True
+    index = share.partition.log.queue
+    return index is not None and index.is_gap(offset)
+
+
 def _reopen(share: SharePartition, queue: ShareQueue, offset: int) -> bool:
     """Make a record ready again, unless it is open or, after a reset, not taken. False if the log no longer has it."""
-    offsets = share.partition.replica.offsets
-    index = share.partition.log.queue
-    if offset < offsets.log_start:
+    if _is_gone(share, offset):
         return False
+    index = share.partition.log.queue
     lane = DEFAULT_LANE if index is None else index.lane_at(offset)
     is_swept = index is not None and any(
         offset < end and index.expired(offset, offset + 1, time_ms) for end, time_ms in queue.skipped.sweeps
@@ -306,7 +313,7 @@ async def _copy(share: SharePartition, letters: list[OwnLetter]) -> int:
     topic = share.ports.image().topics_by_id.get(share.partition.topic_id)
     entries: list[Entry] = []
     for offset, letter in letters:
-        if offset >= share.partition.replica.offsets.log_start or f"{PREFIX}omitted" in dict(letter.headers):
+        if not _is_gone(share, offset) or f"{PREFIX}omitted" in dict(letter.headers):
             break
         headers = [one for one in letter.headers if not one[0].startswith(PREFIX)]
         if letter.key is None and letter.value is None and not headers:
