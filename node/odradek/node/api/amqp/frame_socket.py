@@ -54,6 +54,7 @@ class FrameSocket(asyncio.BufferedProtocol, ABC):
         self._has_header = self._is_parsing = False
         self._output: list[bytes] = []
         self._output_bytes = self._reply_bytes = 0
+        self._is_flush_due = False
 
     @abstractmethod
     def on_start(self) -> None: ...
@@ -211,15 +212,24 @@ class FrameSocket(asyncio.BufferedProtocol, ABC):
     # -- sending
 
     def send(self, data: bytes, *, is_delivery: bool = False) -> None:
-        """Send frames at the end of this turn of the event loop, with all others."""
+        """Send frames at the end of this turn of the event loop, with all others.
+
+        Deliveries that are the first frames of a turn leave at once, because their queue does more work after them."""
         if self.transport is None:
             return
-        if not self._output:
-            self.loop.call_soon(self.flush)
+        is_first = not self._is_flush_due
+        if is_first:
+            self._is_flush_due = True
+            self.loop.call_soon(self._end_turn)
         self._output.append(data)
         self._output_bytes += len(data)
         self._reply_bytes += 0 if is_delivery else len(data)
-        if self._output_bytes > _UNSENT_BYTES_MAX:
+        if (is_first and is_delivery) or self._output_bytes > _UNSENT_BYTES_MAX:
+            self.flush()
+
+    def _end_turn(self) -> None:
+        self._is_flush_due = False
+        if self._output:
             self.flush()
 
     def flush(self) -> None:

@@ -36,6 +36,7 @@ from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLi
 from odradek.proto.kafka.errors import ErrorCode
 
 _MESSAGES_MAX: Final = 500
+_MESSAGES_MIN: Final = 8
 _BYTES_MAX: Final = 1024 * 1024
 _BUSY_MS: Final = 1_000
 """A queue is busy for so long after a delivery."""
@@ -90,6 +91,7 @@ class Feed:
         "_has_backlog",
         "_is_busy",
         "_leader",
+        "_most",
         "_node_id",
         "_pause_s",
         "_state",
@@ -108,6 +110,8 @@ class Feed:
         """Gives up what the state waits for."""
         self._grant: Grant | None = None
         """The credit that the acquisition has reserved."""
+        self._most = _MESSAGES_MAX
+        """The limit of the next acquisition."""
         self._has_backlog = False
         self._is_busy = False
         self._pause_s = _PAUSE_MIN_S
@@ -190,7 +194,7 @@ class Feed:
     def _count_credit(self) -> int:
         """Return how many messages to ask for. Reserve that credit if there is a backlog, and others could use it."""
         subscription = self._subscription
-        grant = subscription.dealer.grant(_MESSAGES_MAX)
+        grant = subscription.dealer.grant(self._most)
         if grant.count and self._has_backlog and (grant.is_shared or len(subscription.feeds) > 1):
             self._grant = grant
         else:
@@ -235,6 +239,7 @@ class Feed:
         if self._state is _FeedState.STOPPED:
             return
         self._has_backlog = len(deliveries) >= demand.most
+        self._most = self._next_most(len(deliveries))
         self._is_busy = bool(deliveries) or was_reserving
         if acquired.result.error and not deliveries:
             self._on_error(acquired.result.error)
@@ -246,6 +251,12 @@ class Feed:
             self._ask_soon()
         else:
             self._sleep()
+
+    def _next_most(self, last_count: int) -> int:
+        """Ask a local leader without a backlog for few messages, because counting credit takes time for each consumer."""
+        if self._has_backlog or self._node_id != self._subscription.leaders.own_id:
+            return _MESSAGES_MAX
+        return min(_MESSAGES_MIN + 2 * last_count, _MESSAGES_MAX)
 
     def _sleep(self) -> None:
         subscription = self._subscription
