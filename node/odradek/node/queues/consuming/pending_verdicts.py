@@ -20,7 +20,8 @@ from odradek.node.queues.consuming.settler import Settler
 from odradek.node.queues.state.acknowledgements import KEEPING, Answer
 from odradek.node.runtime.deferred import Deferred
 
-_LINGER_S: Final = 0.005
+_LINGER_S: Final = 0.02
+"""A longer time saves syncs, but more accepted messages come again after a crash of this node."""
 _MAKE_LETTERS: Final = (Answer.REJECT, Answer.RELEASE)
 
 

@@ -21,7 +21,8 @@ from odradek.storage.log.retention import NEVER
 from odradek.storage.queue.lanes import Cursor
 
 _RECORDS_AHEAD_MIN: Final = 32
-_RECORDS_AHEAD_MAX: Final = 2_000
+_RECORDS_AHEAD_MAX: Final = 10_000
+"""The fastest consumers take a few thousand records between two writes."""
 _WRITES_AHEAD: Final = 4
 """The horizon lasts for so many writes, if each has as many deliveries as the last."""
 _DUE_AHEAD_MS: Final = 1_000
