@@ -123,16 +123,25 @@ def test_a_get_that_outlasts_its_queue_subscribes_with_the_arguments_of_the_next
     assert [b"x-max-priority" in one.arguments for one in records] == [True]
 
 
-def test_a_get_that_outlasts_its_queue_takes_nothing_from_an_exclusive_one(stage, client, monkeypatch):
+@pytest.mark.parametrize(
+    ("method", "flags"),
+    [("Basic.Get", {}), ("Queue.Purge", {}), ("Queue.Declare", {"passive": True})],
+    ids=["get", "purge", "count"],
+)
+def test_a_method_that_outlasts_its_queue_leaves_an_exclusive_one_alone(
+    stage, client, monkeypatch, method, flags
+):
     queue = declared(stage, client)
     other = StagedClient(stage)
     monkeypatch.setattr(QueueService, "caught_up", lambda *_: asyncio.sleep(5))
-    getting = client.begin("Basic.Get", queue=queue)
+    late = client.begin(method, queue=queue, **flags)
     stage.wait(0.1)
     monkeypatch.undo()
     other.delete(queue)
-    declaring = other.begin("Queue.Declare", queue=queue, exclusive=True)
-    stage.until(declaring.done)
+    other.declare(queue, exclusive=True)
     other.publish("", queue, b"private")
-    stage.until(getting.done)
-    assert "NOT_FOUND" in str(getting.exception())
+    stage.until(late.done)
+    assert "NOT_FOUND" in str(late.exception())
+    kept = other.get(queue, no_ack=True)
+    assert kept.body == b"private"
+    assert not kept.is_redelivered

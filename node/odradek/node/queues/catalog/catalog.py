@@ -88,6 +88,15 @@ class QueueCatalog:
         now = self._ports.image().amqp_queues.get(queue.key)
         return now is not None and (now.group, self.topic_id(now)) == (queue.group, topic_id)
 
+    def as_declared_now(self, queue: AmqpQueueRecord) -> AmqpQueueRecord:
+        """Return the record of a queue that may have been declared anew while a client waited. Raises QueueError.
+
+        The client's access was checked for the old record, so the new one needs the same topic, group and owner."""
+        now = self._ports.image().amqp_queues.get(queue.key)
+        if now is None or (now.topic, now.group, now.owner) != (queue.topic, queue.group, queue.owner):
+            raise not_found(queue)
+        return now
+
     async def delete(self, queue: AmqpQueueRecord, topic_id: bytes) -> None:
         """Delete a queue, but first let it write the dead letters that are due."""
         deadline = after(_LETTERS_S)
@@ -176,8 +185,11 @@ class QueueCatalog:
         names = [queue.group] if queue.group else []
         if queue.target_group:
             names = await self.topics_of(queue.group)
-        elif names and self._ports.image().topic(queue.key) is None:
-            raise not_found(queue)
+        elif names:
+            # The topic of this name may be another connection's exclusive queue by now.
+            now = self.as_declared_now(queue)
+            if self._ports.image().topic(now.key) is None:
+                raise not_found(queue)
         requests = [
             ManageSharePartitionRequest(
                 group_id=queue.group, topic=topic.name, topic_id=topic.topic_id, partition=index, **fields

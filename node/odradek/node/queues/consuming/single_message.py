@@ -15,7 +15,7 @@ from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.leader import Demand
 from odradek.node.queues.consuming.leaders import NO_LEADER
 from odradek.node.queues.consuming.subscription import PUT_BACK, QueueSubscription
-from odradek.node.queues.errors import not_found, unavailable
+from odradek.node.queues.errors import unavailable
 from odradek.node.queues.service import QueueService
 from odradek.node.requests.router import after
 
@@ -52,7 +52,7 @@ async def get_one(service: QueueService, queue: AmqpQueueRecord, topics: list[st
             if counts.ready == counts.backing_off:
                 return False
             getting.counted = counts.ready
-        subscription = service.subscription(_as_declared_now(service, queue), topics)
+        subscription = service.subscription(service.catalog.as_declared_now(queue), topics)
         outcome = await getting.attempt(service, subscription)
         if outcome is not _Outcome.UNKNOWN:
             return outcome is _Outcome.DELIVERED
@@ -61,16 +61,6 @@ async def get_one(service: QueueService, queue: AmqpQueueRecord, topics: list[st
         await asyncio.sleep(pause_s)
         pause_s = min(2 * pause_s, _PAUSE_MAX_S)
         must_count = True
-
-
-def _as_declared_now(service: QueueService, queue: AmqpQueueRecord) -> AmqpQueueRecord:
-    """Return the record of a queue that may have been declared anew, for its subscription. Raises QueueError.
-
-    The client's permissions were checked for the old record, so the new one needs the same topic, group and owner."""
-    now = service.ports.image().amqp_queues.get(queue.key)
-    if now is None or (now.topic, now.group, now.owner) != (queue.topic, queue.group, queue.owner):
-        raise not_found(queue)
-    return now
 
 
 class _Getting:
