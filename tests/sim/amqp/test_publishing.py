@@ -144,13 +144,18 @@ def test_a_leader_without_its_lease_appends_nothing(stage, monkeypatch):
 @pytest.mark.parametrize(
     "settings", [{}, AUTHORIZER | {"super.users": "User:ANONYMOUS"}], ids=["open", "ACLs"]
 )
-def test_a_log_that_hangs_before_its_append_fails_no_message_of_another_queue(settings):
+def test_a_log_that_hangs_before_its_append_holds_up_another_queue_for_one_request(settings):
     with listening(Stage(settings, brokers=2)) as stage:
         client = declare(stage, "both", {"hangs": [2], "sound": [2]})
         stage.other.broker.node.replicas.get("amqp.hangs", 0).log.hold_appends()
         client.publish("both", "", b"2")
-        stage.wait(6)
-        later = client.publish("", "sound", b"3")
+        behind = client.publish("", "sound", b"3")
+        stage.wait(5)
+        assert not behind.done()
+        stage.wait(SHARED_WAIT_S + 0.2)
+        assert behind.result() is True
+        client.publish("both", "", b"4")
+        later = client.publish("", "sound", b"5")
         stage.wait(0.1)
         assert later.result() is True
-        assert take_all(client, "sound") == [b"first", b"2", b"3"]
+        assert take_all(client, "sound") == [b"first", b"2", b"3", b"4", b"5"]
