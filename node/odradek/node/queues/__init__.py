@@ -15,9 +15,37 @@ On the node that a client is connected to, behind `service`, which is what gRPC 
 5. `catalog` declares and deletes queues, and `publishing` appends to them.
 6. `consuming` acquires within a consumer's credit, and settles. `members` joins the queue's group for it.
 
-A message thus goes from `publishing/writer` into the log, whose growth wakes `leader/partition`. That has `state/queue`
-lock the message for a waiter, such as a `consuming/subscription`. The consumer's answer comes back through
-`consuming/settler`, and counts when `leader/shard_writer` has had it stored.
+`errors` has what these calls raise, and `options` reads the arguments of a declared queue.
+
+The path of one message from an AMQP publisher to an AMQP consumer:
+
+| Step    | Where                                        | What happens                                             |
+|---------|----------------------------------------------|----------------------------------------------------------|
+| publish | `publishing/writer`, `MessageWriter.write`   | It joins a batch, which is appended to the queue's log   |
+| wake    | `leader/partition`, `SharePartition.wake`    | The high watermark passes it, and a waiter gets its turn |
+| lock    | `leader/acquiring`, `acquire`                | `state/queue` locks it, and `leader/acquired` reads it   |
+| deliver | `consuming/feed`, `Feed._take_answer`        | The subscription holds it, and deals it to a consumer    |
+| settle  | `consuming/settler`, `Settler.settle`        | `consuming/outbox` sends the consumer's verdict          |
+| finish  | `leader/locks`, `acknowledge`                | `state/queue` applies the verdict in memory              |
+| store   | `leader/shard_writer`, `ShardWriter`         | The coordinator stores that, and the leader answers      |
+| delete  | `upkeep/finished`, `delete_finished`         | The log start offset passes it                           |
+
+A gRPC client publishes as to any topic. Its messages are delivered by `consuming/worker`; the other steps are the same.
+
+Terms beyond those of KIP-932:
+
+* A *declared* queue is made by AMQP, and has a topic and a group of its own. A *native* queue is a share group that
+  reads queue topics. An *alias* is a declared name for a topic or a native queue.
+* A *message* is what a client sees, and a *record* is the same thing in the log.
+* A *subscription* is the one member by which a node serves all its AMQP consumers of a queue. A *worker* is a gRPC
+  client, which is a member of its own. To a leader both are *streams*, as opposed to Kafka clients.
+* A record is *taken* when a cursor has passed it, *acquired* when it is locked, and *held* by the member's node until
+  it is settled.
+* A consumer gives a *verdict*. That is a *settlement* on its way, and an *acknowledgement* at the leader.
+* A *lane* has the records of one priority and tenant (`storage/queue`).
+
+Work that may be long is a generator of `Steps` (`common/slices`). A module's `_UNPAUSED_STEPS` is how many of them run
+at once, before the rest goes on in time slices.
 
 docs/use/queues.md has the main differences from Kafka 4.4. These are the smaller ones:
 

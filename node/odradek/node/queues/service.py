@@ -41,7 +41,10 @@ log = logging.getLogger(__name__)
 
 
 class QueueService:
-    """Handlers get it as `node.queues`."""
+    """The queues of one node, which handlers get as `node.queues`.
+
+    To declare, use `catalog`, and to publish, `writer`. `subscription` and `new_worker` subscribe with credit, and what
+    they return settles. `shares` and `watch_sessions` serve the partitions that this node leads."""
 
     def __init__(
         self,
@@ -72,12 +75,13 @@ class QueueService:
         self._is_stopped = False
 
     def new_id(self) -> str:
+        """Return an id for a member or a connection, by which any node can tell that it has ended with this one."""
         return client_id_of(self._controller.node_id, self._broker_epoch(), next(self._numbers))
 
     def new_worker(
         self, context: RequestContext, settings: WorkerSettings, outlet: WorkerOutlet
     ) -> StreamWorker:
-        """Return a subscription for one client alone, which acts in that client's name. The caller runs it."""
+        """Return the member that serves one gRPC worker, in that client's name. The caller runs it."""
         member = ShareMember(
             self.ports.router, context, settings.queue, settings.member_id, settings.stream_number or 1
         )
@@ -110,7 +114,8 @@ class QueueService:
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run work that a stopping node waits for."""
-        self._tasks.add(task := asyncio.create_task(work))
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
         task.add_done_callback(self._on_done)
         if self._is_stopped:
             task.cancel()
@@ -132,13 +137,13 @@ class QueueService:
             self._follow_queues(delta, image)
 
     def _follow_queues(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        """End the subscriptions whose queue or member is gone, and let the others follow their leaders."""
         changed = {one.name for one in (*delta.changed_topics.values(), *delta.deleted_topics.values())}
         may_be_fenced = self._controller.node_id in delta.changed_brokers
         touched = list(self.subscriptions) if may_be_fenced else self.subscriptions.touched_by(changed)
         for one in touched:
-            if not self.catalog.exists(one.queue, one.topic_id) or has_ended_with_node(
-                image, one.member.member_id
-            ):
+            is_deleted = not self.catalog.exists(one.queue, one.topic_id)
+            if is_deleted or has_ended_with_node(image, one.member.member_id):
                 self._end(one)
             elif not changed.isdisjoint(one.topics):
                 one.follow_leaders()

@@ -13,6 +13,7 @@ from odradek.node.metadata.image import MetadataImage, ResourceType, TopicImage
 from odradek.node.queues.catalog import lookup
 from odradek.node.queues.catalog.configs import change_configs
 from odradek.node.queues.letters.dead_letter_limits import follows, higher_limits
+from odradek.node.queues.state.settings import DEAD_LETTERS_SHARE_VERSION
 from odradek.proto.kafka.config_types import INT64_MAX
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest
@@ -57,8 +58,9 @@ async def _provide(call: ClientCall, needed: _NeededTopic, *, validate_only: boo
 
 def check_dead_letter_topic(call: ClientCall, name: str, topic: str) -> None:
     """Refuse what the group's config accepts, but what would keep all dead letters from being written."""
-    if call.ports.image().features.get(SHARE_VERSION, 0) < 2:
-        message = f"dead letters need {SHARE_VERSION} 2: run `odradek cluster features upgrade`"
+    if call.ports.image().features.get(SHARE_VERSION, 0) < DEAD_LETTERS_SHARE_VERSION:
+        needed = f"{SHARE_VERSION} {DEAD_LETTERS_SHARE_VERSION}"
+        message = f"dead letters need {needed}: run `odradek cluster features upgrade`"
         raise CallError(ErrorCode.UNSUPPORTED_VERSION, message)
     if name == topic:
         message = f"dead_letter_topic '{name}' is the queue's own topic"

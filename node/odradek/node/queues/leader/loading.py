@@ -10,10 +10,10 @@ from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.state.acknowledgements import ShareError
-from odradek.node.queues.state.progress import CANCELLED_BASE, ShareProgress
+from odradek.node.queues.state.progress import CANCELLED_BASE, ShareProgress, progress_of
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.queues.state.settings import ShareSettings
-from odradek.proto.kafka.codec import DecodeError, decode
+from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate
 from odradek.storage.log.timestamps import search_timestamp
@@ -30,7 +30,10 @@ def restore_queue(
     state: SharePartitionUpdate,
 ) -> Steps[ShareQueue]:
     """Return the queue as its last leader has stored it, or as it begins. Raises ShareError."""
-    progress = _decoded(state.progress)
+    try:
+        progress = progress_of(state)
+    except DecodeError as error:
+        raise ShareError(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
     if state.is_reset or not state.progress:
         start = state.start_offset
         if start < 0:
@@ -58,13 +61,6 @@ def fit_to_log(queue: ShareQueue, partition: LocalPartition) -> None:
     progress.leader_epoch = partition.replica.leader_epoch
     if queue.open.archiving:  # the last owner may have written their letters
         progress.series = 0
-
-
-def _decoded(stored: bytes) -> ShareProgress:
-    try:
-        return decode(ShareProgress, 0, stored) if stored else ShareProgress()
-    except DecodeError as error:
-        raise ShareError(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
 
 
 def _start_at(progress: ShareProgress, offset: int) -> None:

@@ -8,16 +8,17 @@ from copy import copy
 from random import Random
 
 from odradek.node.metadata.image import TopicImage
-from odradek.node.queues.state.progress import CANCELLED_BASE, REMOVED_MAX, DeadLetterPlace, ShareProgress
+from odradek.node.queues.state.progress import (
+    CANCELLED_BASE,
+    REMOVED_MAX,
+    DeadLetterPlace,
+    offsets_of,
+    progress_of,
+)
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.queues.state.settings import ShareSettings
-from odradek.proto.kafka.codec import DecodeError, decode
+from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate, ShareRange, ShareUpdateKind
-
-
-def progress_of(state: SharePartitionUpdate) -> ShareProgress:
-    """Decode a state's progress. Raises DecodeError."""
-    return decode(ShareProgress, 0, state.progress) if state.progress else ShareProgress()
 
 
 def restored_state(
@@ -82,7 +83,7 @@ def _truncated(queue: ShareQueue, ranges: Sequence[ShareRange], end_offset: int)
     queue.truncate(end_offset)
     for stored in ranges:
         if stored.holder:
-            queue.doubt(stored.lane, min(stored.end, end_offset))
+            queue.mark_unsure(stored.lane, min(stored.end, end_offset))
     written = SharePartitionUpdate()
     queue.take_update(written)
     return written
@@ -102,5 +103,5 @@ def taken_end(state: SharePartitionUpdate | None) -> int:
     offsets = [0, state.start_offset]
     with suppress(DecodeError):
         progress = progress_of(state)
-        offsets += [progress.first_offset, *progress.cursors[1::4]]
+        offsets += [progress.first_offset, *offsets_of(progress.cursors)]
     return max(offsets)

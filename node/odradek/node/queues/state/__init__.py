@@ -23,7 +23,7 @@ Start at `queue`. A record is *untaken* until its lane's cursor passes it, then 
 A record that is untaken, READY or BACKING_OFF becomes ARCHIVING when it expires, and finished when it is purged,
 cancelled or deleted from the log. In a group without a destination for dead letters, read finished for ARCHIVING.
 
-A lock ends after the group's lock duration. That of a *stream*, a consumer which a node runs for its client, also has a
+A lock ends after the group's lock duration. That of a *stream*, a member which a node runs for its clients, also has a
 *lease*, by which it outlasts its leader and the client's connection (`claims`, `streams`):
 
 | Lease     | The lock                       | What happens                      | Next lease | Stored          |

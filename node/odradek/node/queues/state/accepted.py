@@ -1,4 +1,4 @@
-"""Recognises an accept that a Receive stream repeats because its answer was lost. Pure.
+"""Recognises an accept that a stream repeats because its answer was lost. Pure.
 
 A leader knows who has sent its own latest accepts. Of its predecessor's it knows only that the records were finished
 when it took over, and that is enough to promise that they do not come again.
@@ -26,7 +26,9 @@ class AcceptedRecords:
         self._first_offset = queue.progress.first_offset
         self._cursors = dict(queue.cursors)
         self._inherited = [edge for span in queue.open.spans for edge in (span.first, span.end)]
-        self._latest: list[tuple[str, int, int]] = []  # no deque, which takes 600 bytes when it is empty
+        """The first and end offsets of the spans that were open at the load, in turn."""
+        self._latest: list[tuple[str, int, int]] = []
+        """The member, first offset and end offset of each accept. A deque would take 600 bytes when it is empty."""
 
     def add(self, member_id: str, applied: Sequence[Acknowledgement]) -> None:
         for one in applied:
@@ -55,4 +57,5 @@ class AcceptedRecords:
 
 
 def _is_within(edges: list[int], offset: int) -> bool:
+    """Whether an offset is in one of some ranges, given their sorted first and end offsets."""
     return bisect_right(edges, offset) % 2 == 1

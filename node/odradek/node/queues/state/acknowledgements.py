@@ -27,8 +27,9 @@ class Answer(IntEnum):
     ABANDON = 6
     """The worker has ended while it held one message."""
     ABANDON_SEVERAL = 7
+    """The worker has crashed while it held several, of which any may be the cause: see `suspects`."""
     ACCEPT_AGAIN = 8
-    """See `accepted`."""
+    """An accept that a leader may have applied already: see `accepted`."""
     PUT_BACK = 9
     """Returns a message that no worker has seen."""
 
@@ -43,7 +44,7 @@ KAFKA_TYPES: Final[dict[int, int]] = {
     ACCEPT_AGAIN: ACCEPT,
     PUT_BACK: RELEASE,
 }
-"""The type that a request names beside each, for leaders of earlier releases."""
+"""The Kafka type that a request names beside each of the node's own answers, for leaders of earlier releases."""
 _RANGES_MAX: Final = 25_000
 """More than a Kafka client can hold, unless it acquires a whole batch of tiny records. A node splits its requests."""
 _REASON_CHARACTERS_MAX: Final = 2_000
@@ -67,7 +68,7 @@ class Acknowledgement:
     claimed_epoch: int = 0
     """The leader epoch of that delivery."""
     rank: int = 0
-    """A request lists acknowledgements by offset. They are applied by rank, as the worker has given them."""
+    """Its place in the order in which the worker has answered. A request lists acknowledgements by offset."""
 
 
 def parse_acknowledgements(

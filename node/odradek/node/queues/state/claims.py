@@ -1,4 +1,4 @@
-"""Lets the locks of a gRPC worker outlast its Receive stream and the partition's leader. Pure.
+"""Lets the locks of a stream outlast the partition's leader, and those of a worker also its Receive call. Pure.
 
 A worker has the same member id in all its streams. Its lock is stored with the next write, and by one of its own if it
 lasts for `STORE_AFTER_MS`, so no delivery waits for a sync. At a new leader, or when the worker has a new stream, its
@@ -26,9 +26,11 @@ from odradek.storage.log.retention import NEVER
 STORE_AFTER_MS: Final = 200
 CLAIMS_WAIT_MS: Final = 1_500
 _UNCLAIMED_MS: Final = 3_000
+"""How long a member that has been heard from has to claim its locks."""
 CLAIMED_MAX: Final = 20_000
 """Twice the largest credit."""
 _TAKES_MAX: Final = 16
+"""How often one request may move a cursor to reach its claimed records."""
 
 
 def store_old_locks(queue: ShareQueue, now_ms: int) -> tuple[bool, int]:
@@ -38,7 +40,8 @@ def store_old_locks(queue: ShareQueue, now_ms: int) -> tuple[bool, int]:
     for span in queue.open.acquired:
         if span.lease != UNSTORED:
             continue
-        if span.leased_until_ms - LEASE_MS + STORE_AFTER_MS // 2 <= now_ms:
+        locked_ms = span.leased_until_ms - LEASE_MS
+        if locked_ms + STORE_AFTER_MS // 2 <= now_ms:
             has_old = True
             span.lease = STORED
             queue.open.changed.append((span.first, span.end))
@@ -53,7 +56,7 @@ def store_all_locks(queue: ShareQueue) -> None:
         if span.lease == UNSTORED:
             queue.open.changed.append((span.first, span.end))
         elif span.lease == NO_LEASE:  # a Kafka client's lock ends with its leader
-            queue.doubt(span.lane, span.end)
+            queue.mark_unsure(span.lane, span.end)
     queue.progress.has_streams = False
 
 
@@ -66,6 +69,7 @@ def on_loaded(queue: ShareQueue, now_ms: int) -> set[str]:
 
 
 def on_new_stream(queue: ShareQueue, member_id: str, now_ms: int) -> None:
+    """Make a worker's locks unclaimed, because it has opened another stream."""
     for span in queue.held_by(member_id):
         span.lease = UNCLAIMED
     end_unclaimed_soon(queue, member_id, now_ms)
@@ -84,7 +88,9 @@ def claim(queue: ShareQueue, member_id: str, claims: Sequence[Acknowledgement], 
     lost = -1
     for one in claims:
         for span in queue.open.isolate(one.first, one.end):
-            if span.state not in (ACQUIRED, ARCHIVING) and 0 <= one.claimed_count - span.deliveries <= 1:
+            # The stored count lacks the claimed delivery, unless the lock has expired since.
+            is_latest_delivery = span.deliveries in (one.claimed_count - 1, one.claimed_count)
+            if span.state not in (ACQUIRED, ARCHIVING) and is_latest_delivery:
                 span.deliveries = one.claimed_count - 1
                 queue.lock(span, member_id, log.monotonic_ms)
             if (span.state, span.member_id, span.deliveries) == (ACQUIRED, member_id, one.claimed_count):

@@ -41,14 +41,14 @@ class Span:
     """Why they are to become dead letters."""
     member_id: str = ""
     locked_until_ms: int = 0
-    """Monotonic."""
+    """The monotonic time at which their lock expires."""
     suspicion: int = 0
-    """See `suspects`."""
+    """1 if a member has ended while it held them, and one more for each retrial: see `suspects`."""
     lease: int = NO_LEASE
     leased_until_ms: int = NEVER
-    """Monotonic. The lock of a Receive stream also ends then: see `claims`."""
+    """The monotonic time at which a stream's lock ends for lack of a word from the stream: see `claims`."""
     blames: int = 0
-    """See `failing`. Only a span of one record has any."""
+    """How many returns were blamed on it: see `failing`. Only a span of one record has any."""
 
     @property
     def unlock_ms(self) -> int:
@@ -92,6 +92,7 @@ class OpenRecords:
         """The number of records in each lane, without REDRIVEN ones."""
         self.acquired_in_lane: dict[int, int] = defaultdict(int)
         self.reason_characters = 0
+        """The length of all reasons in `archiving`."""
         self.changed: list[tuple[int, int]] = []
         """The first and end offsets of what the next write must store."""
 
@@ -289,6 +290,7 @@ class OpenRecords:
 
 
 def _state_of(stored: ShareRange) -> int:
+    """Return the state of stored records, which follows from their other fields."""
     if stored.holder:
         return ACQUIRED
     if stored.reason:

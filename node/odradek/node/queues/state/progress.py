@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import chain
 from typing import Final
 
+from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate, ShareRange
 from odradek.proto.kafka.schema import Message, Struct, array, boolean, int32, int64, uuid
 from odradek.storage.queue.lanes import Cursor
@@ -16,7 +17,9 @@ written only when they change, and coordinators and backups keep them without kn
 REMOVED_MAX: Final = 10_000
 """The most holes among the letters of a partition. Each write of its state has all of them."""
 _DEATHS_PER_RETENTION: Final = 8
-"""Deaths within such a part of `retention.ms` share a pair, because each write of the state has all pairs."""
+"""`retention.ms` has so many periods. The deaths in one share a pair, because each write of the state has all pairs."""
+_CURSOR_FIELDS: Final = 1 + len(Cursor._fields)
+"""A stored cursor is its lane and its fields."""
 
 
 class DeadLetterPlace(Struct):
@@ -44,10 +47,14 @@ def recent_deaths(place: DeadLetterPlace, retention_ms: int, now_ms: int) -> lis
 
 
 def note_death(place: DeadLetterPlace, offset: int, retention_ms: int, now_ms: int) -> None:
+    """Add to `deaths` that a record from this offset on has died now, and drop the pairs beyond the retention."""
     deaths = recent_deaths(place, retention_ms, now_ms)
     period_ms = retention_ms // _DEATHS_PER_RETENTION
-    if deaths and (period_ms <= 0 or deaths[-1][1] // period_ms >= now_ms // period_ms):
-        offset = min(offset, deaths.pop()[0])
+    if deaths:
+        last_offset, last_died_ms = deaths[-1]
+        if period_ms <= 0 or last_died_ms // period_ms >= now_ms // period_ms:
+            deaths.pop()
+            offset = min(offset, last_offset)
     place.deaths = [*chain.from_iterable(deaths), offset, now_ms]
 
 
@@ -59,20 +66,22 @@ class ShareProgress(Message, versions="0", flexible="0+"):
     cursors: list[int] = array(int64, "0+")
     """For each lane that has moved: the lane, and the fields of its `Cursor`."""
     leader_epoch: int = int32("0+", default=-1)
-    """That of the leader whose log the offsets refer to."""
+    """The epoch of the leader whose log the offsets refer to."""
     accounted: int = int64("0+")
     """The offset at which the group began, plus the number of records that it has taken."""
     lost_untaken: int = int64("0+")
+    """How many messages the log has lost before the group took them."""
     lost_open: int = int64("0+")
-    """Includes dead letters."""
+    """How many open records and dead letters their logs have lost."""
     expired: int = int64("0+")
     discarded: int = int64("0+")
+    """How many records have failed in a group without a destination for dead letters."""
     series: int = int64("0+")
     """A random number that the next letters carry. It is drawn anew after a write whose outcome is not known, so that
     a letter which that write may have doubled belongs to no place. 0 before the first letter."""
     letters: list[DeadLetterPlace] = array(DeadLetterPlace, "0+")
     has_streams: bool = boolean("0+", tag=7)
-    """Whether Receive streams fetch from the partition, and so may have locks that are not stored yet."""
+    """Whether streams fetch from the partition, and so may have locks that are not stored yet."""
     sweeps: list[int] = array(int64, "0+", tag=0)
     """The pairs of `Skipped.sweeps`."""
     waiting_offset: int = int64("0+", tag=1)
@@ -89,12 +98,24 @@ class ShareProgress(Message, versions="0", flexible="0+"):
     """In the same form, the records that the leader may deliver before its next write. If empty, it may deliver all."""
 
 
+def progress_of(state: SharePartitionUpdate) -> ShareProgress:
+    """Decode the progress of a stored state. Raises DecodeError."""
+    return decode(ShareProgress, 0, state.progress) if state.progress else ShareProgress()
+
+
 def cursors_of(fields: list[int]) -> dict[int, Cursor]:
     """Return the cursors of a field of `ShareProgress` by lane."""
-    return {fields[at]: Cursor(*fields[at + 1 : at + 4]) for at in range(0, len(fields), 4)}
+    starts = range(0, len(fields), _CURSOR_FIELDS)
+    return {fields[at]: Cursor(*fields[at + 1 : at + _CURSOR_FIELDS]) for at in starts}
+
+
+def offsets_of(fields: list[int]) -> list[int]:
+    """Return only the offsets of those cursors."""
+    return fields[1::_CURSOR_FIELDS]
 
 
 def flattened(cursors: dict[int, Cursor]) -> list[int]:
+    """Return cursors as a field of `ShareProgress`."""
     return [field for lane, cursor in cursors.items() for field in (lane, *cursor)]
 
 

@@ -62,20 +62,25 @@ REJECTED: Final = "Offset rejected by client."
 EXCEEDED: Final = "Offset delivery count exceeded the threshold."
 EXPIRED: Final = "Offset expired."
 LEASE_MS: Final = 30_000
-"""The lock of a Receive stream ends after so long if the stream has never mentioned it."""
+"""The lock of a stream ends after so long if the stream has never mentioned it."""
 _TAKEN_AT_ONCE_MIN: Final = 32
 """A lane takes at least so many records, so that fetches of single records share the cost."""
+_FETCHES_AHEAD: Final = 8
+"""A queue with one lane takes enough for so many fetches, but at most that fraction of its open records."""
 _FRUITLESS_US_MAX: Final = 3_000
 """A fetch gives way to other requests after about so much work that found nothing to deliver."""
 _STORING_MS: Final = 100
-"""RabbitMQ gives a waiting consumer a message with any TTL. Here it is stored first, which may take this long."""
+"""How long a message that a consumer waits for may outlive its TTL. Unlike RabbitMQ, a node stores it first."""
 _TAKE_US: Final = 750
 _EXPIRE_US: Final = 15
+"""The estimated costs of moving a cursor and of expiring a range, which count towards `_FRUITLESS_US_MAX`."""
 _SPANS_AT_ONCE_MAX: Final = 250
 """The most spans that one step takes out of back-off, or gives up with the start of the log."""
 _REASON_CHARACTERS_MAX: Final = 1_000_000
 """While the waiting dead letters' reasons are longer than this, further ones get the standard text."""
 _JITTER: Final = 0.25
+"""A back-off is longer by a random part of itself, up to this."""
+_DOUBLINGS_MAX: Final = 40
 _FIRST: Final = attrgetter("first")
 _priority_of: Final = LANES_PER_PRIORITY.__rfloordiv__
 
@@ -149,7 +154,7 @@ class ShareQueue:
         self.is_refusing = False
         """After `acquire`: whether another member might get a record that this one did not."""
         self.streams: set[str] = set()
-        """The members that are Receive streams."""
+        """The members that are streams, whose locks have leases."""
         self.is_awaited = False
         """Before `acquire`: whether a consumer has been waiting, if the group `spares_awaited`."""
         self._risk_max = FURTHER_RETRIAL  # that of the last `acquire`
@@ -158,6 +163,7 @@ class ShareQueue:
         """When each lane has its next delayed record. 0, or no entry, if that is not known."""
         self._fruitless_us = 0
         self.turn = 0
+        """Counts the spans that were sent."""
         self.turns: dict[int, int] = {}
         """The `turn` in which each lane's records were last sent. The other lanes of its priority then come first."""
 
@@ -348,6 +354,7 @@ class ShareQueue:
         return span.deliveries + (span.state != ACQUIRED) >= self.settings.max_deliveries
 
     def risk(self, span: Span) -> int:
+        """Return the risk of the delivery in progress, or else of the next one: see `suspects`."""
         return risk_of(span.suspicion, is_last=self._is_last(span))
 
     def lock(self, span: Span, member_id: str, now_ms: int, end: int = NEVER) -> Span:
@@ -368,6 +375,7 @@ class ShareQueue:
         return span
 
     def _first_allowed(self, ready: list[Span]) -> Span | None:
+        """Return the first span whose risk the acquiring member takes."""
         for span in ready:
             if not span.suspicion or self.risk(span) <= self._risk_max:
                 return span
@@ -428,7 +436,7 @@ class ShareQueue:
     def take(self, lane: int, wanted: int, log: LogMoment) -> bool:
         """Move a lane's cursor, and open the records that it passes. Returns whether to look at the lane again."""
         limit = self.settings.max_open
-        room = limit - sum(self.open.counts[:REDRIVEN])
+        room = limit - sum(self.open.counts) + self.open.counts[REDRIVEN]
         has_lanes = log.queue_index is not None and len(log.queue_index.lanes) > 1
         if has_lanes:  # so that one tenant's failures leave room for the others
             room = min(room, limit // 2 - self.open.in_lane[lane])
@@ -441,7 +449,7 @@ class ShareQueue:
         most = max(wanted, _TAKEN_AT_ONCE_MIN)
         if not has_lanes and self.topic not in self.settings.bindings:
             # The records are consecutive, so many cost no more than few.
-            most = max(most, min(8 * wanted, limit // 8))
+            most = max(most, min(_FETCHES_AHEAD * wanted, limit // _FETCHES_AHEAD))
         if log.queue_index is None:
             return self._take_in_order(min(room, most), log.end_offset)
         if not self._may_take(lane, log):
@@ -455,6 +463,7 @@ class ShareQueue:
         self.open.move(admitted, READY)
 
     def _take_in_order(self, most: int, end_offset: int) -> bool:
+        """Open the next records of a topic without a queue index. True if there were any."""
         progress = self.progress
         end = min(progress.first_offset + most, end_offset)
         if end <= progress.first_offset or self.cursors:  # only an index knows what cursors have taken
@@ -465,6 +474,7 @@ class ShareQueue:
         return True
 
     def _take_by_index(self, lane: int, most: int, index: QueueIndex, log: LogMoment) -> bool:
+        """Open the next due records of a lane that match the bindings. True if its cursor has moved."""
         cursor = self.cursors[lane]
         bindings = self.settings.bindings.get(self.topic)
         taken = index.take(
@@ -580,15 +590,16 @@ class ShareQueue:
     def release_all(self, member_id: str, now_ms: int, *, is_alone: bool) -> bool:
         """Release the records of a member whose session has ended, without back-off. True if it had any.
 
-        `is_alone` says that it had only one. A stream has abandoned before all that its worker may have seen."""
+        `is_alone` says that it had only one. What a stream still holds is put back: the stream has sent ABANDON for
+        all that its worker may have seen."""
         held = self.held_by(member_id)
         for span in held:
-            if not span.lease:
+            if span.lease == NO_LEASE:
                 self._abandon(span, now_ms, is_alone=is_alone)
             elif span.lease != UNCLAIMED:  # a later stream may be on its way to those
                 # A node that is fenced closes its sessions without a word on its locks.
                 if is_node_bound(member_id):
-                    self.doubt(span.lane, span.end)
+                    self.mark_unsure(span.lane, span.end)
                 self._undo(span)
         return bool(held)
 
@@ -600,6 +611,7 @@ class ShareQueue:
         return bool(gone)
 
     def _abandon(self, span: Span, now_ms: int, *, is_alone: bool, delay_ms: int = 0) -> None:
+        """Release records as suspects. A last delivery beside other messages is repeated: see `suspects`."""
         span.suspicion = max(span.suspicion, 1)
         may_retry = self.settings.is_queue and self.settings.max_deliveries > 1
         if may_retry and not is_alone and self._is_last(span) and span.suspicion <= RETRIALS_MAX:
@@ -608,12 +620,13 @@ class ShareQueue:
         else:
             self._release(span, delay_ms, now_ms)
 
-    def doubt(self, lane: int, end: int) -> None:
+    def mark_unsure(self, lane: int, end: int) -> None:
         """Note that a consumer may have had the records that a lane has taken below `end`."""
         self.unsure.add(lane, self.cursors[lane]._replace(offset=end))
         self.has_progressed = True
 
     def _undo(self, span: Span) -> None:
+        """Put back records whose lock may be stored."""
         self.put_back(span.first, span.end)
         self.open.changed.append((span.first, span.end))
 
@@ -624,7 +637,7 @@ class ShareQueue:
         expired = [span for span in self.open.acquired if span.unlock_ms <= log.monotonic_ms]
         for span in sorted(expired, key=_FIRST):
             if span.lease == UNCLAIMED:
-                self.doubt(span.lane, span.end)
+                self.mark_unsure(span.lane, span.end)
                 self._undo(span)
             else:
                 self._release(span, -1, log.wall_ms)
@@ -632,13 +645,14 @@ class ShareQueue:
         return bool(expired)
 
     def _release(self, span: Span, delay_ms: int, now_ms: int, reason: str = "") -> None:
+        """End a delivery that counts. With a `delay_ms` below 0, the group's back-off applies."""
         settings = self.settings
         if span.deliveries >= settings.max_deliveries:
             self._fail(span, EXCEEDED, reason, now_ms)
             return
         span.deliveries = min(span.deliveries, COUNTED_DELIVERIES_MAX - 1)
         if delay_ms < 0 and settings.backoff_ms:
-            doubled = settings.backoff_ms << min(span.deliveries - 1, 40)
+            doubled = settings.backoff_ms << min(span.deliveries - 1, _DOUBLINGS_MAX)
             delay_ms = min(int(doubled * (1 + _JITTER * self._random.random())), settings.backoff_max_ms)
         if delay_ms > 0:
             self.open.move(span, BACKING_OFF, now_ms + delay_ms)
@@ -666,6 +680,7 @@ class ShareQueue:
         self._give_up(span, standard, reason)
 
     def _give_up(self, span: Span, standard: str, reason: str = "") -> None:
+        """Make records dead letters, with the member's `reason` or else the `standard` one."""
         if not (self.settings.dead_letter_topic or self.settings.letter_exchange):
             self.discard(span, standard)
             return
@@ -680,6 +695,7 @@ class ShareQueue:
         self.open.remove(span)
 
     def finish(self, first: int, end: int) -> None:
+        """Finish the open records among these offsets, whatever their state."""
         for span in self.open.isolate(first, end):
             self.open.remove(span)
 

@@ -12,12 +12,16 @@ from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.image import MetadataImage, ResourceType
-from odradek.proto.amqp.tables import read_table, value_of
+from odradek.node.queues.options import queue_options
 from odradek.proto.queue_configs import is_queue
 from odradek.proto.routes import Bindings, parse_bindings
 
 COUNTED_DELIVERIES_MAX: Final = 32_767
 """The highest delivery count that a response can name. Without a limit of deliveries, the count stays there."""
+
+
+DEAD_LETTERS_SHARE_VERSION: Final = 2
+"""The level of the feature `share.version` from which groups have dead letters."""
 
 
 class ShareSettings(NamedTuple):
@@ -55,7 +59,8 @@ class ShareSettings(NamedTuple):
 
 def share_settings(config: NodeConfig, image: MetadataImage, group_id: str) -> ShareSettings:
     own = image.config(ResourceType.GROUP, group_id)
-    settings = _of_configs(config, tuple(own.items()), image.features.get(SHARE_VERSION, 0) >= 2)
+    has_dead_letters = image.features.get(SHARE_VERSION, 0) >= DEAD_LETTERS_SHARE_VERSION
+    settings = _of_configs(config, tuple(own.items()), has_dead_letters)
     amqp = image.amqp_queue_of(group_id)
     if amqp is None:
         return settings
@@ -67,7 +72,7 @@ def share_settings(config: NodeConfig, image: MetadataImage, group_id: str) -> S
 def _of_configs(
     config: NodeConfig, configs: tuple[tuple[str, str], ...], has_dead_letters: bool
 ) -> ShareSettings:
-    """It is cached, because nearly all declared queues have the same configs."""
+    """Return the settings of a group with these configs. Nearly all declared queues share one result."""
     broker = CoordinatorSettings(config, {})
     own = dict(configs)
 
@@ -99,11 +104,11 @@ def _of_configs(
 
 
 def _as_in_rabbitmq(settings: ShareSettings, amqp: AmqpQueueRecord, delivery_limit: int) -> ShareSettings:
-    """Give the group of an AMQP queue its behaviours. Nothing else in the engine asks for the protocol."""
+    """Give the group of a declared queue RabbitMQ's behaviours, so that the rules need not ask for the protocol."""
     # A consumer may requeue a message without end, and hold as many as it likes.
     max_deliveries = delivery_limit or COUNTED_DELIVERIES_MAX + 1
     # As in RabbitMQ, a classic queue and one with a delivery limit keep their order while a message is retried.
-    is_quorum = value_of(read_table(amqp.arguments).get("x-queue-type")) == "quorum"
+    is_quorum = queue_options(amqp.arguments).is_quorum
     return settings._replace(
         max_deliveries=max_deliveries,
         max_locks=settings.max_open,

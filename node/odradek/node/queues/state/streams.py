@@ -1,6 +1,6 @@
 """Keeps which members of a share partition are streams, whose locks outlast their leader: see `claims`. Pure.
 
-A *stream* is a consumer that a node runs for its client, such as a worker's Receive stream. Invariants:
+A *stream* is a member that a node runs for its clients: a subscription, or a worker's Receive stream. Invariants:
 
 1. While a stream is a member, the queue's progress says `has_streams`. A successor then waits for claims.
 2. A member is absent only until its first request after the load.
@@ -30,7 +30,7 @@ class StreamLocks:
         """The members with stored locks and no request since the load."""
         self.has_had_any = False
         """Whether a successor may need this leader's last write."""
-        self.accepted: AcceptedRecords  # from the load on
+        self.accepted: AcceptedRecords  # set by `on_loaded`
 
     def on_loaded(self, queue: ShareQueue, log_end: int) -> None:
         """Take over a new queue, with what the streams of the last leader may have had."""

@@ -11,9 +11,9 @@ from __future__ import annotations
 from typing import Final
 
 HARMLESS, SUSPECT, TRIAL, RETRIAL, FURTHER_RETRIAL = range(5)
-"""The *risk* of a delivery."""
+"""The *risk* of a delivery: how likely it is to kill its worker."""
 TAKES_ALL, NO_RETRIALS, NO_TRIALS, NO_SUSPECTS = range(4)
-"""The *caution* of a fetch."""
+"""The *caution* of a fetch: which deliveries its worker refuses now. `RISK_MAX` has the highest risk that it takes."""
 RISK_MAX: Final = {TAKES_ALL: FURTHER_RETRIAL, NO_RETRIALS: TRIAL, NO_TRIALS: SUSPECT, NO_SUSPECTS: HARMLESS}
 RETRIALS_MAX: Final = 3
 

@@ -19,12 +19,13 @@ from odradek.storage.queue.lanes import Cursor
 from odradek.storage.queue.skipped import Skipped
 
 _ALL_LANES: Final = -1
-"""The offset of its cursor holds for every lane and due time."""
+"""The key of a cursor whose offset holds for every lane and due time."""
 
 
 def covering(one: Cursor, other: Cursor) -> Cursor:
     """Return the least cursor that has taken all that either of two has."""
-    return Cursor(max(one.offset, other.offset), *max(one[1:], other[1:]))
+    due_ms, due_offset = max((one.due_ms, one.due_offset), (other.due_ms, other.due_offset))
+    return Cursor(max(one.offset, other.offset), due_ms, due_offset)
 
 
 class UnsureRecords:

@@ -14,7 +14,7 @@ from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.config.describe import cluster_entries, topic_entries
 from odradek.node.gateway.admin.backup_snapshot import SnapshotParts, read_parts
 from odradek.node.metadata.image import MIGRATION_NOTES, MetadataImage, ResourceType
-from odradek.node.queues.management.restoring import progress_of
+from odradek.node.queues.state.progress import progress_of
 from odradek.node.security.authentication.scram import MECHANISMS
 from odradek.proto.kafka.codec import encode_to_bytes
 from odradek.proto.kafka.messages.between_nodes import (
