@@ -76,6 +76,18 @@ def test_a_queue_with_nothing_but_a_delayed_message_causes_no_requests(stage, mo
     assert kept(stage) == [b"delayed"] and not asked
 
 
+def test_a_cancelled_delay_behind_a_waiting_message_goes_after_its_retention(stage):
+    stage.write("t", b"waiting")
+    stage.write("t", b"later", headers=delay(1000))
+    stage.write("t", b"cancelled" * 300, headers=delay(20))
+    stage.write("t", FINISHED, times=12)
+    assert managed(stage, "CANCEL_ONE", offset=2).changed == 1
+    stage.wait(FREED_S)
+    assert b"cancelled" * 300 in kept(stage)
+    stage.wait(FREED_S + 5)
+    assert kept(stage) == [b"waiting", b"later", *[FINISHED] * 12]
+
+
 def test_a_record_stays_until_every_queue_has_finished_it(stage):
     worker = Worker(stage, "t")
     stage.configure("GROUP", "slow", QUEUE)

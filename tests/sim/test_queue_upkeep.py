@@ -1,13 +1,15 @@
 """Retention and expiry in the topic `t` of a queue whose workers do not ask, in virtual time."""
 
+from unittest.mock import ANY, AsyncMock
+
 import pytest
 from tests.sim.settings.of_groups import ACCEPT, REJECT, RELEASE, Worker
 from tests.sim.staged_queue import QUEUE, managed, offsets, staged, start_at
 from tests.support.clients.kafka_messages import build
 
-from odradek.node.api.kafka.handlers import backup
+from odradek.node.api.kafka.handlers import backup, share_offsets
 from odradek.node.queues.management.actions import manage
-from odradek.node.queues.upkeep import finished
+from odradek.node.queues.upkeep import finished, rests
 from odradek.node.queues.upkeep.retention import RetentionUpkeep
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.errors import ErrorCode
@@ -226,6 +228,49 @@ def test_queues_without_work_are_not_counted(stage, monkeypatch):
     monkeypatch.setattr(finished, "manage", lambda *asked: counted.append(asked) or manage(*asked))
     stage.wait(4)
     assert not counted
+
+
+def note_visits(monkeypatch):
+    visits = []
+    readers = RetentionUpkeep._readers
+    monkeypatch.setattr(RetentionUpkeep, "_readers", lambda *asked: visits.append(1) or readers(*asked))
+    return visits
+
+
+@pytest.mark.parametrize("last", ["overdue", "expired", "dead"])
+def test_an_idle_queue_with_old_messages_asks_no_coordinator(stage, monkeypatch, last):
+    stage.configure("TOPIC", "t", {"retention.ms": 60_000 if last == "expired" else 15_000})
+    stage.write("t", headers={"overdue": (), "expired": ttl(1), "dead": ttl(14)}[last])
+    stage.wait(20)
+    visits = note_visits(monkeypatch)
+    assert later_start(stage) == 0
+    assert not visits
+
+
+@pytest.mark.parametrize(
+    "release",
+    [
+        lambda stage: managed(stage, "PURGE", "READY", "DELAYED"),
+        lambda stage: start_at(stage, 1),
+        lambda stage: stage.ask("DELETE_GROUPS", groups_names=["t"]),
+        lambda stage: stage.ask("DELETE_SHARE_GROUP_OFFSETS", group_id="t", topics=[{"topic_name": "t"}]),
+    ],
+    ids=["purge", "reset", "delete", "delete-offsets"],
+)
+def test_an_idle_queue_frees_its_log_after_a_change(stage, release):
+    stage.write("t")
+    assert later_start(stage) == 0
+    release(stage)
+    assert later_start(stage) == 1
+
+
+def test_a_reset_that_the_leader_has_missed_frees_the_log_when_the_rest_ends(stage, monkeypatch):
+    monkeypatch.setattr(rests, "REST_MS_MAX", 15_000)
+    monkeypatch.setattr(share_offsets, "unload_at_leaders", AsyncMock())
+    stage.write("t")
+    assert later_start(stage) == 0
+    start_at(stage, 1)
+    assert [later_start(stage), later_start(stage), later_start(stage)] == [0, ANY, 1]
 
 
 def test_each_message_expires_soon_after_its_time_also_after_a_restart():

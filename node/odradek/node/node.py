@@ -350,7 +350,7 @@ class Node:
             new_timer,
             Wakeups(ports.wall_ms, new_timer),
             lambda *letters: self.amqp.publish_dead(*letters),
-            lambda group_id: self.queues.upkeep.declared.on_state_written(group_id),
+            lambda group_id: self.queues.upkeep.on_state_written(group_id),
             lambda group_id: self.queues.upkeep.declared.on_use(group_id, has_left=False),
         )
         self.queues: QueueService = QueueService(

@@ -66,10 +66,12 @@ class Readers(NamedTuple):
     """Whether the topic also keeps its finished records for `retention.ms`, for other consumers."""
 
 
-class _Rest(NamedTuple):
-    """The last round has left only delayed records below `end`. Retention keeps those, whatever their queues do."""
+class _LastRound(NamedTuple):
+    """What the last round has left below `end`."""
 
     end: int
+    has_only_delayed: bool
+    """Retention keeps delayed records, whatever their queues do."""
     first_due_ms: int
 
 
@@ -99,11 +101,20 @@ class QueueCompactions:
         """Whether compaction is known to find nothing below the offset at which a topic's retention begins."""
         if not is_worth_compacting(partition.log):
             return True
-        known = self._led.get(partition.topic_id, {}).get(partition.index)
-        if known is None or known.partition is not partition or known.rest is None:
+        last_round = self._last_round(partition)
+        if last_round is None or not last_round.has_only_delayed:
             return False
+        return retained_from <= last_round.end and not self.is_delay_over(partition)
+
+    def is_delay_over(self, partition: LocalPartition) -> bool:
+        """Whether the retention of a delayed record has ended since the last round kept it."""
+        last_round = self._last_round(partition)
         retained_ms = self._shares.ports.wall_ms() - partition.log.config.retention_ms
-        return retained_from <= known.rest.end and retained_ms < known.rest.first_due_ms
+        return last_round is not None and last_round.first_due_ms <= retained_ms
+
+    def _last_round(self, partition: LocalPartition) -> _LastRound | None:
+        known = self._led.get(partition.topic_id, {}).get(partition.index)
+        return known.last_round if known is not None and known.partition is partition else None
 
     def on_image(self, delta: MetadataDelta) -> None:
         for topic_id in (*delta.deleted_topics, *delta.changed_topics):
@@ -136,7 +147,7 @@ class _PartitionCompaction:
         self.readers = readers
         self.awaits_metadata = False
         """Whether the last round has left out a replica that is down, or could not begin at this feature level."""
-        self.rest: _Rest | None = None
+        self.last_round: _LastRound | None = None
         self._shares = shares
         self._ports = shares.ports
         self._leader_epoch = partition.replica.leader_epoch
@@ -198,7 +209,7 @@ class _PartitionCompaction:
                 return
         count = unfinished.count(0, end)
         has_only_delayed = count == sum(stop - first for first, stop in delayed.ranges)
-        self.rest = _Rest(end, delayed.first_due_ms) if has_only_delayed else None
+        self.last_round = _LastRound(end, has_only_delayed, delayed.first_due_ms)
         await asyncio.sleep(count * _PAUSE_S_PER_OFFSET)
 
     # -- the list

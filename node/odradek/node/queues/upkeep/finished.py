@@ -17,6 +17,7 @@ from odradek.node.queues.state.progress import recent_deaths
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import ManageSharePartitionRequest, ShareAction, ShareCounts
+from odradek.storage.log.retention import NEVER
 
 
 class StoredCount(NamedTuple):
@@ -55,6 +56,20 @@ def first_needed(shares: ShareService, partition: LocalPartition, count: StoredC
     for place in count.state.progress.letters:
         needed += (offset for offset, _ in recent_deaths(place, partition.log.config.retention_ms, now_ms))
     return min(needed)
+
+
+def holds_log_until(partition: LocalPartition, count: StoredCount) -> int:
+    """Return until when a queue that does not change needs the log's first record. That is 0 if it does not."""
+    log_start = partition.log.offsets.log_start
+    if count.counts.start_offset <= log_start:
+        return NEVER
+    retention_ms = partition.log.config.retention_ms
+    until_ms = 0
+    for place in count.state.progress.letters:
+        for offset, died_ms in zip(place.deaths[::2], place.deaths[1::2], strict=True):
+            if offset <= log_start:
+                until_ms = max(until_ms, died_ms + retention_ms)
+    return until_ms
 
 
 def delete_finished(

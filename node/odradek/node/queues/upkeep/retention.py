@@ -5,8 +5,8 @@ first asks its own log whether a record has expired, or a segment is older than 
 partition: it counts each of its queues, which expires what is due, and raises the log start offset as far as both
 retention and the queues allow. Old records that an unfinished one still holds are left to `compaction`.
 
-While an unfinished message is overdue, each retention check visits its partition. Nothing else would reliably tell the
-leader that the queue which held it was deleted.
+Overdue and expired records may stay in the log after a visit. The next retention checks pass over the partition until
+something has changed (`rests`).
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from typing import Final
 from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps
+from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import ResourceType, TopicImage
 from odradek.node.partition.partition import LocalPartition
@@ -28,17 +29,20 @@ from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.upkeep.compaction import QueueCompactions, Readers
 from odradek.node.queues.upkeep.expiry import ExpiryWatch, may_have_expired
-from odradek.node.queues.upkeep.finished import StoredCount, count_stored, delete_finished
+from odradek.node.queues.upkeep.finished import StoredCount, count_stored, delete_finished, holds_log_until
+from odradek.node.queues.upkeep.rests import LogFacts, Rests
 from odradek.node.requests.router import after
+from odradek.proto.amqp.names import PREFIXES as DECLARED_PREFIXES
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     ExportShardRequest,
     ExportShardResponse,
     ShardExport,
 )
-from odradek.proto.queue_configs import is_queue
+from odradek.proto.queue_configs import DELETING, is_queue
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.log.retention import NEVER
 from odradek.storage.log.upkeep import overdue_segments, retained_from
 from odradek.storage.manager.log_schedule import LogSchedule
 
@@ -74,6 +78,7 @@ class _Visit:
 
     def __init__(self, led: _LedPartition) -> None:
         self.led = led
+        self.place = (led.partition.topic, led.partition.index)
         self.config = led.partition.log.config
         self.overdue_end = 0
         self.held_end = 0
@@ -85,6 +90,7 @@ class RetentionUpkeep:
     """Visits the partitions of queue topics that this broker leads, when the maintenance of their logs finds work."""
 
     def __init__(self, shares: ShareService, schedule: LogSchedule, compactions: QueueCompactions) -> None:
+        self.rests = Rests()
         self._shares = shares
         self._ports = shares.ports
         self._schedule = schedule
@@ -108,6 +114,9 @@ class RetentionUpkeep:
             self._task.cancel()
 
     def on_image(self, delta: MetadataDelta) -> None:
+        for kind, name in delta.changed_configs:
+            if kind == ResourceType.GROUP and not name.startswith(DECLARED_PREFIXES):
+                self.rests.end_all()  # only the coordinators know which topics a new queue reads
         if self._is_running and (delta.changed_topics or delta.deleted_topics):
             slices.spawn(self._add_topics([*delta.changed_topics.values(), *delta.deleted_topics.values()]))
 
@@ -154,7 +163,11 @@ class RetentionUpkeep:
         text = "expiry and retention of %s wait for the state of its queues: %s"
         self._warnings.warn("state", text, visits[0].led.partition, failure.error.name)
         for visit in visits:
-            self._add(visit.led.partition.topic, visit.led.partition.index, True)
+            self._repeat(visit)
+
+    def _repeat(self, visit: _Visit) -> None:
+        self.rests.end(visit.place)
+        self._add(*visit.place, True)
 
     # -- what the log knows
 
@@ -170,7 +183,10 @@ class RetentionUpkeep:
                         visits.append(visit)
                 except DiskError as error:
                     led.partition.log.log_dir.on_error(error)
+                    self.rests.end(visit.place)
                     visits.append(visit)  # a count builds a lost index again
+            else:
+                self.rests.end((topic, index))
             yield
         return visits
 
@@ -188,6 +204,7 @@ class RetentionUpkeep:
             return None
         if known is None or not known.is_of(partition):
             known = _LedPartition(partition, partition.replica.leader_epoch)
+            self.rests.end((topic, index))
             partition.log.request_maintenance()  # which builds the index
         self._led[topic, index] = known
         return known
@@ -205,13 +222,25 @@ class RetentionUpkeep:
         runs = records.queue.runs if records.queue else ()
         has_expired = yield from led.expiries.advance(runs, records.offsets.high_watermark, now_ms)
         self._schedule.add(records, led.expiries.next_ms)
-        # A new queue or a reset brings back records whose expiry was reported before.
-        return (
-            has_expired
-            or visit.overdue_end > 0
-            or visit.held_end > records.offsets.log_start
-            or (is_check and may_have_expired(records, records.offsets.log_start, now_ms))
+        offsets = records.offsets
+        facts = LogFacts(
+            visit.config, offsets.log_start, offsets.high_watermark, visit.overdue_end, visit.held_end
         )
+        if not (has_expired or (is_check and self._needs_check(visit, facts, now_ms))):
+            return False
+        self.rests.prepare(visit.place, facts)
+        return True
+
+    def _needs_check(self, visit: _Visit, facts: LogFacts, now_ms: int) -> bool:
+        """Whether the log has overdue or expired records, and its queues may have something new to say of them."""
+        partition = visit.led.partition
+        is_held = facts.held_end > facts.log_start
+        if is_held and self._compactions.is_delay_over(partition):
+            return True
+        if self.rests.is_resting(visit.place, facts, now_ms):
+            return False
+        # A new queue or a reset brings back records whose expiry was reported before.
+        return is_held or facts.overdue_end > 0 or may_have_expired(partition.log, facts.log_start, now_ms)
 
     # -- what the queues know
 
@@ -224,6 +253,21 @@ class RetentionUpkeep:
             await slices.run(self._apply_retention(overdue, readers))
         for visit in visits:
             self._compact_held(visit)
+            self.rests.begin(visit.place, self._ports.wall_ms(), self._rest_until_ms(visit))
+
+    def _rest_until_ms(self, visit: _Visit) -> int:
+        """Return until when a further visit would find the same, if no change is reported."""
+        image = self._ports.image()
+        if image.features.get(DATA_VERSION, 0) < QUEUES_LEVEL:
+            return 0  # a coordinator of release 0.4.0 does not report a reset
+        if any(DELETING in image.config(ResourceType.GROUP, name) for name in visit.led.start_offsets):
+            return 0  # the group goes after that mark, without a change of the metadata
+        counts = visit.counted.values()
+        if any(one.counts.problem for one in counts):
+            return 0
+        if not visit.overdue_end:
+            return NEVER
+        return max((holds_log_until(visit.led.partition, one) for one in counts), default=0)
 
     def _apply_retention(self, visits: Sequence[_Visit], readers: _Readers) -> Steps[None]:
         for visit in visits:
@@ -276,6 +320,7 @@ class RetentionUpkeep:
         led = visit.led
         partition = led.partition
         queues = readers[partition.topic_id]
+        self.rests.watch(visit.place, queues)
         led.start_offsets = {
             name: led.start_offsets.get(name, 0) if partition.index in loaded else 0
             for name, loaded in queues.items()
@@ -297,7 +342,7 @@ class RetentionUpkeep:
         # A message cannot expire while a worker has it, or while dead letters fill the queue's room.
         is_moving = counts.acquired or (counts.archiving and not counts.problem)
         if is_moving and may_have_expired(partition.log, counts.start_offset, self._ports.wall_ms()):
-            self._add(partition.topic, partition.index, True)
+            self._repeat(visit)
 
     def _delete_finished(self, visit: _Visit, readers: _Readers) -> None:
         """Raise the log start offset, unless something has changed that the counts relied on."""

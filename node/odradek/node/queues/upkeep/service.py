@@ -33,6 +33,10 @@ class Upkeep:
         self.retention.on_image(delta)
         self.orphans.on_image(delta)
 
+    def on_state_written(self, group_id: str) -> None:
+        self.declared.on_state_written(group_id)
+        self.retention.rests.on_queue_changed(group_id)
+
     def stop(self) -> None:
         self._is_stopped = True
         self.compactions.stop()

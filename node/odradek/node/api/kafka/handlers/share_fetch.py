@@ -223,6 +223,7 @@ async def manage_partition(
         first = HandedPartition(
             group_id=request.group_id, topic_id=request.topic_id, partition=request.partition
         )
+        node.queues.upkeep.retention.rests.on_queue_changed(request.group_id)  # it may have been reset
         await node.shares.hand_over([first, *request.others])
         return ManageSharePartitionResponse()
     if request.is_use:
