@@ -253,7 +253,7 @@ class Feed:
             self._sleep()
 
     def _next_most(self, last_count: int) -> int:
-        """Ask a local leader without a backlog for few messages, because counting credit takes time for each consumer."""
+        """Return a low limit for a local leader without a backlog, because counting credit visits each consumer."""
         if self._has_backlog or self._node_id != self._subscription.leaders.own_id:
             return _MESSAGES_MAX
         return min(_MESSAGES_MIN + 2 * last_count, _MESSAGES_MAX)
