@@ -4,8 +4,9 @@ A stream is an asyncio transport, and each side runs on it what it runs on a soc
 in flight, and a `KafkaConnection`. So a request that waits blocks no other, and closing its stream abandons it.
 
 A link always reads its socket. In place of TCP's flow control, a stream may send only `_WINDOW_BYTES` beyond what its
-reader has taken, and a request's unread bytes count against the memory limit. Long messages take turns in pieces, and
-all frames of one event loop iteration share one write.
+reader has taken, and a request's unread bytes count against the memory limit. Long messages take turns in pieces,
+which share one write with the other frames of their event loop iteration. A short message on an idle link is written at
+once, so that a request takes no more iterations than on a socket of its own.
 """
 
 from __future__ import annotations
@@ -174,10 +175,13 @@ class Link(asyncio.BufferedProtocol):
 
     def send(self, number: int, piece: Buffer) -> None:
         size = len(piece)
-        self._unwritten.append(_HEADER.pack(_HEADER_AFTER_SIZE.size + size, _DATA, number))
-        self._unwritten.append(piece)
-        self.room -= size
-        self._flush_soon()
+        header = _HEADER.pack(_HEADER_AFTER_SIZE.size + size, _DATA, number)
+        if self._is_flush_due:  # it must not overtake the frames that wait
+            self._unwritten.append(header)
+            self._unwritten.append(piece)
+            self.room -= size
+        else:
+            self._write(header + piece)
 
     def wait_for_turn(self, stream: LinkStream) -> None:
         self._senders[stream] = None
@@ -300,15 +304,21 @@ class Link(asyncio.BufferedProtocol):
         if transport is None or transport.is_closing():
             return
         if data:
-            self.silent_since = min(self.silent_since, self._loop.time())
-            if self._counters is not None:
-                self._counters.bytes_out += len(data)
-            transport.write(data)
+            self._write(data)
         if self._senders and not self._is_socket_full:
             self._flush_soon()
         elif self.is_retired and not self.streams:
             transport.close()
             self._abort_timer = self._loop.call_later(_CLOSE_GRACE_S, self.abort)
+
+    def _write(self, data: bytes) -> None:
+        transport = self.transport
+        if transport is None or transport.is_closing():
+            return
+        self.silent_since = min(self.silent_since, self._loop.time())
+        if self._counters is not None:
+            self._counters.bytes_out += len(data)
+        transport.write(data)
 
 
 class LinkStream(asyncio.Transport):

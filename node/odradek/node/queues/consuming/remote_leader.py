@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 from odradek.common.slices import run_if_long
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S
@@ -51,7 +51,7 @@ class RemoteLeader:
         self._node_id = node_id
 
     def acquire(self, demand: Demand) -> Deferred[Acquired]:
-        return _start(self._fetch(fetch_request(demand)), lambda: Acquired(result=_BUG))
+        return _start(partial(self._fetch, fetch_request(demand)), lambda: Acquired(result=_BUG))
 
     async def take(self, demand: Demand) -> Acquired:
         request = fetch_request(demand)
@@ -59,13 +59,15 @@ class RemoteLeader:
         return await self._fetch(request)
 
     def settle(self, acknowledgements: dict[PartitionId, list[Acknowledgement]]) -> Deferred[Settled]:
-        return _start(self._settle(acknowledgements), lambda: Settled(dict.fromkeys(acknowledgements, _BUG)))
+        return _start(
+            partial(self._settle, acknowledgements), lambda: Settled(dict.fromkeys(acknowledgements, _BUG))
+        )
 
     def open(self) -> Deferred[LeaderResult]:
-        return _start(self._set_session(ANY_EPOCH), lambda: _BUG)
+        return _start(partial(self._set_session, ANY_EPOCH), lambda: _BUG)
 
     def close(self) -> Deferred[LeaderResult]:
-        return _start(self._set_session(CLOSING), lambda: _BUG)
+        return _start(partial(self._set_session, CLOSING), lambda: _BUG)
 
     async def _fetch(self, request: ShareFetchRequest) -> Acquired:
         timeout_s = request.max_wait_ms / 1000 + REQUEST_TIMEOUT_S
@@ -100,27 +102,23 @@ class RemoteLeader:
         return response
 
 
-def _start(work: Coroutine[Any, Any, T], after_bug: Callable[[], T]) -> Deferred[T]:
+def _start(work: Callable[[], Awaitable[T]], after_bug: Callable[[], T]) -> Deferred[T]:
     """Run a call in a task. If that raises, `after_bug` gives the answer, so that nobody waits for ever."""
-    task = asyncio.create_task(work)
-    answer: Deferred[T] = Deferred(partial(_cancel, task))
-    task.add_done_callback(partial(_resolve, answer, after_bug))
+
+    async def run() -> None:
+        try:
+            result = await work()
+        except Exception:
+            log.exception("bug: a call to the leader of a queue has failed")
+            result = after_bug()
+        answer.resolve(result)  # a callback of the task would cost a turn of the event loop
+
+    answer: Deferred[T] = Deferred(partial(_cancel, asyncio.create_task(run())))
     return answer
 
 
-def _cancel(task: asyncio.Task[T]) -> None:
+def _cancel(task: asyncio.Task[None]) -> None:
     task.cancel()
-
-
-def _resolve(answer: Deferred[T], after_bug: Callable[[], T], task: asyncio.Task[T]) -> None:
-    if task.cancelled():
-        return
-    bug = task.exception()
-    if bug is None:
-        answer.resolve(task.result())
-    else:
-        log.error("bug: a call to the leader of a queue has failed", exc_info=bug)
-        answer.resolve(after_bug())
 
 
 def _acquired_of(response: ShareFetchResponse) -> Acquired:
