@@ -24,7 +24,7 @@ from odradek.node.amqp.replies.addresses import ReplyAddresses, addresses_among
 from odradek.node.amqp.routing import ExchangeRouter, ReachedQueue, find_exchange
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
-from odradek.node.queues.leader.ports import DeadMessage, LetterRound, LetterState
+from odradek.node.queues.letters.dead_messages import DeadMessage, LetterRound, LetterState
 from odradek.node.queues.options import queue_options
 from odradek.node.queues.publishing.batch import RecordCopy
 from odradek.node.queues.publishing.writer import MessageWriter

@@ -23,7 +23,7 @@ from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage, ResourceType
 from odradek.node.metadata.node_bound import has_ended_with_node
-from odradek.node.queues.leader.ports import DeadMessage, LetterRound
+from odradek.node.queues.letters.dead_messages import DeadMessage, LetterRound
 from odradek.node.queues.service import QueueService
 from odradek.node.quotas.buckets import Quotas
 

@@ -1,4 +1,4 @@
-"""Words a member's calls as the unordered ShareFetch and ShareAcknowledge that `queues/leader/fetch` serves. Pure."""
+"""Builds the unordered ShareFetch and ShareAcknowledge of a member's calls, for `queues/leader/fetch`. Pure."""
 
 from __future__ import annotations
 
@@ -8,13 +8,12 @@ from typing import Final
 from odradek.common.slices import Steps
 from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.leader import Demand
+from odradek.node.queues.leader.fetch import RECORD_LIMIT
 from odradek.node.queues.state.acknowledgements import KAFKA_TYPES, KEEPING, Acknowledgement
 from odradek.proto.kafka.messages.share import ShareAcknowledgeRequest, ShareFetchRequest
 
 ANY_EPOCH: Final = 1
 """An unordered request may have any session epoch above 0."""
-_RECORD_LIMIT: Final = 1
-"""The acquire mode in which a leader locks no more than `MaxRecords`."""
 
 
 def fetch_request(demand: Demand) -> ShareFetchRequest:
@@ -24,7 +23,7 @@ def fetch_request(demand: Demand) -> ShareFetchRequest:
     request = ShareFetchRequest(
         share_session_epoch=ANY_EPOCH,
         min_bytes=1,
-        share_acquire_mode=_RECORD_LIMIT,
+        share_acquire_mode=RECORD_LIMIT,
         topics=[ShareFetchRequest.FetchTopic(topic_id=key, partitions=each) for key, each in topics.items()],
     )
     set_limits(request, demand)

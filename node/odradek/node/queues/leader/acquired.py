@@ -44,6 +44,7 @@ class AcquiredBatches:
         self.room = room
         self.count = 0
         self.risk = HARMLESS
+        """The highest among the records: see `state/suspects`."""
         self.unsure_end = 0
         """A consumer may have had the records below it, whatever their delivery count."""
         self.is_complete = True
@@ -54,7 +55,9 @@ class AcquiredBatches:
         self._void_first = -1  # the first offset of the last batch with nothing to deliver
         self.read_bytes = 0
         self._parts: list[tuple[int, int, int, StoredBatch, Buffer | None]] = []
-        """First offset, end offset, delivery count, their batch, and their piece of it unless it goes whole."""
+        """First offset, end offset, delivery count, their batch, and their piece of it unless it goes whole.
+
+        These are plain tuples, because a named one costs a call for each span."""
         self._counts: dict[int, int] = {}
         """How many records are from each batch, by its first offset."""
 
@@ -164,11 +167,13 @@ class AcquiredBatches:
         A range that has reached `batch_size` records ends with its stored batch."""
         merged: list[list[int]] = []
         for first, end, deliveries, batch, _ in self._parts:
-            follows = merged and merged[-1][1] == first and merged[-1][2] == deliveries
-            if follows and (batch_size is None or first - merged[-1][0] < batch_size or first > batch.first):
-                merged[-1][1] = end
-            else:
-                merged.append([first, end, deliveries])
+            if merged:
+                last_first, last_end, last_deliveries = merged[-1]
+                is_full = batch_size is not None and first - last_first >= batch_size and first <= batch.first
+                if last_end == first and last_deliveries == deliveries and not is_full:
+                    merged[-1] = [last_first, end, deliveries]
+                    continue
+            merged.append([first, end, deliveries])
         return merged
 
     def records(self) -> Buffer:

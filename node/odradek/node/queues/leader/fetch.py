@@ -30,6 +30,8 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.share import ShareAcknowledgeRequest, ShareFetchRequest
 
 BATCH_OPTIMIZED: Final = 0
+RECORD_LIMIT: Final = 1
+"""The acquire modes. In the second, a leader locks no more than `MaxRecords`."""
 FOREVER_MS: Final = 2**40
 """The wait of a fetch that the node makes for itself, and that has no deadline. No request on a socket can name it."""
 _MEMBER_ID_LENGTH_MAX: Final = 255
@@ -44,6 +46,7 @@ class ShareRemark:
     failure: ShareError | None = None
     acknowledge_failure: ShareError | None = None
     has_records = False
+    """The answer to a fetch for no records."""
     lock_epoch = -1
     """The leader epoch in which a stream has acquired its records."""
 
@@ -104,7 +107,9 @@ class ShareRequest:
         self._started_ms = shares.timer.monotonic_ms()
         self._session: ShareSession | None = None  # while this is its fetch
         self._sources: list[SharePartition] = []
-        self._awaited = 1  # the answers of the coordinator, and the end of `_prepare`
+        """The share partitions to acquire from, in the order in which they are tried."""
+        self._awaited = 1
+        """How many events must come before the response: the end of `_prepare`, and each answer of the coordinator."""
         self._is_parked = False
         self._awaits_ownership = False
         begin(self._prepare(), _UNPAUSED_STEPS)
@@ -151,7 +156,7 @@ class ShareRequest:
         limits = request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms
         if request.is_renew_ack and any(limits):
             raise invalid("With IsRenewAck, MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0.")
-        if request.share_acquire_mode not in (0, 1):
+        if request.share_acquire_mode not in (BATCH_OPTIMIZED, RECORD_LIMIT):
             raise invalid(f"{request.share_acquire_mode} is no acquire mode.")
         if request.caution not in RISK_MAX:
             raise invalid(f"{request.caution} is no caution.")
@@ -212,7 +217,8 @@ class ShareRequest:
     def _find(self, group_id: str, key: PartitionKey) -> Steps[SharePartition]:
         """Find a share partition that the group may read. A fetch needs no heartbeat before it. Raises ShareError."""
         image = self._shares.ports.image()
-        topic = image.topics_by_id.get(key[0])
+        topic_id, _ = key
+        topic = image.topics_by_id.get(topic_id)
         if topic is not None and (refusal := guards.share_subscription(image, group_id, topic.name)):
             raise ShareError(*refusal)
         return self._shares.find(group_id, key)
@@ -266,9 +272,10 @@ class ShareRequest:
             self.batch_size = request.batch_size
         keys = [*dict.fromkeys(named)] if request.is_unordered else [*session.partitions]
         for key in keys:
+            topic_id, _ = key
             try:
-                if self._acls is not None and key[0] not in self._readable:
-                    self._authorize(key[0])
+                if self._acls is not None and topic_id not in self._readable:
+                    self._authorize(topic_id)
                 partition = session.partitions.get(key)
                 if partition is None or partition.error:
                     partition = yield from self._join(session, key)
@@ -330,7 +337,8 @@ class ShareRequest:
         unsent = self._shares.unsent
         if not self._awaited or self._session is None or self._awaits_ownership or self._put_back in unsent:
             return
-        if self._acquire(self._sources, now_ms, True) and self._awaited:  # a disk error ends the wait
+        has_answer = self._acquire(self._sources, now_ms, skips_empty=True)
+        if has_answer and self._awaited:  # a disk error ends the wait
             due_ms = now_ms + SLOW_CONFIRMATION_MS
             unsent[self._put_back] = due_ms
             if len(unsent) == 1:
@@ -363,10 +371,11 @@ class ShareRequest:
         elif self._session is None:
             is_answer = True
         else:
-            may_park = now_ms < deadline_ms and not request.min_bytes <= 0 < request.max_records
+            takes_empty_answer = request.min_bytes <= 0 and request.max_records > 0
+            may_park = now_ms < deadline_ms and not takes_empty_answer
             if self.remarks and any(map(self._ends_wait, self.remarks.values())):
                 may_park = False
-            is_answer = self._acquire(self._sources, now_ms, may_park) or not may_park
+            is_answer = self._acquire(self._sources, now_ms, skips_empty=may_park) or not may_park
         if is_answer or deadline_ms <= now_ms:
             self._finish()
             return
@@ -389,12 +398,17 @@ class ShareRequest:
         return failure is not None and (self.request.is_unordered or failure.error in LED_ELSEWHERE)
 
     def attempt(self, woken_by: SharePartition) -> bool:
-        if self._is_parked and self._acquire([woken_by], self._shares.timer.monotonic_ms(), False):
+        """Acquire from a partition that may have records, as its `Waiter`. True if the wait is over."""
+        if self._is_parked and self._acquire(
+            [woken_by], self._shares.timer.monotonic_ms(), skips_empty=False
+        ):
             self._finish()
         return not self._is_parked
 
-    def _acquire(self, sources: list[SharePartition], now_ms: int, skips_empty: bool) -> bool:
-        """Acquire from these partitions, and return whether the request is to be answered now."""
+    def _acquire(self, sources: list[SharePartition], now_ms: int, *, skips_empty: bool) -> bool:
+        """Acquire from these partitions, and return whether the request is to be answered now.
+
+        `skips_empty` passes over those in which a fetch has just found nothing."""
         request = self.request
         shares = self._shares
         session = self._session
@@ -435,7 +449,8 @@ class ShareRequest:
                 _line_up_watches(partition)
             if session.stream_number or self.remarks:
                 self._note_lock(partition)
-            if acquired.risk >= TRIAL:  # it comes alone. A stream looks after its own, at all leaders
+            if acquired.risk >= TRIAL:
+                # A trial comes alone. The node of a stream keeps track of its trials, because they span leaders.
                 session.trial_in = None if session.stream_number else partition
                 return True
             most -= acquired.count
@@ -493,9 +508,10 @@ class ShareRequest:
 
 
 def _line_up_watches(partition: SharePartition) -> None:
-    """Let the sleeping workers into the line of `fetches`, because a Kafka or AMQP consumer has had its turn.
+    """Move the watches of sleeping workers into the line of `fetches`, after a Kafka client or a subscription acquired.
 
-    Those are always in that line, and would leave the workers nothing. A mere request cannot keep a turn."""
+    Those are always in that line, and would leave the workers nothing. A ShareFetch for no records stays among the
+    watchers, because only a watch keeps a turn for its member."""
     watches = [one for one in partition.watchers if not isinstance(one, ShareRequest)]
     for watch in watches:
         partition.fetches[watch] = partition.watchers.pop(watch)

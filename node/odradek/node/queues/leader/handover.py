@@ -1,6 +1,6 @@
 """Passes a share partition from a leader that still runs to its successor, with all its locks.
 
-A leader stores the lock of a Receive stream late (`claims`). When it stops leading, it therefore sends a last write,
+A leader stores the lock of a stream late (`claims`). When it stops leading, it therefore sends a last write,
 which has all locks and says that no stream fetches. The successor's load would fence that write, so the successor first
 asks its predecessor to finish. Neither waits long: without the write, the successor does the same as after a crash.
 
@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.request_line import RequestLine
-from odradek.node.queues.leader.state_requests import REQUEST_SIZE_MAX, shares_requests, size_of
+from odradek.node.queues.leader.state_requests import REQUEST_SIZE_MAX, may_combine_groups, size_of
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.requests.router import after
@@ -103,7 +103,8 @@ class Handovers:
         else:
             write = asyncio.create_task(self._write_after_letters(group_id, last))
             write.add_done_callback(lambda _: last.cancel_letters())
-        key = (group_id, last.updates[0].topic_id, last.updates[0].partition)
+        first = last.updates[0]
+        key = (group_id, first.topic_id, first.partition)
         self._writes[key] = write
         write.add_done_callback(partial(self._on_written, key))
 
@@ -114,7 +115,7 @@ class Handovers:
     def _line_up(self, group_id: str, updates: list[SharePartitionUpdate]) -> asyncio.Future[None]:
         shard = self._ports.coordinators.shard(group_id)
         request = UpdateShareStateRequest(group_id=group_id, updates=updates)
-        size_max = REQUEST_SIZE_MAX if shares_requests(self._ports) else 0
+        size_max = REQUEST_SIZE_MAX if may_combine_groups(self._ports) else 0
         return self._writing.add(shard.index, request, sum(map(size_of, updates)), size_max)
 
     def _on_written(self, key: _Key, write: asyncio.Future[None]) -> None:
@@ -145,11 +146,12 @@ class Handovers:
         return is_writing or self._has_running_predecessor(partition)
 
     async def received(self, group_id: str, partition: LocalPartition) -> None:
+        """Wait until the predecessor has sent its last write, or has been given up."""
         await self.written([(group_id, partition.topic_id, partition.index)])
         if not self._has_running_predecessor(partition):
             return
         asked = HandedPartition(group_id=group_id, topic_id=partition.topic_id, partition=partition.index)
-        asks_max = _ASKS_MAX if shares_requests(self._ports) else 1
+        asks_max = _ASKS_MAX if may_combine_groups(self._ports) else 1
         source = _AskedNode(partition.replica.predecessor, self._ports.coordinators.shard(group_id).index)
         await asyncio.wait([self._asking.add(source, asked, 1, asks_max)])
 

@@ -11,8 +11,7 @@ from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.state import claims
 from odradek.node.queues.state.acknowledgements import (
     ACCEPT,
-    HOLD,
-    RENEW,
+    KEEPING,
     Acknowledgement,
     ShareError,
     parse_acknowledgements,
@@ -38,14 +37,14 @@ def acknowledge(
     queue = share.queue
     if queue is None:
         raise share.streams.refusal_before_load(member_id)
-    only_accepts = len(parsed) == 1 and parsed[0].kind == ACCEPT  # which needs no clock
+    only_accepts = len(parsed) == 1 and parsed[0].kind == ACCEPT  # an accept needs no reading of the clock
     has_claims = False
     if member_id in share.streams.members:
         has_claims = _acknowledge_for_stream(share, queue, member_id, parsed, is_strict)
     else:
         moment = share.log.last if only_accepts else share.log.now()
         queue.acknowledge(member_id, parsed, moment, is_strict=is_strict)
-    if allows_renew and all(one.kind in (RENEW, HOLD) for one in parsed):
+    if allows_renew and all(one.kind in KEEPING for one in parsed):
         share.watch_locks(queue)
         if not has_claims:
             return False
@@ -94,6 +93,7 @@ def add_stream(share: SharePartition, member_id: str) -> None:
 
 
 def on_heard(share: SharePartition, member_id: str) -> None:
+    """Note a member's request. If it is the first since the load, the locks that it does not claim end soon."""
     # A request from before the load does not count: its node may have stopped before it could claim anything.
     if member_id in share.streams.absent and share.queue is not None:
         share.streams.on_heard(share.queue, member_id, share.lock_timer.monotonic_ms())

@@ -72,9 +72,14 @@ class ShareLogView:
         end = offsets.last_stable if self.reader.reads_committed else offsets.high_watermark
         if log.config.restore_id:  # the queue's state and the topic's index are yet to come
             end = offsets.log_start
-        seen = offsets.log_start, end, index, self._wall_ms()
-        if not 0 <= now_ms == self.looked_ms or seen != self.last[:4]:
-            self.last = LogMoment(*seen, self._lock_ms())
+        wall_ms = self._wall_ms()
+        last = self.last
+        is_same_time = now_ms >= 0 and now_ms == self.looked_ms and wall_ms == last.wall_ms
+        is_same_log = (
+            last.start_offset == offsets.log_start and last.end_offset == end and last.queue_index is index
+        )
+        if not (is_same_time and is_same_log):
+            self.last = LogMoment(offsets.log_start, end, index, wall_ms, self._lock_ms())
             self.looked_ms = now_ms
         return self.last
 
@@ -92,7 +97,7 @@ class ShareLogView:
             indexing.add_done_callback(on_done)
 
     def has_not_grown(self) -> bool:
-        """Whether the last `look` reaches the high watermark. The news of a change may come a turn later."""
+        """Whether the last `look` reaches the high watermark. The partition may report a change a turn later."""
         return self.last.end_offset == self._partition.log.offsets.high_watermark
 
     def begin_reads(self, now_ms: int) -> None:

@@ -1,6 +1,6 @@
 """Sends the requests of `handover`. What is added for one destination in the same moment shares a request.
 
-A node with many queues has a long line of them. So a request waits for as long as others succeed, within a limit.
+A node with many queues has many such requests. So a request waits for as long as others succeed, within a limit.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class RequestLine(Generic[D, T]):
         request = self._open.get(destination)
         if request is None or request.room < size:
             items: list[T] = []
-            sending = asyncio.create_task(self._send_while_moving(destination, items))
+            sending = asyncio.create_task(self._send_while_others_succeed(destination, items))
             self._tasks[sending] = None
             sending.add_done_callback(self._tasks.pop)
             request = _OpenRequest(items, size_max, sending)
@@ -61,7 +61,7 @@ class RequestLine(Generic[D, T]):
         for task in self._tasks:
             task.cancel()
 
-    async def _send_while_moving(self, destination: D, items: list[T]) -> None:
+    async def _send_while_others_succeed(self, destination: D, items: list[T]) -> None:
         sending = asyncio.create_task(self._send_in_turn(destination, items))
         try:
             for _ in range(_PERIODS_MAX):

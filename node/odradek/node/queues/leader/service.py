@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import chain
+from typing import Final
 
 from odradek.common.slices import Steps, begin
 from odradek.node.coordinator.runtime import Shard
@@ -26,9 +27,9 @@ from odradek.node.security.authorization.access import Access
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import HandedPartition
 
-_UNPAUSED_STEPS = 24
-_RESPONSE_BYTES_MAX = 4 * 1024 * 1024
-"""The records of a response are copied into memory, without a pause."""
+_UNPAUSED_STEPS: Final = 24
+_RESPONSE_BYTES_MAX: Final = 4 * 1024 * 1024
+"""The most bytes of records in a response, because they are copied into memory without a pause."""
 
 
 class ShareService:
@@ -116,7 +117,7 @@ class ShareService:
         return list(group.partitions.values()) if group else []
 
     def on_image(self, delta: MetadataDelta) -> None:
-        """Follow a change of the metadata. Only one of the brokers or their settings looks at all groups."""
+        """Follow a change of the metadata. That walks all groups only if brokers, their settings or features change."""
         image = self.ports.image()
         if image.acls is not self.acls:
             self.acls = image.acls
@@ -132,6 +133,7 @@ class ShareService:
                 self.sessions.remove(session)
 
     def _look_again(self, parked: list[Callable[[], None]]) -> Steps[None]:
+        """Have parked fetches notice that the ACLs have changed."""
         for look in parked:
             if look in self.deadlines:
                 self.deadlines.discard(look)
@@ -153,7 +155,7 @@ class ShareService:
             yield
 
     def _reconfigured(self, delta: MetadataDelta) -> list[str]:
-        """Return the groups whose settings may have changed. A topic's own reach its share partitions by its log."""
+        """Return the groups whose settings may have changed. A topic's settings arrive through its log."""
         if self.ports.image().features != delta.before.features:
             return list(self.groups)
         group_ids = []

@@ -1,8 +1,8 @@
 """Keeps the share sessions of a broker (KIP-932): the partitions that a member fetches, and the order of its requests.
 
-A Kafka client's session ends with its connection, and the member's records are released then. The consumers that a
-node runs for gRPC clients share connections, and must acknowledge while a fetch is parked. So their requests are
-*unordered*: they have no epoch to check, and open a session if there is none.
+A Kafka client's session ends with its connection, and the member's records are released then. Streams share the
+connections between nodes, and must acknowledge while a fetch is parked. So their requests are *unordered*: they have no
+epoch to check, and open a session if there is none.
 """
 
 from __future__ import annotations
@@ -60,10 +60,11 @@ class ShareSession:
         self.is_open = True
         self.next_epoch = 1
         self.stream_number = 0
-        """That of the worker's latest Receive stream. 0 for a Kafka client."""
+        """The number of a worker's latest Receive stream. 1 for a subscription, and 0 for a Kafka client."""
         self.trial_in: SharePartition | None = None
         """Where a Kafka client got its last trial: see `suspects`."""
         self.partitions: dict[PartitionKey, SharePartition | None] = {}
+        """Each is None until the session first fetches from it."""
         self.fetch_count = 0
         self.used_ms = 0
         self.end_fetch: Callable[[], None] | None = None
@@ -114,7 +115,7 @@ class ShareSessions:
         self._counted: dict[ShareSession, None] = {}
         """The sessions that count against `sessions_max`."""
         self.node_bound: dict[str, list[ShareSession]] = {}
-        """The others, by group id. Each node has one for each declared queue that it consumes, which are limited."""
+        """The sessions of subscriptions to declared queues, by group id. The limit on those queues bounds them."""
         self._partition_count = 0
         self._last_streams: dict[tuple[str, str], int] = {}
         """The stream numbers of the latest removed sessions. An earlier stream may still be half-open."""

@@ -152,7 +152,7 @@ class ShardWriter:
         except Exception as bug:
             self._on_bug(bug)
         for partition in chain(*sent):
-            self._loop.call_soon(partition.on_sent)  # after Raft's turn, which begins the sync
+            self._loop.call_soon(partition.on_sent)  # after Raft's callback, which begins the sync
 
     def _next_requests(self) -> list[UpdateShareStateRequest]:
         """Take updates from the groups in turn. A group with more than its part goes to the end of the line."""
@@ -213,7 +213,7 @@ class ShardWriter:
             return
         self._pause_ms = PAUSE_MS_MIN
         self._stalls_at = inf
-        slices.begin(self._settle(sent, response.groups), _UNPAUSED_STEPS)
+        slices.begin(self._apply_outcomes(sent, response.groups), _UNPAUSED_STEPS)
 
     def _repeat(self, sent: list[SharePartition], error: ErrorCode) -> None:
         """Send the updates of a failed request again after a pause."""
@@ -225,7 +225,7 @@ class ShardWriter:
         self._loop.call_later(self._pause_ms / 1000, self._send)
         self._pause_ms = min(2 * self._pause_ms, PAUSE_MS_MAX)
 
-    def _settle(
+    def _apply_outcomes(
         self, sent: list[list[SharePartition]], groups: list[UpdateShareStateResponse]
     ) -> Steps[None]:
         """Give each partition its outcome, and go on with the next request."""
@@ -248,7 +248,7 @@ class ShardWriter:
                 yield
         self._is_busy = bool(self._pending)
         if self._is_busy:
-            self._loop.call_soon(self._send)  # those just answered may acknowledge again by then
+            self._loop.call_soon(self._send)  # the members just answered may have acknowledged again by then
 
     def _load(self, partition: SharePartition, state: SharePartitionUpdate) -> Steps[None]:
         """Build a partition's queue beside the other partitions' requests, because it may wait for the disk."""

@@ -1,4 +1,4 @@
-"""Serves the fetches of a consumer in this process, which stays in line from one answer to the next."""
+"""Serves the fetches of a subscription in this process, which stays in line from one answer to the next."""
 
 from __future__ import annotations
 
@@ -16,13 +16,14 @@ class StandingFetch(ShareRequest):
 
     @property
     def may_stay(self) -> bool:
+        """Whether the owner is being answered, and can keep the fetch in line."""
         return self._is_parked and self.on_answer is None
 
     def attempt(self, woken_by: SharePartition) -> bool:
         assert self.request.max_wait_ms == FOREVER_MS, self.request.max_wait_ms
         if not self._is_parked:
             return True
-        if not self._acquire([woken_by], self._shares.timer.monotonic_ms(), False):
+        if not self._acquire([woken_by], self._shares.timer.monotonic_ms(), skips_empty=False):
             return False
         on_answer = self.on_answer
         if on_answer is not None and self.answered.get(woken_by.key) is not None:

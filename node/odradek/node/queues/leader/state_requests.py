@@ -24,17 +24,20 @@ REQUEST_SIZE_MAX: Final = 30_000
 _SIZE_OF_PARTITION: Final = 150
 _SIZE_OF_LOAD: Final = 300
 """A LOAD is small, but its answer has all open records of a partition."""
+_REASON_CHARACTERS_PER_RANGE: Final = 8
 _OF_ONE_GROUP: Final = (ErrorCode.NONE, ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNKNOWN_SERVER_ERROR)
+"""The results that concern one group alone. After any other, the whole request is repeated."""
 
 
 def size_of(update: SharePartitionUpdate) -> int:
+    """Return the size of an update, in ranges."""
     size = _SIZE_OF_LOAD if update.kind == ShareUpdateKind.LOAD else _SIZE_OF_PARTITION
     for one in update.ranges:
-        size += 1 + len(one.reason) // 8
+        size += 1 + len(one.reason) // _REASON_CHARACTERS_PER_RANGE
     return size + len(update.cleared)
 
 
-def shares_requests(ports: SharePorts) -> bool:
+def may_combine_groups(ports: SharePorts) -> bool:
     """Whether all nodes serve requests that are about several groups."""
     return ports.image().features.get(DATA_VERSION, 0) >= QUEUES_LEVEL
 
@@ -44,7 +47,7 @@ def ask_coordinator(
 ) -> Coroutine[Any, Any, UpdateShareStatesResponse]:
     """Send the updates of a shard's groups once. Raises NoAnswerError."""
     router = ports.router
-    if not shares_requests(ports):
+    if not may_combine_groups(ports):
         return _ask_for_each(router, requests, deadline)
     return router.attempt(router.own, UpdateShareStatesRequest(groups=requests), deadline)
 

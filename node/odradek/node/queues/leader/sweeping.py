@@ -29,6 +29,8 @@ from odradek.storage.queue.skipped import Skipped
 _END: Final = attrgetter("end")
 _STEPS_AT_ONCE: Final = 8
 _EXPIRED_AT_ONCE: Final = 500
+_ARCHIVING_DIVISOR: Final = 4
+"""Expiry fills only this fraction of the open records, so that live messages flow even if no letter can be written."""
 
 
 def selection_of(queue: ShareQueue) -> QueueSelection:
@@ -76,6 +78,7 @@ class Sweeper:
         self._following: _Following | None = None
         self._expiring: asyncio.Task[None] | None = None
         self._corrections = 0
+        """Counts the calls of `_account_for`, so that two concurrent counts do not report one loss twice."""
 
     def follow_log_start(
         self, queue: ShareQueue, view: LogMoment, report_loss: Callable[[int], None]
@@ -87,9 +90,8 @@ class Sweeper:
                 report_loss(lost)
             if progress.first_offset < view.start_offset:
                 return True
-        untaken = max(
-            view.start_offset - progress.first_offset, 0
-        )  # without an index, each counts as a message
+        # Without an index, each untaken offset counts as a message.
+        untaken = max(view.start_offset - progress.first_offset, 0)
         progress.lost_untaken += untaken
         lost = queue.follow_log_start(view)
         if lost or untaken:
@@ -205,7 +207,8 @@ def _pass_void(queue: ShareQueue, index: QueueIndex, end: int) -> Steps[None]:
     if end <= first:
         return
     cursors = dict(queue.cursors)
-    passed = yield from index.backlog(QueueSelection(cursors, first, None, False, Skipped()), end, 0)
+    every_record = QueueSelection(cursors, first, bindings=None, reads_committed=False, skipped=Skipped())
+    passed = yield from index.backlog(every_record, end, 0)
     if cursors == queue.cursors and first == queue.progress.first_offset:
         queue.progress.accounted += passed.untaken
         queue.pass_to(end)
@@ -215,8 +218,10 @@ def _expire_some(queue: ShareQueue, index: QueueIndex, offsets: range, now_ms: i
     """Expire untaken records until many wait for their letters, and return the offsets that are left."""
     at = offsets.start
     swept = 0
-    # The rest of the open records is for live messages, which must flow even if no letter can be written.
-    while at < offsets.stop and (room := queue.settings.max_open // 4 - queue.open.counts[ARCHIVING]) > 0:
+    while at < offsets.stop:
+        room = queue.settings.max_open // _ARCHIVING_DIVISOR - queue.open.counts[ARCHIVING]
+        if room <= 0:
+            break
         end = min(offsets.stop, at + min(room, _EXPIRED_AT_ONCE))
         found = yield from index.untaken(lambda: selection_of(queue), at, end, now_ms, OVERDUE)
         if found is None:

@@ -36,8 +36,9 @@ _UNPAUSED_STEPS: Final = 32
 class PartitionsWatch:
     """Calls `on_wake` once, when one of some share partitions may have a record for a member, or has failed.
 
-    That of a subscription stands in line with the fetches and keeps its member's turn, because the subscription of
-    this node never leaves that line. That of a worker does so only beside consumers of another protocol."""
+    A subscription's watch stands in line with the fetches and keeps its member's turn. Otherwise this node's own
+    subscription, which never leaves that line, would get every record. A worker's watch joins the line only after a
+    subscription or a Kafka client has acquired."""
 
     __slots__ = ("_member_id", "_on_wake", "_risk_max", "_session", "_shares", "_watched")
 

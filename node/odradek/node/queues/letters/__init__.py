@@ -1,6 +1,9 @@
 """Copies the messages that a queue gives up to its dead-letter topic or exchange.
 
 Start at `dead_letters`, which repeats the writes to one of two destinations: `topic_letters` or `exchange_letters`.
-`stuck_letters` serves an operator's requests for the latter. `dead_letter_limits` runs on the controller, and lets a
-dead-letter topic take whatever its queues' topics take. `letter_sending` is the task of one write.
+
+* `letter_sending` runs the write of one batch, so that a handover can wait for it.
+* `dead_messages` has what an exchange is handed, and `stuck_letters` serves an operator's requests for the letters that
+  an exchange cannot take.
+* `dead_letter_limits` runs on the controller, and raises a dead-letter topic's limits to those of its queues' topics.
 """

@@ -14,7 +14,8 @@ from typing import Final, Protocol
 
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.partition.partition import LocalPartition
-from odradek.node.queues.leader.ports import LetterState, SharePorts
+from odradek.node.queues.leader.ports import SharePorts
+from odradek.node.queues.letters.dead_messages import LetterState
 from odradek.node.queues.letters.exchange_letters import ExchangeLetters
 from odradek.node.queues.letters.letter_sending import LetterSending
 from odradek.node.queues.letters.topic_letters import TopicLetters
@@ -96,6 +97,7 @@ class DeadLetters:
 
     @property
     def has_sent(self) -> bool:
+        """Whether a batch of letters was begun since the last `stop`."""
         return self._sending.task is not None
 
     def write_soon(self, queue: ShareQueue) -> None:

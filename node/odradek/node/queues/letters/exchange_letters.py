@@ -1,4 +1,4 @@
-"""Hands the dead messages of an AMQP queue to its dead-letter exchange, in the order in which they died.
+"""Hands the dead messages of a declared queue to its dead-letter exchange, in the order in which they died.
 
 It works in *rounds*, each of which begins with the oldest. A message whose letter cannot be routed or written is
 *stuck*: it keeps its place, and holds up only the later letters for a queue that has not taken it (`LetterRound`).
@@ -10,12 +10,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.partition.partition import LocalPartition
-from odradek.node.queues.leader.ports import DeadMessage, LetterRound, LetterState, SharePorts
+from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.reader import BatchReader
+from odradek.node.queues.letters.dead_messages import DeadMessage, LetterRound, LetterState
 from odradek.node.queues.letters.letter_sending import LetterSending
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.open_records import ARCHIVING
@@ -28,6 +29,15 @@ _BYTES_AT_ONCE_MAX: Final = 1024 * 1024
 _SKIPPED_AT_ONCE_MAX: Final = 2_000
 _REST_S_PER_FAILURE: Final = 0.000_2
 """A few times what an attempt costs, so that many stuck letters cannot keep a node busy."""
+
+
+class _DeadRange(NamedTuple):
+    """Consecutive records that have died for one reason. Unlike a span, it stays as it is during a round."""
+
+    first: int
+    end: int
+    reason: str
+
 
 _Dead = tuple[int, str]
 """The offset of a dead record, and why it died."""
@@ -56,25 +66,25 @@ class ExchangeLetters:
 
     async def write(self, queue: ShareQueue) -> None:
         """Run one round, for the records that are dead now. Raises ShareError if any is left."""
-        amqp = queue.settings.letter_exchange
-        assert amqp is not None
+        declared = queue.settings.letter_exchange
+        assert declared is not None
         unanswered = {key: why for queues in self._writes.values() for key, why in queues.items()}
         this_round = LetterRound(self._ports.image(), unanswered, self._writes)
         is_unchanged = this_round.image.applied_index == self._tried_at
         self._tried_at = None
         self.rest_s = 0.0
-        spans = [(one.first, one.end, one.reason) for one in queue.open.archiving]
+        spans = [_DeadRange(one.first, one.end, one.reason) for one in queue.open.archiving]
         reader = BatchReader(self._partition, queue.settings.reads_committed)
         due: list[_Dead] = []
         for number, (offset, reason) in enumerate(_records_of(spans), 1):
             if not (is_unchanged and self._is_in_vain(offset, reason, this_round)):
                 due.append((offset, reason))
             if len(due) == _RECORDS_AT_ONCE_MAX:
-                await self._write_all(queue, amqp, reader, due, this_round)
+                await self._write_all(queue, declared, reader, due, this_round)
                 due = []
             elif number % _SKIPPED_AT_ONCE_MAX == 0:
                 await asyncio.sleep(0)
-        await self._write_all(queue, amqp, reader, due, this_round)
+        await self._write_all(queue, declared, reader, due, this_round)
         self._tried_at = this_round.image.applied_index
         if self.stuck:
             self.stuck = {
@@ -91,7 +101,7 @@ class ExchangeLetters:
     async def _write_all(
         self,
         queue: ShareQueue,
-        amqp: AmqpQueueRecord,
+        declared: AmqpQueueRecord,
         reader: BatchReader,
         due: list[_Dead],
         this_round: LetterRound,
@@ -99,18 +109,18 @@ class ExchangeLetters:
         while due:
             await self._sending.deaths_stored()
             states, dead = await self._read(queue, reader, due)
-            await self._sending.run(self._send(queue, amqp, states, dead, this_round))
+            await self._sending.run(self._send(queue, declared, states, dead, this_round))
             due = due[len(states) :]
 
     async def _send(
         self,
         queue: ShareQueue,
-        amqp: AmqpQueueRecord,
+        declared: AmqpQueueRecord,
         states: dict[int, LetterState],
         dead: list[DeadMessage],
         this_round: LetterRound,
     ) -> None:
-        await self._ports.dead_letter_exchange(amqp, dead, this_round)
+        await self._ports.dead_letter_exchange(declared, dead, this_round)
         self._finish(queue, states)
 
     async def _read(
@@ -164,7 +174,7 @@ def is_dead(queue: ShareQueue, offset: int) -> bool:
     return bool(spans) and spans[0].state == ARCHIVING
 
 
-def _records_of(spans: list[tuple[int, int, str]]) -> Iterator[_Dead]:
+def _records_of(spans: list[_DeadRange]) -> Iterator[_Dead]:
     for first, end, reason in spans:
         for offset in range(first, end):
             yield offset, reason

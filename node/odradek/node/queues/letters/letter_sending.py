@@ -18,6 +18,7 @@ class LetterSending:
 
     def __init__(self, stored: Callable[[], Deferred[ErrorCode]]) -> None:
         self.stored = stored
+        """Has the queue's changes stored: `SharePartition.stored`."""
         self.task: asyncio.Task[None] | None = None
 
     async def deaths_stored(self) -> None:

@@ -1,4 +1,4 @@
-"""Shows, redrives and drops for an operator the dead messages of an AMQP queue whose letters are stuck.
+"""Shows, redrives and drops for an operator the dead messages of a declared queue whose letters are stuck.
 
 Such a message is still in its queue's log (`exchange_letters`). A redrive makes it ready there, and it expires no more.
 """
@@ -10,7 +10,7 @@ from itertools import islice
 
 from odradek.common.slices import Steps
 from odradek.node.queues.leader.partition import SharePartition
-from odradek.node.queues.leader.ports import LetterState
+from odradek.node.queues.letters.dead_messages import LetterState
 from odradek.node.queues.letters.exchange_letters import is_dead
 from odradek.node.queues.letters.topic_letters import PREFIX
 from odradek.node.queues.state.open_records import Span

@@ -17,8 +17,9 @@ from typing import Final
 from odradek.common import slices
 from odradek.node.metadata.image import TopicImage
 from odradek.node.partition.partition import LocalPartition
-from odradek.node.queues.leader.ports import LetterState, SharePorts
+from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.reader import BatchReader
+from odradek.node.queues.letters.dead_messages import LetterState
 from odradek.node.queues.letters.letter_sending import LetterSending
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.open_records import Span
@@ -43,6 +44,7 @@ from odradek.storage.log_config import LogConfig
 from odradek.storage.queue.run import ranges_of
 
 PREFIX: Final = "__dlq.errors."
+"""Begins the names of the headers that say where a record has died, and why."""
 _TIMES: Final = (
     queue_headers.DELAY_MS,
     queue_headers.DELIVER_AT,
@@ -161,16 +163,16 @@ class TopicLetters:
         """Build a letter. One that is too large for its topic loses the value, and then all that is copied."""
         now_ms = self._ports.wall_ms()
         if not queue.settings.copies_records:
-            return now_ms, None, None, self._facts(queue, span, offset, "")
+            return now_ms, None, None, self._death_headers(queue, span, offset, "")
         if record is not None:
             own = _own_headers(record, config)
             for value, omitted in (record.value, ""), (None, "value"):
-                letter = now_ms, record.key, value, own + self._facts(queue, span, offset, omitted)
+                letter = now_ms, record.key, value, own + self._death_headers(queue, span, offset, omitted)
                 if await _fits(letter, config):
                     return letter
-        return now_ms, None, None, self._facts(queue, span, offset, "record")
+        return now_ms, None, None, self._death_headers(queue, span, offset, "record")
 
-    def _facts(self, queue: ShareQueue, span: Span, offset: int, omitted: str) -> list[Header]:
+    def _death_headers(self, queue: ShareQueue, span: Span, offset: int, omitted: str) -> list[Header]:
         """Return the headers that say where a record has died, and why."""
         facts = {
             "topic": self._partition.topic,
@@ -209,7 +211,7 @@ def _creation_of(name: str) -> CreateTopicsRequest:
 
 
 def _own_headers(record: Record, config: LogConfig) -> list[Header]:
-    """Return the headers that a letter keeps. It has no delay or expiry, and no facts of an earlier death."""
+    """Return the headers that a letter keeps. It has no delay or expiry, and no headers of an earlier death."""
     own = [
         (name, value)
         for name, value in record.headers
@@ -272,6 +274,7 @@ async def publish(ports: SharePorts, topic: TopicImage, index: int, entries: Seq
 def _note_letters(
     progress: ShareProgress, topic_id: bytes, index: int, first: int, count: int
 ) -> DeadLetterPlace:
+    """Add written letters to the place of their series, and return that."""
     for place in progress.letters:
         is_same = place.topic_id == topic_id and place.partition == index and place.series == progress.series
         if is_same and not place.is_passed:

@@ -52,10 +52,14 @@ def _end_backoffs(queue: ShareQueue, now_ms: int) -> bool:
 def count_untaken(
     share: SharePartition, queue: ShareQueue, view: LogMoment, *, with_age: bool = False
 ) -> Steps[Backlog]:
+    """Count the records that no cursor has passed. Without a queue index, each counts as a ready message."""
     if view.queue_index is not None:
         return (yield from share.sweeper.count(queue, view, share.report_loss, with_age=with_age))
     count = max(view.end_offset - queue.progress.first_offset, 0)
-    return Backlog(count, 0, count, queue.progress.first_offset if count else -1, -1, -1)
+    first_offset = queue.progress.first_offset if count else -1
+    return Backlog(
+        ready=count, delayed=0, untaken=count, first_offset=first_offset, oldest_ready_ms=-1, next_due_ms=-1
+    )
 
 
 def ready_by_lane(queue: ShareQueue) -> list[list[Span]]:

@@ -37,7 +37,7 @@ class DeliveryHorizon:
         self._queue = queue
         self._stored: dict[int, Cursor] = {}
         self._written: dict[int, Cursor] = {}
-        """That of the last write, which may not be stored yet."""
+        """The horizon of the last write, which may not be stored yet."""
         ready = queue.open.ready.get(DEFAULT_LANE)
         self._reached = {DEFAULT_LANE: ready[0].first if ready else queue.cursors[DEFAULT_LANE].offset}
         """The lanes in which records were locked since that write, each with the offset after them."""
@@ -52,7 +52,11 @@ class DeliveryHorizon:
             if span.end > self._reached.get(span.lane, 0):
                 self._reached[span.lane] = span.end
             stored = self._stored.get(span.lane)
-            if stored is None or span.end > stored.offset or self._queue.cursors[span.lane][1:] > stored[1:]:
+            if stored is None or span.end > stored.offset:
+                is_within = False
+                continue
+            cursor = self._queue.cursors[span.lane]
+            if (cursor.due_ms, cursor.due_offset) > (stored.due_ms, stored.due_offset):
                 is_within = False
         return is_within
 

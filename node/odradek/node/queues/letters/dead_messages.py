@@ -1,0 +1,41 @@
+"""Defines what `exchange_letters` hands to the protocol that routes a declared queue's dead letters."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from odradek.node.metadata.image import MetadataImage
+from odradek.proto.kafka.record_batch import Record
+
+
+@dataclass(slots=True)
+class LetterState:
+    """How far the dead letter of a record of a declared queue has come. Queues are named by their keys."""
+
+    reason: str
+    written_to: set[str] = field(default_factory=set)
+    """The queues that have the letter, and get none if the attempt is repeated."""
+    problem: str = ""
+    """Why the attempt must be repeated, or ""."""
+    waits_for: set[str] = field(default_factory=set)
+    """The queues that have not taken the letter. With none, only a change of the metadata can solve the problem."""
+
+
+class DeadMessage(NamedTuple):
+    """A record of a declared queue on its way to the dead-letter exchange."""
+
+    record: Record
+    state: LetterState
+
+
+class LetterRound(NamedTuple):
+    """One walk through the dead messages of a queue. Its fields keep a letter from overtaking an earlier one."""
+
+    image: MetadataImage
+    """Routes all letters, so that a new binding serves the oldest first."""
+    failed: dict[str, str]
+    """The queues that have not taken a letter, and why. They get no later one."""
+    writes: dict[asyncio.Task[None], dict[str, str]]
+    """The writes in flight, each with the entries of `failed` for its queues. A slow one outlasts its round."""
