@@ -1,15 +1,25 @@
-"""Subscribe with credit, and settle: what runs on the node that a consumer is connected to.
+"""Subscribes with credit, and settles: what runs on the node that a consumer is connected to.
 
-There are two kinds of subscriber. Start with either:
+There are two kinds of member. Start with either.
 
-* `subscription` serves all consumers of a queue at this node as one member, with `feed`, `dealer`, `consumer` and
-  `pending_verdicts`. `subscriptions` finds it, and `single_message` takes a message without a consumer.
-* `worker` serves one client in its own name, with `fetcher`, `acquisition`, `handout`, `outlet` and `trials`.
+`subscription` serves all AMQP consumers of a queue at this node as one member:
 
-Both stand on the same parts:
+* `subscriptions` finds it, and `consumer` has a consumer's credit.
+* `feed` acquires from one leader, and `dealer` hands the messages to the consumers in turns.
+* `pending_verdicts` collects their verdicts.
+* `single_message` takes one message for a client that is no consumer.
 
-* `leader` is the interface to a partition's leader. `leaders` picks `local_leader` or `remote_leader`, which share
-  `share_requests` and `share_member`.
-* `held` has the locked messages. `settler` settles and renews them, through `settlements` and `outbox`.
-* `watches` lets a subscriber sleep until a leader has a message.
+`worker` serves one gRPC client in its own name:
+
+* `fetcher` divides its credit among the leaders, and `acquisition` is one call to one of them.
+* `handout` turns the answer into held messages, and `outlet` is the interface to the client.
+* `trials` keeps apart the messages that may have killed a worker.
+
+Both use the same parts:
+
+* `leader` is the interface to a partition's leader. `leaders` picks `local_leader` or `remote_leader`. Both take their
+  requests from `share_requests`, and the member's identity from `share_member`.
+* `held` has the locked messages, and `settler` settles and renews them. `settlements` turns its verdicts into
+  acknowledgements, which `outbox` sends until they have a result.
+* `watches` lets a member sleep until a leader has a message.
 """

@@ -39,7 +39,7 @@ class Credit:
 
 
 class SubscribedConsumer:
-    """One client's claim to the messages of a queue. `is_open` says whether its connection takes messages now.
+    """One consumer of a subscription. `is_open` says whether its connection takes messages now.
 
     Consumers with the same `channel` get a queue's messages in the order of the queue."""
 
@@ -57,6 +57,7 @@ class SubscribedConsumer:
         self.channel = channel
         self.own = own
         self.shared = shared
+        """The credit that it has in common with other consumers. A message needs both."""
         self.is_open = is_open
         self.deliver = deliver
         self.on_cancelled = on_cancelled

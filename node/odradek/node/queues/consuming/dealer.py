@@ -26,7 +26,7 @@ class Grant:
             consumer.return_credit(count)
 
 
-class _Hand(NamedTuple):
+class _Portion(NamedTuple):
     """The messages that are dealt to a consumer, and not yet sent."""
 
     consumer: SubscribedConsumer
@@ -34,65 +34,66 @@ class _Hand(NamedTuple):
 
 
 class MessageDealer:
-    """Knows whose turn it is."""
+    """Keeps the order in which the consumers of one subscription get messages."""
 
-    __slots__ = ("hungry",)
+    __slots__ = ("with_credit",)
 
     def __init__(self) -> None:
-        self.hungry: OrderedDict[SubscribedConsumer, None] = OrderedDict()
+        self.with_credit: OrderedDict[SubscribedConsumer, None] = OrderedDict()
         """The consumers that may have credit, in the order of their turns."""
 
     def grant(self, most: int) -> Grant:
         """Take up to `most` of the consumers' credit, and forget the consumers that have none."""
         grant = Grant()
-        sated = []
-        for consumer in self.hungry:
+        exhausted = []
+        for consumer in self.with_credit:
             count = consumer.take_credit(most - grant.count)
             if not count:
-                sated.append(consumer)
+                exhausted.append(consumer)
                 continue
             grant.parts[consumer] = count
             grant.count += count
             grant.is_shared |= consumer.shared.limit < UNLIMITED
             if grant.count == most:
                 break
-        for consumer in sated:
-            del self.hungry[consumer]
+        for consumer in exhausted:
+            del self.with_credit[consumer]
         return grant
 
     def deal(self, deliveries: list[Delivery]) -> list[Delivery]:
         """Give the consumers one message each in turns, and then send each all of its own. Returns what is left."""
-        hungry = self.hungry
-        hands: dict[object, _Hand] = {}  # by channel
+        with_credit = self.with_credit
+        portions: dict[object, _Portion] = {}  # by channel
         dealt = 0
-        if len(deliveries) >= 2 * len(hungry) > 2:
-            dealt = self._deal_whole_rounds(deliveries, hands)
-        while dealt < len(deliveries) and hungry:
-            consumer, _ = hungry.popitem(last=False)
-            count = consumer.take_credit(1 if hungry else len(deliveries) - dealt)
+        consumer_count = len(with_credit)
+        if consumer_count > 1 and len(deliveries) >= 2 * consumer_count:
+            dealt = self._deal_whole_rounds(deliveries, portions)
+        while dealt < len(deliveries) and with_credit:
+            consumer, _ = with_credit.popitem(last=False)
+            count = consumer.take_credit(1 if with_credit else len(deliveries) - dealt)
             if not count:
                 continue
-            hungry[consumer] = None
+            with_credit[consumer] = None
             share = deliveries[dealt : dealt + count]
             dealt += count
-            hand = hands.get(consumer.channel)
-            if hand is not None and hand.consumer is consumer:
-                hand.deliveries.extend(share)
+            portion = portions.get(consumer.channel)
+            if portion is not None and portion.consumer is consumer:
+                portion.deliveries.extend(share)
                 continue
-            if hand is not None:  # the channel's earlier messages go first
-                hand.consumer.deliver(hand.deliveries)
-            hands[consumer.channel] = _Hand(consumer, share)
-        for hand in hands.values():
-            hand.consumer.deliver(hand.deliveries)
+            if portion is not None:  # the channel's earlier messages go first
+                portion.consumer.deliver(portion.deliveries)
+            portions[consumer.channel] = _Portion(consumer, share)
+        for portion in portions.values():
+            portion.consumer.deliver(portion.deliveries)
         return deliveries[dealt:]
 
-    def _deal_whole_rounds(self, deliveries: list[Delivery], hands: dict[object, _Hand]) -> int:
+    def _deal_whole_rounds(self, deliveries: list[Delivery], portions: dict[object, _Portion]) -> int:
         """Deal many turns at once, for as long as each consumer with credit gets a message. Returns how many are dealt.
 
         It deals none to consumers that share a channel, because they also share a credit and an order."""
-        if len({consumer.channel for consumer in self.hungry}) < len(self.hungry):
+        if len({consumer.channel for consumer in self.with_credit}) < len(self.with_credit):
             return 0
-        credits = {consumer: consumer.usable_credit() for consumer in self.hungry}
+        credits = {consumer: consumer.usable_credit() for consumer in self.with_credit}
         dealt = 0
         while takers := [consumer for consumer, credit in credits.items() if credit > 0]:
             least_credit = min(credits[consumer] for consumer in takers)
@@ -102,9 +103,9 @@ class MessageDealer:
             end = dealt + rounds * len(takers)
             for first, consumer in enumerate(takers, dealt):
                 credits[consumer] -= rounds
-                hand = hands.setdefault(consumer.channel, _Hand(consumer, []))
-                hand.deliveries.extend(deliveries[first : end : len(takers)])
+                portion = portions.setdefault(consumer.channel, _Portion(consumer, []))
+                portion.deliveries.extend(deliveries[first : end : len(takers)])
             dealt = end
-        for hand in hands.values():
-            hand.consumer.use_credit(len(hand.deliveries))
+        for portion in portions.values():
+            portion.consumer.use_credit(len(portion.deliveries))
         return dealt

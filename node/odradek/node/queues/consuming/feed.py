@@ -83,7 +83,7 @@ class FeedOwner(Protocol):
 
 
 class Feed:
-    """What one subscription does at one leader. It refers to its subscription, so `stop` must end it."""
+    """Acquires for one subscription at one leader. It refers to its subscription, so `stop` must end it."""
 
     __slots__ = (
         "_cancel",
@@ -160,6 +160,7 @@ class Feed:
         self._cancel = self._subscription.loop.call_soon(self._ask).cancel
 
     def _ask(self) -> None:
+        """Acquire, but first wait for the messages that consumers have requeued."""
         self._state = _FeedState.PAUSED
         verdicts = self._subscription.verdicts
         if not verdicts.returning:
@@ -222,6 +223,7 @@ class Feed:
             work.add_done_callback(lambda _: claim.release())
 
     def _take_answer(self, demand: Demand, acquired: Acquired) -> Steps[None]:
+        """Hold and deal the acquired messages. Then ask again, sleep, or pause after an error."""
         subscription = self._subscription
         was_reserving = self._grant is not None
         try:
@@ -276,7 +278,7 @@ class Feed:
         self._is_busy = True
         self._ask()
         if self._state is _FeedState.NO_CREDIT:
-            # Another queue has used it, or the connection is blocked. The leader keeps the turn until it is told.
+            # Another queue has used the credit, or the connection is blocked. This gives up the turn at the leader.
             self._leader.acquire(Demand(self.partitions, most=0, max_bytes=1))
 
     def _on_error(self, error: ErrorCode) -> None:

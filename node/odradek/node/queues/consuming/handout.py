@@ -57,7 +57,8 @@ class Handout:
         locked_until_s = self._answered_s + min(self._lock_ms / 1000, LEASE_S)
         while self._left:
             part, encoder = self._left[-1]
-            topic = image().topics_by_id.get(part.partition[0])
+            topic_id, index = part.partition
+            topic = image().topics_by_id.get(topic_id)
             # The locks end if the client does not read for that long.
             if encoder.is_done or topic is None or after(0) >= locked_until_s:
                 self._left.pop()
@@ -65,7 +66,7 @@ class Handout:
             try:
                 encoded = yield from encoder.read(room, needs_one=not runs)
             except InvalidBatchError as error:
-                message = f"partition {part.partition[1]} of topic {topic.name} is damaged: {error}"
+                message = f"partition {index} of topic {topic.name} is damaged: {error}"
                 self.damage = ConsumeError(ErrorCode.CORRUPT_MESSAGE, message)
                 self._left.clear()
                 break
@@ -83,7 +84,8 @@ class Handout:
     def _run_of(self, encoded: EncodedRun, part: AcquiredPart, topic: TopicImage) -> HeldRun:
         epoch = part.lock_epoch
         if epoch < 0:  # a leader of an early release does not name it
-            epoch = topic.partitions[part.partition[1]].leader_epoch
+            _, index = part.partition
+            epoch = topic.partitions[index].leader_epoch
         lock_s = self._lock_ms / 1000
         return HeldRun(
             first_id=self._holdings.held.next_id,

@@ -16,7 +16,7 @@ PartitionId = tuple[bytes, int]
 """A topic id and the index of a partition."""
 LEASE_S: Final = LEASE_MS / 1000
 _JOIN_S: Final = 0.02
-"""Far below the time after which a lock is first renewed."""
+"""Runs that were locked within this time may be joined. It is far below the time until a lock's first renewal."""
 _KIND: Final = attrgetter("partition", "delivery_count", "epoch", "known_epoch", "lock_s", "settlement")
 _FIRST_ID: Final = attrgetter("first_id")
 _RECEIPT: Final = Struct(">16siihB")
@@ -66,7 +66,7 @@ class HeldRun:
     known_epoch: int = -1
     """The epoch of the last leader that has confirmed the lock to this member. Any other is sent a claim."""
     known_s: float = 0.0
-    """When it did."""
+    """When that leader has confirmed it."""
     delivered_s: float = 0.0
 
     @property

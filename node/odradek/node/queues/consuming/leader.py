@@ -32,7 +32,7 @@ DONE: Final = LeaderResult(ErrorCode.NONE)
 
 
 class Demand(NamedTuple):
-    """What an acquisition asks for. With `most` 0 it asks whether messages are ready, and gives up its turn."""
+    """What an acquisition asks for. With `most` 0 it only waits until some are ready, and gives up its turn."""
 
     partitions: Sequence[PartitionId]
     most: int
@@ -70,8 +70,6 @@ class Acquired:
 
     parts: list[AcquiredPart] = field(default_factory=list)
     lock_ms: int = 0
-    has_ready: bool = False
-    """The answer to a demand for no messages."""
     ready_count: int = -1
     """How many messages `take` has left. -1 if the leader cannot say."""
     keeps_place: bool = False

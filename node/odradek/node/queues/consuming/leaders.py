@@ -30,10 +30,10 @@ class MemberLeaders:
     def at(self, node_id: int) -> Leader:
         leader = self._by_node.get(node_id)
         if leader is None:
-            is_local = node_id == self.own_id
-            leader = (
-                LocalLeader(self.member, self._shares) if is_local else RemoteLeader(self.member, node_id)
-            )
+            if node_id == self.own_id:
+                leader = LocalLeader(self.member, self._shares)
+            else:
+                leader = RemoteLeader(self.member, node_id)
             self._by_node[node_id] = leader
         return leader
 

@@ -57,7 +57,7 @@ class LocalLeader:
         self._member = member
         self._shares = shares
         self._fetch: ShareRequest | None = None
-        """The last one. The next acquisition for the same `_partitions` goes on with it, or with its request."""
+        """The last fetch. The next acquisition for the same `_partitions` goes on with it, or with its request."""
         self._partitions: Sequence[PartitionId] = ()
 
     def acquire(self, demand: Demand) -> Deferred[Acquired]:
@@ -141,7 +141,6 @@ class LocalLeader:
             return Acquired(result=self._result_of(served))
         acquired = Acquired(lock_ms=served.lock_ms, keeps_place=not served.is_over)
         for key, remark in served.remarks.items():
-            acquired.has_ready |= remark.has_records
             if remark.failure is not None:
                 acquired.fail(remark.failure.error, remark.failure.message)
             if (batches := served.answered[key]) is not None:
@@ -165,6 +164,7 @@ class LocalLeader:
 
 
 def _answer(served: ShareRequest, answer_of: Callable[[ShareRequest], T]) -> Deferred[T]:
+    """Return what `answer_of` makes of a request, once that is answered."""
     if served.is_over:
         return Deferred.resolved(answer_of(served))
     answer: Deferred[T] = Deferred(served.abandon)

@@ -117,7 +117,7 @@ class SettlementOutbox:
             self.hurry()
 
     def hurry(self) -> None:
-        """Let no accept linger that is here now."""
+        """Send the accepts that are here now without lingering."""
         for line in self._lines.values():
             line.is_urgent = True
             if line.is_lingering:
@@ -168,14 +168,18 @@ class SettlementOutbox:
         renewals: list[Settlement] = []
         others: list[Settlement] = []
         for one in line.waiting:
-            (renewals if one.verdict.answer in KEEPING else others).append(one)
+            if one.verdict.answer in KEEPING:
+                renewals.append(one)
+            else:
+                others.append(one)
         line.waiting = []
         line.calls.append(others)
         if renewals:  # they go first and apart, because the same message may also be settled
-            line.calls.append((yield from self._current(renewals)))
+            needed = yield from self._needed_renewals(renewals)
+            line.calls.append(needed)
         yield from self._make_calls(line)
 
-    def _current(self, renewals: list[Settlement]) -> Steps[list[Settlement]]:
+    def _needed_renewals(self, renewals: list[Settlement]) -> Steps[list[Settlement]]:
         """Leave one unasked renewal for each run that is still held. A claim would lock a released message again."""
         unasked: dict[HeldRun, Settlement] = {}
         asked: list[Settlement] = []
@@ -212,7 +216,9 @@ class SettlementOutbox:
         self._end_round(line)
 
     def _still_locked(self, line: _Line, settlements: list[Settlement]) -> Steps[_ByPartition]:
-        """Fail those whose lock has ended. The member may have a new lock on the same records, for another delivery."""
+        """Return the settlements to send to this leader, and pass on those whose partition has another.
+
+        Those whose lock has ended fail, because the member may have a new lock on the same records."""
         by_partition: _ByPartition = defaultdict(list)
         for one in settlements:
             partition = self._leaders.partition(one.run.partition)

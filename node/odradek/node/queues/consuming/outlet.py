@@ -58,10 +58,10 @@ class WorkerOutlet(Protocol):
     def encoder_of(self, part: AcquiredPart) -> PartEncoder: ...
 
     async def send_terms(self, terms: WorkerTerms, lost_ids: list[int] | None = None) -> None:
-        """The first terms for a worker that resumes come with the messages whose locks it has lost."""
+        """Send the terms. The first for a worker that resumes come with the messages whose locks it has lost."""
 
     async def send_results(self, results: Results, credit: int | None) -> None:
-        """`credit` confirms that no later delivery exceeds it."""
+        """Send the results of settlements. A `credit` confirms that no later delivery exceeds it."""
 
     async def send_messages(self, results: Results, runs: list[DeliveredRun]) -> None:
-        """The results come first, because they have freed the credit for these messages."""
+        """Send results and then messages, because the results have freed the credit for these."""

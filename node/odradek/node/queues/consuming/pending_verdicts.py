@@ -15,14 +15,13 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from odradek.common.slices import finish
-from odradek.node.queues.consuming.settlements import Verdict
+from odradek.node.queues.consuming.settlements import MAKING_LETTERS, Verdict
 from odradek.node.queues.consuming.settler import Settler
 from odradek.node.queues.state.acknowledgements import KEEPING, Answer
 from odradek.node.runtime.deferred import Deferred
 
 _LINGER_S: Final = 0.02
 """A longer time saves syncs, but more accepted messages come again after a crash of this node."""
-_MAKE_LETTERS: Final = (Answer.REJECT, Answer.RELEASE)
 
 
 class _Ordered(NamedTuple):
@@ -70,7 +69,7 @@ class PendingVerdicts:
         """Those of `unsettled` that are not accepted."""
 
     def add(self, ids: list[int], verdict: Verdict) -> None:
-        if self._keeps_order and verdict.answer in _MAKE_LETTERS:
+        if self._keeps_order and verdict.answer in MAKING_LETTERS:
             self._add_in_order(ids, verdict)
         else:
             self._unordered.setdefault(verdict, []).extend(ids)
@@ -110,7 +109,7 @@ class PendingVerdicts:
             finish(self._settler.settle(ids, verdict))
 
     def take_results(self) -> None:
-        """Note what the settler has finished. A verdict on a lost lock needs no care: its message comes again."""
+        """Note what the settler has finished. A verdict that has failed is not repeated: its message comes again."""
         for (answer, _), ids in self._settler.take_results().items():
             if answer in KEEPING:
                 continue

@@ -127,7 +127,6 @@ def _acquired_of(response: ShareFetchResponse) -> Acquired:
         acquired.fail(ErrorCode(response.error_code), response.error_message)
     for topic in response.responses:
         for one in topic.partitions:
-            acquired.has_ready |= one.has_records
             if one.error_code:
                 acquired.fail(ErrorCode(one.error_code), one.error_message)
             if one.acquired_records:

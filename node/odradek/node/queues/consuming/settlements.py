@@ -1,4 +1,4 @@
-"""Defines a verdict on held messages on its way to their leader, and words it as acknowledgements. Pure."""
+"""Defines a verdict on held messages on its way to their leader, and turns it into acknowledgements. Pure."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from odradek.common.slices import Steps
 from odradek.node.queues.consuming.held import HeldRun
 from odradek.node.queues.state.acknowledgements import Acknowledgement, Answer
 
+MAKING_LETTERS: Final = (Answer.RELEASE, Answer.REJECT)
+"""The answers that can make dead letters, whose order must be that of the answers."""
 _FIRST_OFFSET: Final = attrgetter("run.first_offset")
 _ALL_BUT_OFFSETS: Final = attrgetter("kind", "delay_ms", "reason", "claimed_count", "claimed_epoch", "rank")
 
@@ -36,8 +38,9 @@ class Settlement:
     epoch: int = -1
     """The leader epoch for which it was last sent."""
     give_up_s: float = 0.0
-    """Set at its first failure."""
+    """When it is not repeated any more. 0 until its first failure."""
     rank: int = 0
+    """That of its `Acknowledgement`."""
 
     @property
     def ids(self) -> range:

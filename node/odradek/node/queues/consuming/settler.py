@@ -17,18 +17,16 @@ from odradek.node.queues.consuming.held import LEASE_S, HeldMessages, HeldRun, P
 from odradek.node.queues.consuming.leader import DONE, LeaderResult
 from odradek.node.queues.consuming.leaders import MemberLeaders
 from odradek.node.queues.consuming.outbox import SettlementOutbox
-from odradek.node.queues.consuming.settlements import Settlement, Verdict
+from odradek.node.queues.consuming.settlements import MAKING_LETTERS, Settlement, Verdict
 from odradek.node.queues.state.acknowledgements import KEEPING, Answer
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.errors import ErrorCode
 
-RENEW_PART: Final = 0.25
+_RENEW_PART: Final = 0.25
 """Locks are looked at after each such part of their duration or lease, and renewed if they are older than that."""
 _FIRST_MENTION_S: Final = 1.0
 """A lock that is longer than its lease is renewed so soon, to have its full duration if this node dies."""
 _UNPAUSED_STEPS: Final = 32
-_RANKED: Final = (Answer.RELEASE, Answer.REJECT)
-"""These can make dead letters, whose order is that of the answers."""
 _NOT_HELD: Final = LeaderResult(
     ErrorCode.INVALID_REQUEST,
     "the stream holds no message with this id: it never came, or is settled already",
@@ -60,11 +58,11 @@ class Settler:
 
     __slots__ = (
         "_accepting",
-        "_greetings",
         "_held",
         "_last_ranked",
         "_leaders",
         "_loop",
+        "_openings",
         "_outbox",
         "_pending_max",
         "_renewal",
@@ -91,7 +89,7 @@ class Settler:
         self._renewal: asyncio.TimerHandle | None = None
         self._renewal_s = 0.0
         self._last_ranked: dict[PartitionId, _Ranked] = {}
-        self._greetings: list[Deferred[LeaderResult]] = []
+        self._openings: list[Deferred[LeaderResult]] = []
 
     @property
     def freed_credit(self) -> int:
@@ -123,14 +121,14 @@ class Settler:
             run.settlement = answer
         if answer is Answer.ACCEPT:
             self._accepting += run.count
-        elif answer in _RANKED:
+        elif answer in MAKING_LETTERS:
             settlement.rank = self._next_rank(run)
         self._outbox.add(settlement)
         if self._accepting >= self._pending_max:
             self._outbox.hurry()
 
     def _next_rank(self, run: HeldRun) -> int:
-        """Answers have one rank for as long as their offsets ascend, so that they can share an acknowledgement."""
+        """Return an answer's rank. It stays the same while offsets ascend, so that answers share acknowledgements."""
         last = self._last_ranked.get(run.partition, _Ranked(0, 0))
         rank = last.rank + 1 if run.first_offset < last.offset else last.rank
         self._last_ranked[run.partition] = _Ranked(rank, run.first_offset)
@@ -152,9 +150,9 @@ class Settler:
         if may_join and not is_outdated and self._held.join(run):
             return
         self._held.add(run)
-        self.keep_locked(run)
+        self._schedule_renewal(run)
         if is_outdated:  # the answer has outlasted its leader
-            self.keep(run)
+            self._confirm_lock(run)
 
     def skip(self, gap: HeldRun) -> None:
         """Finish acquired offsets that have no records."""
@@ -170,24 +168,25 @@ class Settler:
             run.settlement = answer
             self._outbox.add(Settlement(run, run.count, Verdict(answer, delay_of.get(run, 0))))
 
-    def greet(self, node_id: int) -> None:
+    def open_session(self, node_id: int) -> None:
         """Tell a leader that this stream replaces the worker's earlier ones."""
-        self._greetings.append(self._leaders.at(node_id).open())
+        self._openings.append(self._leaders.at(node_id).open())
 
     def stop_claiming(self) -> None:
         """Claim no lock unasked from now on, because a later stream may have given the message back unseen."""
         self._outbox.claims_unasked = False
 
     async def flush(self, timeout_s: float = REQUEST_TIMEOUT_S) -> None:
-        """Give the greetings and the settlements some time to reach their leaders."""
+        """Give the calls of `open_session` and the settlements some time to reach their leaders."""
         until_s = self._loop.time() + timeout_s
-        if self._greetings and timeout_s > 0:
-            greetings = [asyncio.create_task(one.wait()) for one in self._greetings]
-            self._greetings.clear()
-            await asyncio.wait(greetings, timeout=timeout_s)
+        if self._openings and timeout_s > 0:
+            openings = [asyncio.create_task(one.wait()) for one in self._openings]
+            self._openings.clear()
+            await asyncio.wait(openings, timeout=timeout_s)
         await self._outbox.emptied(until_s - self._loop.time())
 
     def report_unanswered(self) -> None:
+        """Give each settlement that still waits for its leader the result that its outcome is unknown."""
         for run in self._held.runs:
             if run.settlement is not None:
                 self._report(run.ids, run.settlement, _UNKNOWN)
@@ -196,16 +195,16 @@ class Settler:
         """Send no more."""
         self._outbox.close()
         self._wake = _ignore  # its owner refers to this object
-        for greeting in self._greetings:
-            greeting.abandon()
-        self._greetings.clear()
+        for opening in self._openings:
+            opening.abandon()
+        self._openings.clear()
         if self._renewal is not None:
             self._renewal.cancel()
             self._renewal = None
 
     # -- renewals that the consumer has not asked for
 
-    def keep_locked(self, run: HeldRun) -> None:
+    def _schedule_renewal(self, run: HeldRun) -> None:
         """Have `renew` called before the lock of this run needs it."""
         due_s = self._loop.time() + _renewal_pause_s(run)
         if self._renewal is not None:
@@ -230,11 +229,11 @@ class Settler:
             partition = self._leaders.partition(run.partition)
             # Also while it is being settled: that call may be waiting for a leader that is frozen.
             if is_due or (partition is not None and partition.leader_epoch > run.known_epoch):
-                self.keep(run)
-            self.keep_locked(run)
+                self._confirm_lock(run)
+            self._schedule_renewal(run)
             yield
 
-    def keep(self, run: HeldRun) -> None:
+    def _confirm_lock(self, run: HeldRun) -> None:
         """Have the leader confirm a lock now."""
         answer = Answer.RENEW if self._loop.time() < run.renew_until_s else Answer.HOLD
         self._outbox.add(Settlement(run, run.count, Verdict(answer)))
@@ -270,19 +269,20 @@ class Settler:
             if renewal.verdict.answer is Answer.RENEW:
                 run.lock_s = lock_s
                 run.expires_s = now_s + lock_s
-            self.keep_locked(run)
+            self._schedule_renewal(run)
 
     def _on_renewal_refused(self, renewal: Settlement, result: LeaderResult) -> None:
+        """Find out whether the locks are lost, or only cannot be extended, and tell the consumer."""
         for run in self._held.parts_of(renewal.ids):
             if run.settlement is not None:
                 continue
             if run.count < renewal.count:  # the refusal may be for another part
-                self.keep(run)
+                self._confirm_lock(run)
             elif renewal.verdict.answer is Answer.HOLD:
                 run.expires_s = 0.0
             elif run.renew_until_s:
                 run.renew_until_s = 0.0
-                self.keep(run)  # the queue may only forbid renewals
+                self._confirm_lock(run)  # the queue may only forbid renewals
                 self.backlog += run.count
                 self._report(run.ids, Answer.RENEW, result)
 
@@ -296,6 +296,7 @@ def _ignore() -> None:
 
 
 def _renewal_pause_s(run: HeldRun) -> float:
+    """Return how long after its last confirmation a lock is renewed."""
     if run.lock_s <= LEASE_S:
-        return RENEW_PART * run.lock_s
-    return _FIRST_MENTION_S if run.known_s == run.delivered_s else RENEW_PART * LEASE_S
+        return _RENEW_PART * run.lock_s
+    return _FIRST_MENTION_S if run.known_s == run.delivered_s else _RENEW_PART * LEASE_S

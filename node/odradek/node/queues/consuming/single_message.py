@@ -39,10 +39,10 @@ class _Outcome(Enum):
 async def get_one(service: QueueService, queue: AmqpQueueRecord, topics: list[str], deliver: Deliver) -> bool:
     """Call `deliver` with the next message, or return False if the queue is empty. Raises QueueError.
 
-    That takes one call to each leader. Only after a failure does the catalog count the queue, because it waits for a
-    leader and names the error. It also does below `QUEUES_LEVEL`, where a leader may not count."""
+    That takes one call to each leader. After a failure the catalog counts the queue first, because that waits for a
+    leader and names the error. Below `QUEUES_LEVEL` it always does, because a leader may be unable to count."""
     await service.caught_up(queue)
-    getting = _Getting(deliver)
+    take = _SingleTake(deliver)
     give_up_s = after(_TIMEOUT_S)
     pause_s = _PAUSE_MIN_S
     must_count = service.ports.image().features.get(DATA_VERSION, 0) < QUEUES_LEVEL
@@ -51,9 +51,9 @@ async def get_one(service: QueueService, queue: AmqpQueueRecord, topics: list[st
             counts = await service.catalog.count(queue, is_use=True)
             if counts.ready == counts.backing_off:
                 return False
-            getting.counted = counts.ready
+            take.counted = counts.ready
         subscription = service.subscription(service.catalog.as_declared_now(queue), topics)
-        outcome = await getting.attempt(service, subscription)
+        outcome = await take.attempt(service, subscription)
         if outcome is not _Outcome.UNKNOWN:
             return outcome is _Outcome.DELIVERED
         if after(0) >= give_up_s:
@@ -63,7 +63,7 @@ async def get_one(service: QueueService, queue: AmqpQueueRecord, topics: list[st
         must_count = True
 
 
-class _Getting:
+class _SingleTake:
     """One client's wait for a message."""
 
     def __init__(self, deliver: Deliver) -> None:
@@ -86,7 +86,8 @@ class _Getting:
     async def _ask_leaders(self, subscription: QueueSubscription, turn: int) -> None:
         """Take a message from the first leader that has one. The others only count."""
         by_leader = subscription.partitions_by_leader()
-        is_counted = bool(by_leader) and by_leader.pop(NO_LEADER, None) is None
+        is_counted = bool(by_leader) and NO_LEADER not in by_leader
+        by_leader.pop(NO_LEADER, None)
         found: list[Delivery] = []
         left = 0
         try:
@@ -101,7 +102,9 @@ class _Getting:
             if not found:
                 self._outcome = _Outcome.EMPTY if is_counted and not left else _Outcome.UNKNOWN
             elif self._deliver is not None and not subscription.is_ended:
-                self._deliver(subscription, found.pop(0), left if is_counted else max(left, self.counted - 1))
+                if not is_counted:
+                    left = max(left, self.counted - 1)
+                self._deliver(subscription, found.pop(0), left)
                 self._outcome = _Outcome.DELIVERED
         finally:
             if found:

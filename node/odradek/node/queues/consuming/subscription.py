@@ -38,22 +38,28 @@ from odradek.proto.queue_headers import PRIORITY, TENANT, lane_of, valid_queue_h
 ACCEPT: Final = Verdict(Answer.ACCEPT)
 REJECT: Final = Verdict(Answer.REJECT)
 REQUEUE: Final = Verdict(Answer.RELEASE)
-"""With the queue's back-off, which only a queue of `odradek queue create` has."""
-RETURN: Final = Verdict(Answer.RELEASE, 0)
+"""Releases with the queue's back-off, which only a native queue has."""
+RETURN: Final = Verdict(Answer.RELEASE, delay_ms=0)
+"""Releases without a back-off."""
 PUT_BACK: Final = Verdict(Answer.PUT_BACK)
-"""For a message that no consumer has seen."""
+"""Returns a message that no consumer has seen."""
 _NO_PIPELINING: Final = Pipelining(pending_max=0, linger_s=0.0)
 """A consumer gets its credit back with its verdict, and accepts have lingered before they reach the settler."""
 _LAST_ANSWER_S: Final = 1.0
 """How long a feed goes on at a leader that was replaced. Its answer may be on its way, with locks that outlast it."""
 _RECALL_S: Final = 0.05
+"""How often a leader is told again to end an acquisition that no consumer is left for."""
+_FIRST_LOOK_S: Final = _RECALL_S / 64
+"""The first pause in the wait for that end. It doubles up to `_RECALL_S`."""
 _IDLE_S: Final = 1.0
 
 log = logging.getLogger(__name__)
 
 
 class QueueSubscription:
-    """It calls `on_idle` when it has been without consumers and messages for a moment. `end` must end it."""
+    """The member that acquires and settles for this node's consumers of one queue. `end` must end it.
+
+    It calls `on_idle` when it has been without consumers and messages for a moment."""
 
     __slots__ = (
         "_has_priorities",
@@ -131,14 +137,14 @@ class QueueSubscription:
         consumer.wake = unsubscribed
         consumer.shared.waiting.pop(consumer, None)
         self.consumers.pop(consumer, None)
-        self.dealer.hungry.pop(consumer, None)
+        self.dealer.with_credit.pop(consumer, None)
         if not self.consumers:
             self._stop_waiting()
         self._end_when_idle()
 
     def _on_credit(self, consumer: SubscribedConsumer) -> None:
-        if consumer not in self.dealer.hungry:  # while one is hungry, no feed waits for credit
-            self.dealer.hungry[consumer] = None
+        if consumer not in self.dealer.with_credit:  # while one is listed, no feed waits for credit
+            self.dealer.with_credit[consumer] = None
             for feed in self.feeds.values():
                 feed.on_credit()
 
@@ -166,15 +172,15 @@ class QueueSubscription:
             by_offset = {record.offset: record for record in records}
             for locked in part.ranges:
                 deliveries += self._hold_range(part, locked, by_offset, acquired.lock_ms / 1000)
-        if (
-            self._has_priorities and len(deliveries) > 1 and _name_a_lane(deliveries)
-        ):  # a leader sends them by offset
+        # A leader sends the messages in the order of their offsets, whatever their priorities.
+        if self._has_priorities and len(deliveries) > 1 and _has_lane_headers(deliveries):
             deliveries.sort(key=_lane, reverse=True)
         return deliveries
 
     def _hold_range(
         self, part: AcquiredPart, locked: AcquiredRange, by_offset: dict[int, Record], lock_s: float
     ) -> list[Delivery]:
+        """Hold the records of a range and return them. Finish its offsets that have no record."""
         deliveries: list[Delivery] = []
         now_s = self.loop.time()
         for has_records, neighbours in groupby(range(locked.first, locked.end), by_offset.__contains__):
@@ -205,6 +211,7 @@ class QueueSubscription:
         return deliveries
 
     def deal(self, deliveries: list[Delivery]) -> None:
+        """Give held messages to the consumers, and put back those for which none has credit."""
         left = self.dealer.deal(deliveries)
         if left:
             self.settle([held_id for held_id, *_ in left], PUT_BACK)
@@ -220,7 +227,7 @@ class QueueSubscription:
     async def settled(self, *, with_accepts: bool) -> None:
         """Wait until the leaders count what the consumers have done so far. It gives up on one that is silent."""
         until_s = self.loop.time() + REQUEST_TIMEOUT_S
-        pause_s = _RECALL_S / 64
+        pause_s = _FIRST_LOOK_S
         # An acquisition that outlasts the last consumer would take messages from other nodes.
         while not self.consumers and self._is_acquiring and self.loop.time() < until_s:
             await asyncio.sleep(pause_s)
@@ -318,7 +325,7 @@ class QueueSubscription:
             await closing.wait()
 
 
-def _name_a_lane(deliveries: list[Delivery]) -> bool:
+def _has_lane_headers(deliveries: list[Delivery]) -> bool:
     """Whether any has a header that chooses its lane. Most have none, and parsing the headers of each is slow."""
     runs = groupby([record.headers for _, record, _, _ in deliveries])
     names = {name for headers, _ in runs for name, _ in headers}

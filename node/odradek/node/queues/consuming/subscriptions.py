@@ -9,9 +9,10 @@ from odradek.node.queues.consuming.subscription import QueueSubscription
 
 
 class Subscriptions:
-    """A declared queue has one topic and at most one subscription.
+    """The subscriptions of one node.
 
-    An alias of a native queue has one for each set of topics that its consumers may read. Aliases are few."""
+    A declared queue has one topic and at most one subscription. An alias of a native queue has one for each set of
+    topics that its consumers may read. Aliases are few."""
 
     def __init__(self) -> None:
         self._by_topic: dict[str, QueueSubscription] = {}
@@ -44,6 +45,6 @@ class Subscriptions:
         return [] if found is None else [found]
 
     def touched_by(self, topics: Set[str]) -> list[QueueSubscription]:
-        """Return those that a change of these topics may concern. An alias can end without any."""
+        """Return those that a change of these topics may concern, and all of aliases, which can end without one."""
         touched = [self._by_topic[name] for name in sorted(topics) if name in self._by_topic]
         return touched + self._of_aliases

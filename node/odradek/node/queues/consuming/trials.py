@@ -27,6 +27,7 @@ _LASTING_CAUTION: Final = {RETRIAL: NO_RETRIALS, FURTHER_RETRIAL: NO_SUSPECTS}
 _SPREAD_STEP_MS: Final = 500
 _SPREAD_PARTS: Final = 20
 _DELIVERIES_LEFT: Final = (2, 3)
+"""A message is spread if it has so many deliveries left."""
 
 
 def spread(held: HeldMessages, max_deliveries: int) -> Iterator[tuple[range, int]]:
@@ -49,6 +50,7 @@ class _Trial(NamedTuple):
     ids: range
     risk: int
     young_until_s: float
+    """Until then it keeps other trials away, and a retrial all other messages."""
 
 
 class Trials:

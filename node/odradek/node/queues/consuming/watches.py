@@ -1,4 +1,4 @@
-"""Lets a subscription sleep until a leader may have a message for it.
+"""Lets a subscription or a worker sleep until a leader may have a message for it.
 
 A *watch* wakes once: when one of its partitions has a message for its member, is not loaded, fails or gets another
 leader, or when the member loses its share session. It locks nothing, and may wake in vain. So its owner acquires, and
@@ -90,7 +90,7 @@ class Watch:
 
 
 class Watches:
-    """The watches of this node's subscriptions."""
+    """The watches of this node's subscriptions and workers."""
 
     def __init__(self, node_id: int, shares: ShareService) -> None:
         self.ids = count(1)
@@ -152,7 +152,8 @@ class Watches:
         answer.then(lambda acquired: watch.wake(acquired.result.error))
 
     def forget(self, watch: Watch) -> None:
-        for topic_id in dict(watch.partitions):
+        topic_ids = dict(watch.partitions).keys()  # each topic once
+        for topic_id in topic_ids:
             of_topic = self._by_topic[topic_id]
             del of_topic[watch]
             if not of_topic:

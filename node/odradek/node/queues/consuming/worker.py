@@ -1,6 +1,6 @@
 """Serves one worker: joins the share group, delivers messages within the credit, and reports settlements.
 
-A worker is a subscription with a single client, which hears the result of each settlement. gRPC's Receive stream
+Unlike a subscription, a worker has a single client, which hears the result of each settlement. gRPC's Receive stream
 translates to it (`outlet`).
 
 A message uses one credit from its acquisition until its settlement has a result, even if its lock ends before.
@@ -45,20 +45,24 @@ from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.proto.kafka.errors import ErrorCode
 
 CREDIT_MAX: Final = 10_000
-"""Also the most messages of a stream with its pending accepts, because the next stream takes over no more."""
+"""The largest credit. It also bounds a stream's messages with its pending accepts: the next one takes over no more."""
 RESUME_GRACE_S: Final = 5.0
 _GRACE_PART: Final = 0.25
-"""A node cannot tell a dead worker from a cut connection. The more work is at stake, the longer it waits."""
-_DOUBT_S: Final = 0.05
-"""gRPC reports a disconnect as a half-close first, and cancels the call a moment later."""
+"""The grace time is this part of the age of the oldest message, as a dead worker looks like a cut connection."""
+_CANCEL_WAIT_S: Final = 0.05
+"""How long to wait whether a half-close is a disconnect, which gRPC follows with a cancellation."""
 _TRIAL_CHECK_S: Final = 1.0
 """How often a worker with a trial looks whether it has waited long enough."""
 _CLAIMS_S: Final = 2.0
 """How long a stream that resumes waits for the answers to its claims, before it goes on without them."""
 _DRAIN_S: Final = 0.7
 """How long a stream of a stopping node waits for its acquisitions, and then for its acknowledgements."""
+_RETRIAL_LOCK_PART: Final = 1 / 3
+"""A retrial waits for at most this part of its lock, which nothing renews until it is delivered."""
 _STEPS_OF_A_BATCH: Final = 3
+"""A small acquisition is encoded without a pause, if it takes no more steps."""
 _OF_NODE: Final = (ErrorCode.BROKER_NOT_AVAILABLE, ErrorCode.COORDINATOR_NOT_AVAILABLE)
+"""The errors that end a stream for reasons of this node."""
 
 log = logging.getLogger(__name__)
 
@@ -115,8 +119,9 @@ class StreamWorker:
         context = leaders.member.context
         self.settings = settings
         self.last_seen_id: int | None = None
-        """Set by a worker that is closing."""
+        """The last message that a worker which is closing has seen. Later ones are put back."""
         self.is_login_over = False
+        """Whether the stream ends because its login has expired."""
         self._outlet = outlet
         self._image = shares.ports.image
         self._memory = shares.memory
@@ -143,7 +148,7 @@ class StreamWorker:
         self._accepted_ids: list[int] = []
         """The messages whose accept an earlier stream has not answered."""
         self._retrial: Acquisition | None = None
-        """One that waits until the worker holds nothing."""
+        """An acquisition with a retrial, which waits until the worker holds nothing."""
         self._trial_check: asyncio.TimerHandle | None = None
 
         self._credit = settings.credit
@@ -245,7 +250,7 @@ class StreamWorker:
         """Claim the worker's messages, and return the ids of those that are lost. A fetch might get them again."""
         if self.settings.stream_number > 1:
             for leader in await run_if_long(self._by_leader()):
-                self.settler.greet(leader)
+                self.settler.open_session(leader)
         await run(self.settler.settle(self._accepted_ids, Verdict(Answer.ACCEPT), is_repeated=True))
         await run(self.settler.renew())
         await self.settler.flush(_CLAIMS_S if self._held.count else 0)
@@ -284,8 +289,9 @@ class StreamWorker:
             self._topics = sorted([*self._topics, topic.name])
 
     def _by_leader(self) -> Steps[dict[int, list[PartitionId]]]:
-        """Return all partitions of the worker's topics. With only its assigned ones, a message could wait for a busy
-        worker while this one is idle."""
+        """Return all partitions of the worker's topics, by leader.
+
+        With only its assigned ones, a message could wait for a busy worker while this one is idle."""
         by_leader: dict[int, list[PartitionId]] = {}
         for topic in filter(None, map(self._image().topic, self._topics)):
             for index, partition in enumerate(topic.partitions):
@@ -353,7 +359,7 @@ class StreamWorker:
         retrial = self._retrial
         if retrial is None:
             return None
-        patience_s = min(PATIENCE_S, self._terms.lock_ms / 3000)  # nothing renews its lock yet
+        patience_s = min(PATIENCE_S, _RETRIAL_LOCK_PART * self._terms.lock_ms / 1000)
         is_clear = not (self._held.count or self._fetcher.reserved)
         if not is_clear and after(0) < retrial.answered_s + patience_s:
             return None
@@ -365,9 +371,9 @@ class StreamWorker:
         handout = Handout(acquisition, self._holdings, self._outlet)
         unpaused = _STEPS_OF_A_BATCH if acquisition.claim.size <= SMALL_BYTES else 0
         try:
-            while not (handout.is_done or self._is_ending) and (
-                self._failure is None or self._is_handing_over
-            ):
+            while not (handout.is_done or self._is_ending):
+                if self._failure is not None and not self._is_handing_over:
+                    break
                 room = MESSAGE_BYTES_MAX // TIGHT_DIVISOR if self._memory.is_tight else MESSAGE_BYTES_MAX
                 if runs := await run_if_long(handout.take(room, self._image), unpaused):
                     await self._outlet.send_messages(self.settler.take_results(), runs)
@@ -421,7 +427,9 @@ class StreamWorker:
             await self.settler.flush()
 
     async def close(self, reason: str, *, leaves: bool) -> bool:
-        """Release what the worker holds and leave the group, unless another stream takes over."""
+        """Release what the worker holds and leave the group, unless another stream takes over.
+
+        The arguments and the result matter only for the consumers of topics that `ConsumeService` also runs."""
         self._membership.withdraw()
         if self._is_handing_over or self._member.is_replaced:
             return True
@@ -445,7 +453,7 @@ class StreamWorker:
     async def _abandon_after_grace(self) -> None:
         """Release the messages of a worker that has not said which ones it has seen."""
         if not self._may_resume:  # its messages are promised to others at once
-            await asyncio.sleep(_DOUBT_S)
+            await asyncio.sleep(_CANCEL_WAIT_S)
             self.settler.abandon(self._held.next_id, is_crash=self._is_broken)
             return
         self.settler.stop_claiming()
@@ -457,6 +465,7 @@ class StreamWorker:
         self.settler.abandon(self._held.next_id, is_crash=self._is_broken, delays=delays)
 
     def _grace_s(self) -> float:
+        """Return how long a worker that may resume keeps its locks."""
         # Nothing renews the locks of messages that were acquired and not sent, and they must not run out.
         most_s = min(self._terms.lock_ms / 1000, LEASE_S) - RESUME_GRACE_S
         if self._retrial is not None:
@@ -466,6 +475,7 @@ class StreamWorker:
         return max(RESUME_GRACE_S, most_s)
 
     def clear(self) -> Steps[None]:
+        """Drop all state, after `close`."""
         self._membership.withdraw()
         self.settler.cancel()
         self._fetcher.cancel()

@@ -1,4 +1,4 @@
-"""Makes the consumers that a node runs members of their queues' share groups.
+"""Makes a node's AMQP consumers and gRPC workers members of their queues' share groups.
 
 Membership lets any node list and count a queue's consumers, and keeps rivals away from an exclusive consumer. Locks
 do not depend on it: a partition's leader never asks the coordinator.

@@ -32,7 +32,7 @@ from odradek.proto.kafka.messages.between_nodes import AmqpChange
 
 
 class QueueMembership:
-    """The time from a `basic.consume` to its end. Call `join`, then `stay`, and `leave` also after an error."""
+    """The membership of one consumer. Call `join`, then `stay`, and `leave` also after an error."""
 
     __slots__ = (
         "_is_held_back",
@@ -64,9 +64,9 @@ class QueueMembership:
         """Whether `is_admitted` has said no since the consumer was last woken."""
         member_id = service.new_id() + (EXCLUSIVE if is_exclusive else "")
         roster = service.rosters.of(queue.group)
-        check_join = (
-            None if roster.is_in_use else partial(_look_for_rivals, service.catalog, queue, member_id)
-        )
+        check_join = None
+        if not roster.is_in_use:
+            check_join = partial(_look_for_rivals, service.catalog, queue, member_id)
         # In the node's name, or a consumer that has lost its permission could not leave.
         as_node = replace(context, is_node=True)
         self._member = QueueMember(roster, as_node, queue.group, member_id, topics, check_join)

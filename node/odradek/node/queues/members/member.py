@@ -80,15 +80,16 @@ class QueueMember:
         self._epoch = _JOIN
         self._follows_topics = False
         self._has_seen_group = False
-        """From then on, a join must not bring a deleted queue back as a group without settings."""
+        """Whether the group has existed. A join must then not bring a deleted queue back without its settings."""
         self._is_confirmed = False
         """Whether the coordinator's last word was that the group has this member."""
         self._confirmed_s = 0.0
         """When the last heartbeat that the coordinator has accepted was sent."""
         self._interval_s = RETRY_PAUSE_S
         self._has_partitions = False
-        """Its assignment is only shown to operators, as a consumer reads all partitions."""
+        """Whether it has an assignment. That is only shown to operators, as a consumer reads all partitions."""
         self._new_until_s = 0.0
+        """Until then, a member without an assignment asks for one often."""
         self._timer: asyncio.TimerHandle | None = None
         self._due_s = 0.0
         self._asking: asyncio.Task[None] | None = None
@@ -172,6 +173,7 @@ class QueueMember:
             self.heartbeat_within(0)
 
     def heartbeat_within(self, seconds: float) -> None:
+        """Send a heartbeat after this time, unless one is due earlier."""
         if self._on_change is None or self.failure is not None:
             return
         if self._timer is not None:
@@ -185,7 +187,7 @@ class QueueMember:
 
     @property
     def _subscription(self) -> list[str]:
-        """A member that wants no partitions subscribes to nothing, which a join must not."""
+        """The topics to name. A member that wants no partitions names none, except in a join, which needs some."""
         return self._topics if self._wants_partitions or self._epoch == _JOIN else []
 
     def _on_timer(self) -> None:
@@ -243,13 +245,12 @@ class QueueMember:
             self._has_partitions = bool(response.assignment.topic_partitions)
         self._roster.send_every(self._interval_s)
         if not self._has_partitions and after(0) < self._new_until_s:
-            self.heartbeat_within(
-                RETRY_PAUSE_S
-            )  # the coordinator may put off a first assignment for a moment
-        elif not self._is_settled():
+            # The coordinator may put off a first assignment for a moment.
+            self.heartbeat_within(RETRY_PAUSE_S)
+        elif not self._is_up_to_date():
             self.heartbeat_within(self._interval_s)
 
-    def _is_settled(self) -> bool:
+    def _is_up_to_date(self) -> bool:
         """Whether the member needs no heartbeat until its roster reports a change."""
         known_topics = self._roster.image().topics_by_id
         return (

@@ -33,7 +33,7 @@ _HEARTBEATS_AT_ONCE: Final = 8
 _LEAVE: Final = -1
 
 
-class Listed(Protocol):
+class ListedMember(Protocol):
     """A member as its roster sees it, which `member` implements."""
 
     context: RequestContext
@@ -48,7 +48,7 @@ class Listed(Protocol):
 class Leave(NamedTuple):
     """The removal of a member from its group. `tried` is set after the first attempt."""
 
-    member: Listed
+    member: ListedMember
     tried: asyncio.Event
     done: asyncio.Event
 
@@ -63,7 +63,7 @@ class Roster:
         self.heartbeat_slots = asyncio.Semaphore(_HEARTBEATS_AT_ONCE)
         self.confirmed_s = 0.0
         """When the last request was sent that has left the coordinator with all members. Their sessions began anew."""
-        self.groups: dict[str, dict[Listed, None]] = {}
+        self.groups: dict[str, dict[ListedMember, None]] = {}
         self._id = roster_id
         self._shard = shard
         self._sequence = 0
@@ -80,16 +80,17 @@ class Roster:
 
     @property
     def is_in_use(self) -> bool:
+        """Whether all coordinators know ShareRoster."""
         return self.image().features.get(DATA_VERSION, 0) >= QUEUES_LEVEL
 
     # -- the members' calls
 
-    def add(self, member: Listed) -> None:
+    def add(self, member: ListedMember) -> None:
         """List a member before it joins, so that every request that is sent after its join stands for it."""
         self.groups.setdefault(member.group_id, {})[member] = None
         self._note_change(member.group_id)
 
-    def remove(self, member: Listed) -> None:
+    def remove(self, member: ListedMember) -> None:
         members = self.groups[member.group_id]
         del members[member]
         if not members:
@@ -106,7 +107,7 @@ class Roster:
             self._interval_s = interval_s
             self._send_within(interval_s)
 
-    def leave(self, member: Listed) -> Leave:
+    def leave(self, member: ListedMember) -> Leave:
         """Have a member removed from its group. The roster repeats that until it succeeds."""
         leave = Leave(member, asyncio.Event(), asyncio.Event())
         self._leaves.append(leave)
@@ -206,7 +207,7 @@ class Roster:
         self._release_leavers()
         return RETRY_PAUSE_S
 
-    async def _send_last_heartbeat(self, member: Listed) -> bool:
+    async def _send_last_heartbeat(self, member: ListedMember) -> bool:
         request = ShareGroupHeartbeatRequest(
             group_id=member.group_id, member_id=member.member_id, member_epoch=_LEAVE
         )
@@ -220,6 +221,7 @@ class Roster:
             leave.done.set()
 
     def _release_leavers(self) -> None:
+        """Let the members go on that wait for the first attempt of their leave."""
         for leave in self._leaves:
             leave.tried.set()
 
@@ -243,12 +245,13 @@ class Rosters:
         for member in self._affected(delta, image):
             member.heartbeat_within(RETRY_PAUSE_S)
 
-    def _affected(self, delta: MetadataDelta, image: MetadataImage) -> Iterator[Listed]:
+    def _affected(self, delta: MetadataDelta, image: MetadataImage) -> Iterator[ListedMember]:
         has_node_settings = any(kind == ResourceType.BROKER for kind, _ in delta.changed_configs)
         changed_groups = [name for kind, name in delta.changed_configs if kind == ResourceType.GROUP]
         is_for_all = has_node_settings or image.acls is not delta.before.acls
         for roster in self._by_shard.values():
-            for group_id in roster.groups if is_for_all else changed_groups:
+            group_ids = roster.groups if is_for_all else changed_groups
+            for group_id in group_ids:
                 yield from roster.groups.get(group_id, ())
 
     def stop(self) -> None:

@@ -1,4 +1,4 @@
-"""The copies of messages, and the batches in which they wait for their partition. Pure."""
+"""Defines the copies of messages, and the batches in which they wait for their partition. Pure."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ _PRODUCE_VERSION: Final = 12
 
 
 class LocalAppender:
-    """The way to a leader in this process."""
+    """Appends batches to the logs that this process leads."""
 
     def __init__(self, runs: ProduceRuns, replicas: Replicas) -> None:
         self._runs = runs

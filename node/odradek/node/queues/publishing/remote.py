@@ -7,7 +7,7 @@ line of slow batches. The leader recognizes the repetition, and only waits again
 That timeout does not cover a log that hangs before its append, which leaves the whole request unanswered. Each of its
 batches is then repeated in a request of its own.
 
-A large batch is too dear to repeat. It has a request of its own, and the `budget` limits the number of those.
+A large batch is too costly to repeat. It has a request of its own, and the `budget` limits the number of those.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class _Answer(NamedTuple):
 
 
 class RemoteAppender:
-    """The way to a leader through the router. `on_answer` gets the result of each attempt."""
+    """Sends batches to their leaders through the router. `on_answer` gets the result of each attempt."""
 
     def __init__(self, ports: CallPorts, producer_name: str, on_answer: OnAnswer) -> None:
         self._ports = ports

@@ -59,7 +59,7 @@ def log_left_out(topic: str, reason: str) -> None:
 
 
 class MessageWriter:
-    """Writes in the node's name. Its callers have checked the publisher's permissions and quotas."""
+    """Appends copies in the node's name. Its callers have checked the publisher's permissions and quotas."""
 
     def __init__(self, ports: CallPorts, node_id: int, local: LocalAppender, producer_name: str) -> None:
         self._ports = ports
@@ -140,8 +140,9 @@ class MessageWriter:
         self._is_stopped = True
         self._due.clear()
         self._remote.stop()
-        while self._pauses:
-            self._pauses.popitem()[1].cancel()
+        for pause in self._pauses.values():
+            pause.cancel()
+        self._pauses.clear()
 
     # -- attempts
 
@@ -154,6 +155,7 @@ class MessageWriter:
             self._loop.call_soon(self._end_turn)
 
     def _end_turn(self) -> None:
+        """Begin the attempts that are due. What is too much for one turn of the loop waits for the next."""
         image = self._ports.image()
         room = BATCH_BYTES_MAX
         try:
@@ -190,6 +192,7 @@ class MessageWriter:
             self._append(batch, partition.leader, max(left_s, _ATTEMPT_S_MIN))
 
     def _seal(self, batch: CopyBatch) -> None:
+        """Give a batch its place in the producer's sequence, before its first attempt."""
         bits = LETTER_PRODUCER_BITS if batch.is_dead else 0
         producer = NamedProducer(self._producer_id | bits, self._next_number)
         self._next_number += len(batch.entries)

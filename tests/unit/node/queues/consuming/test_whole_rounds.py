@@ -18,7 +18,7 @@ def outcome_of(seed):
         is_open = random.choice([lambda: True] * 5 + [lambda: False])
         own, shared = Credit(random.randint(0, 12)), Credit(random.choice([0, 0, 5]))
         consumers.append(SubscribedConsumer(own, shared, is_open, hand.extend, lambda: None, channel))
-        dealer.hungry[consumers[-1]] = None
+        dealer.with_credit[consumers[-1]] = None
     left = [dealer.deal(list(range(random.randint(1, 40)))) for _ in range(2)]
     return hands, left, [(one.own.free, one.shared.free) for one in consumers]
 
