@@ -13,6 +13,8 @@ from odradek.node.queues.publishing.writer import log_left_out
 
 _OVERHEAD_BYTES: Final = 512
 """More than a record needs besides its body and properties, and about what it takes in memory while it waits."""
+_ALIAS_REPEATS: Final = 3
+"""How often the record for an alias may have the headers and the routing key."""
 
 
 class MessageCopier:
@@ -22,9 +24,10 @@ class MessageCopier:
         self._ports = ports
 
     def copies_of(self, message: AmqpMessage, destinations: Sequence[Destination]) -> list[RecordCopy]:
-        """Raises AmqpError for a message that a topic would refuse, because that would fail its whole batch.
+        """Return a copy of a message for each destination.
 
-        If the destination is optional, its copy is left out instead."""
+        Raises AmqpError if a topic would refuse its copy, because that would fail its whole batch. If the destination
+        is optional, the copy is left out instead."""
         now_ms = self._ports.wall_ms()
         content = message.content
         if content.eta_ms and not self._ports.config().amqp_hold_tasks:
@@ -34,18 +37,15 @@ class MessageCopier:
         copies = []
         for to in destinations:
             queue = to.queue
-            # The record for an alias has the headers and the routing key more than once.
-            size = body_bytes + len(to.publisher) + (3 * other_bytes if queue.is_alias else other_bytes)
+            repeats = _ALIAS_REPEATS if queue.is_alias else 1
+            size = body_bytes + len(to.publisher) + repeats * other_bytes
             try:
                 if size > queue.max_message_bytes:
                     limit = f"max.message.bytes={queue.max_message_bytes} of the topic '{queue.topic}'"
                     raise precondition_failed(f"message size {body_bytes} and its properties exceed {limit}")
                 # Whoever creates a topic can leave it in this state, in which it makes producers wait.
-                if (
-                    queue.is_optional
-                    and queue.is_alias
-                    and self._ports.image().is_being_restored(queue.topic)
-                ):
+                is_optional_alias = queue.is_optional and queue.is_alias
+                if is_optional_alias and self._ports.image().is_being_restored(queue.topic):
                     raise precondition_failed("it is being restored")
                 copies.append(RecordCopy(queue, entry_of(message, to, now_ms), size))
             except AmqpError as refusal:

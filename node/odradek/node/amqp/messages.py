@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from odradek.node.amqp.arguments import TIME_MS_MAX
 from odradek.node.amqp.errors import precondition_failed
-from odradek.node.queues.options import QueueArguments
+from odradek.node.queues.options import QueueOptions
 from odradek.node.queues.publishing.batch import CopyTarget
 from odradek.proto import queue_headers
 from odradek.proto.amqp.properties import (
@@ -75,7 +75,7 @@ class Destination:
     """A queue that a message reaches. `is_delayed` says that the header `x-delay` counts."""
 
     queue: CopyTarget
-    options: QueueArguments
+    options: QueueOptions
     config: LogConfig
     is_delayed: bool
     publisher: bytes = b""
@@ -177,13 +177,6 @@ def _asked_delay_ms(headers: Table) -> int:
     with suppress(TypeError, ValueError, OverflowError):
         return int(value_of(headers.get("x-delay")))
     return 0
-
-
-def lane_of_record(record: Record) -> int:
-    if len(record.headers) == 3 and record.headers[2][0] == PROPERTIES_HEADER:
-        return queue_headers.DEFAULT_LANE
-    found = valid_queue_headers(record.headers)
-    return lane_of(found.priority, found.tenant)
 
 
 def message_of(record: Record, queue_name: str) -> AmqpMessage:

@@ -84,7 +84,7 @@ class Link(asyncio.BufferedProtocol):
         """How many more bytes of streams the next write takes. None are taken while the socket is full."""
         self.is_retired = False
         self._abort_timer: asyncio.TimerHandle | None = None
-        self._untold: deque[Callable[[], None]] = deque()
+        self._end_callbacks: deque[Callable[[], None]] = deque()
         """Each tells a protocol that its stream has ended. Thousands may end at once."""
         self._pings: list[asyncio.Future[None]] = []
         self.transport: asyncio.Transport | None = None
@@ -101,7 +101,8 @@ class Link(asyncio.BufferedProtocol):
     def open_stream(self, protocol: asyncio.BufferedProtocol) -> None:
         assert self.is_open, "a closed link"
         self._last_number += 1
-        stream = self.streams[self._last_number] = LinkStream(self, self._last_number)
+        stream = LinkStream(self, self._last_number)
+        self.streams[stream.number] = stream
         self._signal(_LinkFrame.OPEN, stream.number)
         stream.start(protocol)
 
@@ -199,15 +200,15 @@ class Link(asyncio.BufferedProtocol):
         del self.streams[stream.number]
         self._senders.pop(stream, None)
         self._signal(_LinkFrame.CLOSE, stream.number)
-        self._untold.append(on_removed)
-        if len(self._untold) == 1:
-            self._loop.call_soon(self._tell_some)
+        self._end_callbacks.append(on_removed)
+        if len(self._end_callbacks) == 1:
+            self._loop.call_soon(self._run_end_callbacks)
 
-    def _tell_some(self) -> None:
-        for _ in range(min(len(self._untold), _CLOSES_PER_TURN)):
-            self._loop.call_soon(self._untold.popleft())
-        if self._untold:
-            self._loop.call_soon(self._tell_some)
+    def _run_end_callbacks(self) -> None:
+        for _ in range(min(len(self._end_callbacks), _CLOSES_PER_TURN)):
+            self._loop.call_soon(self._end_callbacks.popleft())
+        if self._end_callbacks:
+            self._loop.call_soon(self._run_end_callbacks)
 
     # -- receiving
 
@@ -275,7 +276,8 @@ class Link(asyncio.BufferedProtocol):
         if len(self.streams) >= STREAMS_MAX or self.is_retired:
             self._signal(_LinkFrame.CLOSE, number)
             return
-        stream = self.streams[number] = LinkStream(self, number)
+        stream = LinkStream(self, number)
+        self.streams[number] = stream
         self._accept(stream)
 
     # -- sending

@@ -24,7 +24,7 @@ _TRUSTED_SILENCE_S: Final = 0.25
 """After a longer silence a node must answer a ping before it gets requests. If it is frozen, they are then known not
 to have been carried out, and may go to its successor."""
 _ON_OWN_CONNECTIONS: Final = frozenset((ApiKey.BROKER_REGISTRATION, ApiKey.BROKER_HEARTBEAT))
-"""A broker's session must not wait behind a burst of other requests."""
+"""These requests use no link, because a broker's session must not wait behind a burst of others."""
 
 
 class _DialledLink(Link):
@@ -134,7 +134,8 @@ class Links:
         """Return a link on which the node has just been heard. Raises PeerNotReachedError."""
         preparation = self._preparing.get(node_id)
         if preparation is None:
-            preparation = self._preparing[node_id] = _Preparation(self._prepare(node_id))
+            preparation = _Preparation(self._prepare(node_id))
+            self._preparing[node_id] = preparation
         await preparation.is_over.wait()
         result = "this node is shutting down" if preparation.task.cancelled() else preparation.task.result()
         if isinstance(result, str):

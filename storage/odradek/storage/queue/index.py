@@ -27,7 +27,7 @@ from odradek.storage.log.producer_snapshots import StoredProducers
 from odradek.storage.log.retention import NEVER, SegmentSummary
 from odradek.storage.log_config import LogConfig
 from odradek.storage.queue.counting import Counting, route_flags
-from odradek.storage.queue.lanes import Backlog, Cursor, QueueSelection, Taken
+from odradek.storage.queue.lanes import Backlog, Cursor, QueueSelection, Taken, Untaken
 from odradek.storage.queue.marks import (
     LIVE,
     VOID,
@@ -208,14 +208,14 @@ class QueueIndex:
 
     def untaken(
         self, select: Callable[[], QueueSelection], first: int, end: int, now_ms: int, mark: int
-    ) -> Steps[tuple[int, dict[int, list[int]]] | None]:
+    ) -> Steps[Untaken | None]:
         """Find the untaken, matching records with a mark among the first of these offsets. None if that is not indexed.
 
-        Returns how far it has looked, and their offsets by lane. They hold for `select()` at the time of the return."""
+        They hold for `select()` at the time of the return."""
         if (run := next(iter(self._runs_of(first, first + 1)), None)) is None:
             return None
         if not run.keys:
-            return run.end, {}
+            return Untaken(run.end, {})
         end, found = min(end, run.end), {}
         try:
             flags = yield from route_flags(run, select().bindings)
@@ -237,7 +237,7 @@ class QueueIndex:
                     found[lane] = offsets
         except LostRunError as error:
             self._on_lost(error)
-        return end, found
+        return Untaken(end, found)
 
     def backlog(
         self, selection: QueueSelection, end_offset: int, now_ms: int, *, with_age: bool = True

@@ -46,6 +46,15 @@ class Taken(NamedTuple):
     """When to take again if the log does not grow: 0 for at once, a time, or `retention.NEVER`."""
 
 
+class Untaken(NamedTuple):
+    """Some of the records that a share group has not taken."""
+
+    end: int
+    """The offset up to which the index has looked."""
+    by_lane: dict[int, list[int]]
+    """Their offsets. No list is empty."""
+
+
 class Backlog(NamedTuple):
     """The records of a partition that a share group has not taken. An offset or a time is -1 if there is none."""
 

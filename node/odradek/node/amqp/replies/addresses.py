@@ -16,7 +16,7 @@ from odradek.proto.kafka.messages.between_nodes import ForwardRepliesRequest, Fo
 
 REPLY_TO: Final = "amq.rabbitmq.reply-to"
 _ADDRESS: Final = re.compile(re.escape(REPLY_TO) + r"\.([0-9]{1,10})\.[\w-]{22}", re.ASCII)
-"""The name of the queue that stands in below `QUEUES_LEVEL` lacks the node's id."""
+"""Matches an address. The exclusive queue that stands in below `QUEUES_LEVEL` has no node id in its name."""
 _PROBE_S: Final = 2.0
 
 
@@ -66,7 +66,7 @@ class ReplyAddresses:
     def publish(self, vhost: str, message: AmqpMessage, hold: Callable[[int], None]) -> list[ReplyOutcome]:
         """Send a message of the default exchange to the addresses among its keys, and return an outcome for each.
 
-        The caller has checked the permissions. `hold` counts the bytes that wait for another node, and their end."""
+        The caller has checked the permissions. `hold` gets each change of the bytes that wait for another node."""
         addresses = addresses_among([message.routing_key.decode(errors="replace"), *message.content.copies])
         return [self._send(vhost, address, message, hold) for address in addresses]
 

@@ -1,10 +1,16 @@
 """Declares, finds, counts, purges and deletes queues. Start at `catalog`, which is `node.queues.catalog`.
 
-There are two kinds of queue:
+There are two kinds of queue.
 
-* A *declared* queue, which AMQP makes, is a row in the metadata with a topic and a group of the same name. `catalog`
-  has its calls, `declared_configs` its configs, and `changes` the way to the controller. `asking` repeats requests.
-* A *native* queue is a share group that reads queue topics. `native` has its calls. `creation` makes one from a `spec`,
-  with `topics`, `configs` and `start`. `bindings` and `deletion` change it, and `lookup` finds its parts.
-  `mistaken_names` warns of a topic whose publishers probably mean a queue.
+A *declared* queue, which AMQP makes, is a row in the metadata with a topic and a group of the same name.
+
+* `catalog` has its calls, and `declared_configs` chooses its configs.
+* `changes` has the controller change the row, and `asking` repeats requests while the cluster elects a leader.
+
+A *native* queue is a share group that reads queue topics.
+
+* `native` has its calls, and `spec` their arguments and results.
+* `creation` makes one: `configs` sets its configs, `topics` provides its topics, and `start` chooses its first offsets.
+* `bindings` changes which messages it gets, `deletion` deletes it, and `lookup` finds its topics and settings.
+* `mistaken_names` warns of a topic whose publishers probably mean a queue.
 """

@@ -18,7 +18,7 @@ PAUSE_S: Final = 0.05
 async def ask(
     router: Router, request: Message, part: Callable[[Any], Any] = lambda response: response
 ) -> Any:
-    """Return the first response without a passing error. `part` finds the error in it. Raises QueueError."""
+    """Return the first response without a retriable error. `part` finds the error in it. Raises QueueError."""
     deadline = after(TIMEOUT_S)
     while True:
         response = await router.send(router.own, request, deadline)
@@ -31,6 +31,7 @@ async def ask(
 
 
 def check_answer(response: Any, what: str) -> None:
+    """Raise QueueError if a response has an error. `what` names who has answered."""
     if error := ErrorCode(response.error_code):
         raise queue_error(error, f"{what} answers {error.name}: {response.error_message or ''}".rstrip(": "))
 

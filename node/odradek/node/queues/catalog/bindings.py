@@ -28,6 +28,8 @@ from odradek.proto.queue_configs import BINDINGS
 
 _REQUESTS_AT_ONCE: Final = 16
 _LEADERS_S: Final = 5.0
+_TIMEOUT_PART: Final = 0.25
+"""The leaders get `_LEADERS_S` to answer, but at most this part of the call's time."""
 
 
 async def bind_queue(call: ClientCall, change: BindingChange) -> ChangedBindings:
@@ -83,6 +85,7 @@ def patterns_in(given: Collection[str]) -> list[str]:
 
 
 def entries_of(topic: str, patterns: Iterable[str]) -> str:
+    """Return patterns as the value of the config `odradek.share.bindings`."""
     return ",".join(f"{topic}:{pattern}" for pattern in patterns)
 
 
@@ -102,12 +105,13 @@ async def drop_taken(call: ClientCall, name: str, topic: str) -> None:
 async def _ask_leaders(
     call: ClientCall, name: str, topic: str, action: ShareAction, patterns: list[str]
 ) -> list[ManageSharePartitionResponse]:
+    """Return the answer of each partition's leader. One that was not asked in time has the default response."""
     if (found := call.ports.image().topic(topic)) is None:
         return []
     router = call.ports.router
     answers = [ManageSharePartitionResponse()] * len(found.partitions)
     indexes = iter(range(len(answers)))
-    deadline_s = call.now_s() + min(_LEADERS_S, call.timeout_ms() / 4000)
+    deadline_s = call.now_s() + min(_LEADERS_S, _TIMEOUT_PART * call.timeout_ms() / 1000)
 
     async def ask() -> None:
         while call.now_s() < deadline_s and (index := next(indexes, None)) is not None:
@@ -134,13 +138,13 @@ async def _alter(
     *,
     validate_only: bool = False,
 ) -> None:
-    if entries:
-        asked = IncrementalAlterConfigsRequest(validate_only=validate_only)
-        change = asked.AlterableConfig(
-            name=BINDINGS, config_operation=operation, value=entries, only_key=topic
-        )
-        asked.resources = [
-            asked.AlterConfigsResource(resource_type=ResourceType.GROUP, resource_name=name, configs=[change])
-        ]
-        (result,) = (await call.send(asked)).responses
-        check(result.error_code, result.error_message, queue=name)
+    """Apply an operation to the queue's bindings in one topic, unless `entries` is empty."""
+    if not entries:
+        return
+    asked = IncrementalAlterConfigsRequest(validate_only=validate_only)
+    change = asked.AlterableConfig(name=BINDINGS, config_operation=operation, value=entries, only_key=topic)
+    asked.resources = [
+        asked.AlterConfigsResource(resource_type=ResourceType.GROUP, resource_name=name, configs=[change])
+    ]
+    (result,) = (await call.send(asked)).responses
+    check(result.error_code, result.error_message, queue=name)

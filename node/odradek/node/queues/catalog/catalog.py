@@ -20,6 +20,7 @@ from odradek.node.queues.catalog.changes import MetadataChanges
 from odradek.node.queues.catalog.declared_configs import TOPIC_CONFIGS, group_configs
 from odradek.node.queues.catalog.lookup import offsets_by_topic, queue_exists
 from odradek.node.queues.catalog.native import NativeCatalog
+from odradek.node.queues.catalog.spec import WAITING_STATES
 from odradek.node.queues.errors import ErrorKind, QueueError, named, not_found, refused
 from odradek.node.queues.options import queue_options
 from odradek.node.requests.router import after
@@ -29,17 +30,16 @@ from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
     ShareAction,
     ShareCounts,
-    ShareRecordState,
 )
 from odradek.proto.kafka.messages.share import AlterShareGroupOffsetsRequest, ShareGroupDescribeRequest
 from odradek.proto.kafka.schema import ZERO_UUID
 
 _LETTERS_S: Final = 5.0
-_WAITING: Final = [ShareRecordState.READY, ShareRecordState.DELAYED, ShareRecordState.BACKING_OFF]
+"""How long a deletion waits for the queue's dead letters."""
 
 
 class QueueCatalog:
-    """One for each node."""
+    """A node's calls on queues as a whole. `change` and `spread` are those of `MetadataChanges`."""
 
     def __init__(self, ports: CallPorts, node_id: int, data_format: DataFormatUpgrade) -> None:
         self._ports = ports
@@ -116,7 +116,7 @@ class QueueCatalog:
             raise queue_error(failure.error, str(failure)) from None
 
     async def topics_of(self, group_id: str) -> list[str]:
-        """Return the topics of a queue that `odradek queue create` has made."""
+        """Return the topics of a native queue."""
         try:
             call = ClientCall(self._ports, self._router.own, None)
             exists = await queue_exists(call, group_id)
@@ -178,7 +178,8 @@ class QueueCatalog:
 
     async def purge(self, queue: AmqpQueueRecord) -> int:
         return sum(
-            one.changed for one in await self._manage(queue, action=ShareAction.PURGE, states=_WAITING)
+            one.changed
+            for one in await self._manage(queue, action=ShareAction.PURGE, states=list(WAITING_STATES))
         )
 
     async def _manage(self, queue: AmqpQueueRecord, **fields: Any) -> list[Any]:

@@ -26,7 +26,7 @@ _ATTEMPT_S: Final = 1.0
 
 
 class MetadataChanges:
-    """One for each node. Its methods raise QueueError."""
+    """Sends a node's changes to the controller. Its methods raise QueueError."""
 
     def __init__(self, ports: CallPorts, node_id: int, data_format: DataFormatUpgrade) -> None:
         self._ports = ports
@@ -37,11 +37,6 @@ class MetadataChanges:
 
     async def change(self, kind: AmqpChange, row: AmqpRow, **fields: Any) -> None:
         """Make a change, and wait until each node that serves clients knows it."""
-        await self.change_here(kind, row, **fields)
-        await self.spread()
-
-    async def change_here(self, kind: AmqpChange, row: AmqpRow, **fields: Any) -> None:
-        """Make a change, and wait until this node knows it."""
         try:  # a controller of an earlier release would not answer
             await self._data_format.require_level(AMQP_LEVEL)
         except ControllerError as refusal:
@@ -54,6 +49,7 @@ class MetadataChanges:
             raise QueueError(error_kind, response.error_message or ErrorCode(response.error_code).name)
         if self._ports.image().applied_index < response.index:
             await self._await_index(self._node_id, response.index)
+        await self.spread()
 
     async def spread(self) -> None:
         """Wait until all live brokers know the queues, exchanges and bindings that this node knows."""

@@ -8,7 +8,6 @@ comes last, in one entry with its offsets: a worker that finds the queue finds a
 from __future__ import annotations
 
 from functools import partial
-from itertools import zip_longest
 from typing import Final, NamedTuple
 
 from odradek.common.slices import collect, run
@@ -23,6 +22,7 @@ from odradek.node.queues.catalog.configs import change_configs
 from odradek.node.queues.catalog.deletion import finish_deletion
 from odradek.node.queues.catalog.spec import BindingEffect, QueueCreation, QueueSpec
 from odradek.node.queues.catalog.start import find_start
+from odradek.node.queues.letters.topic_names import default_dead_letter_topic
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.share import AlterShareGroupOffsetsRequest
@@ -99,6 +99,7 @@ def _choose_topic(call: ClientCall, spec: QueueSpec, had: list[str], *, is_new: 
 
 
 async def _free_name(call: ClientCall, name: str) -> None:
+    """Refuse a name that a declared queue has, and remove the configs that a deleted queue has left."""
     if guards.is_reserved_for_share_group(call.ports.image(), name):
         raise _invalid(f"'{name}' is an AMQP queue whose declaration has not ended: declare it again")
     await finish_deletion(call, name)
@@ -109,7 +110,7 @@ def _plan_configs(call: ClientCall, spec: QueueSpec, topic: str, *, is_new: bool
     own = call.ports.image().config(ResourceType.GROUP, spec.name)
     defaults = {}
     if is_new:
-        defaults[DEAD_LETTER_TOPIC] = lookup.default_dead_letter_topic(call, spec.name)
+        defaults[DEAD_LETTER_TOPIC] = default_dead_letter_topic(call.ports.config(), spec.name)
         defaults[_ISOLATION_LEVEL] = "read_committed"
     if call.ports.access.allows(call.context, Operation.ALTER_CONFIGS, Resource.GROUP, spec.name):
         defaults.update(QUEUE_MARK)
@@ -205,11 +206,11 @@ async def _set_offsets(call: ClientCall, name: str, topic: str, offsets: list[in
         message = f"this node has not heard of topic '{topic}' yet: repeat the call"
         raise CallError(ErrorCode.LEADER_NOT_AVAILABLE, message, topic=topic)
     asked = AlterShareGroupOffsetsRequest(group_id=name, only_missing=True, only_existing=not is_new)
+    count = len(found.partitions)
+    starts = offsets[:count] + [0] * (count - len(offsets))  # a partition that is new begins at 0
     partitions = (
         asked.AlterShareGroupOffsetsRequestPartition(partition_index=index, start_offset=offset)
-        for index, offset in zip_longest(
-            range(len(found.partitions)), offsets[: len(found.partitions)], fillvalue=0
-        )
+        for index, offset in enumerate(starts)
     )
     asked.topics = [
         asked.AlterShareGroupOffsetsRequestTopic(topic_name=topic, partitions=await run(collect(partitions)))

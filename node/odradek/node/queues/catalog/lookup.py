@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any
 
 from odradek.node.gateway.call import CallError, ClientCall, check
 from odradek.node.queues.state.settings import ShareSettings, share_settings
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import DescribeGroupsRequest
 from odradek.proto.kafka.messages.share import DescribeShareGroupOffsetsRequest
-
-PREFIX_SETTING: Final = "errors.deadletterqueue.topic.name.prefix"
 
 
 async def queue_exists(call: ClientCall, name: str) -> bool:
@@ -42,12 +40,5 @@ def settings_of(call: ClientCall, name: str) -> ShareSettings:
 
 
 def patterns_of(settings: ShareSettings) -> dict[str, list[str]]:
+    """Return the patterns of a queue's bindings, by topic."""
     return {topic: sorted(map(bytes.decode, bound.patterns)) for topic, bound in settings.bindings.items()}
-
-
-def dead_letter_prefix(call: ClientCall) -> str:
-    return str(call.ports.config().value(PREFIX_SETTING) or "")
-
-
-def default_dead_letter_topic(call: ClientCall, name: str) -> str:
-    return f"{dead_letter_prefix(call) or 'dlq.'}{name}"

@@ -33,8 +33,9 @@ def may_be_mistaken(ports: CallPorts, name: str) -> bool:
 
 
 async def warning_for_publisher(call: ClientCall, name: str) -> str:
-    """Return the warning for a client that publishes to the topic `name`, or "". It names only what the client may
-    describe."""
+    """Return the warning for a client that publishes to the topic `name`, or "".
+
+    It names only what the client may describe."""
     if not may_be_mistaken(call.ports, name):
         return ""
     if not call.ports.access.allows(call.context, Operation.DESCRIBE, Resource.GROUP, name):

@@ -18,7 +18,9 @@ from odradek.proto.kafka.messages.between_nodes import (
 
 
 class NativeCatalog:
-    """Protocols get it from `node.queues.catalog.native`, after they have checked the ACLs of the queue's group."""
+    """The native queues, as one client may use them.
+
+    Protocols get it from `node.queues.catalog.native`, after they have checked the ACLs of the queue's group."""
 
     def __init__(self, call: ClientCall) -> None:
         self._call = call
@@ -68,7 +70,8 @@ def _requests(name: str, topics: Sequence[Any]) -> Steps[list[ManageSharePartiti
     found = []
     for topic in topics:
         for one in sorted(topic.partitions, key=lambda one: one.partition_index):
-            if one.start_offset >= 0 or one.error_code:  # a request for another would make its state
+            # A request for a partition without a state would create one.
+            if one.start_offset >= 0 or one.error_code:
                 request = ManageSharePartitionRequest(
                     group_id=name,
                     topic=topic.topic_name,

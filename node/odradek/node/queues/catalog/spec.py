@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from enum import Enum
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+from odradek.proto.kafka.messages.between_nodes import ShareRecordState
+
+WAITING_STATES: Final = (ShareRecordState.READY, ShareRecordState.DELAYED, ShareRecordState.BACKING_OFF)
+"""The states of the messages that a purge removes, unless it names others."""
 
 
 class StartEdge(Enum):
@@ -49,7 +54,9 @@ class QueueCreation(NamedTuple):
     is_created: bool = False
     """Whether the queue has begun to read the topic."""
     skipped: int = 0
+    """How many offsets the topic has before the queue's start."""
     included: int = 0
+    """How many it has from there on."""
 
 
 class BindingChange(NamedTuple):

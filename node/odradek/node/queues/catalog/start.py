@@ -18,8 +18,8 @@ from odradek.node.gateway.call import CallError, ClientCall, check
 from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
 from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.metadata.image import ResourceType, TopicImage
-from odradek.node.queues.catalog import lookup
 from odradek.node.queues.catalog.spec import QueueSpec, StartEdge
+from odradek.node.queues.letters.topic_names import default_dead_letter_topic
 from odradek.node.queues.management.restoring import taken_end
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -61,7 +61,7 @@ async def find_start(call: ClientCall, spec: QueueSpec, topic: str, *, is_first:
     found = call.ports.image().topic(topic)
     if found is None:
         _check_offsets(spec.start_offsets, topic, [])
-        return QueueStart([], 0, 0, {_RESET: "earliest"} if is_first else {})
+        return QueueStart(offsets=[], skipped=0, included=0, configs={_RESET: "earliest"} if is_first else {})
     ended = [] if spec.start or spec.start_offsets else await _ends_at_deletion(call, spec.name, found)
     earliest = await _edges(call, found, EARLIEST)
     latest = await _edges(call, found, LATEST)
@@ -106,7 +106,7 @@ async def _choice_in_own_topic(call: ClientCall, topic: TopicImage, *, is_empty:
 
 def _had_queue(call: ClientCall, name: str) -> bool:
     """Whether both topics of a queue are left. Its end is not known if 0.3.0 deleted it, or made the backup."""
-    letters = call.ports.log_config(lookup.default_dead_letter_topic(call, name))
+    letters = call.ports.log_config(default_dead_letter_topic(call.ports.config(), name))
     return call.ports.log_config(name).queue_enable and letters.dead_letter_group_enable
 
 
@@ -130,6 +130,7 @@ async def _read_by_others(call: ClientCall, topic: TopicImage) -> list[int]:
 
 
 async def _ends_at_deletion(call: ClientCall, name: str, topic: TopicImage) -> list[int]:
+    """Return where a deleted queue of this name has ended in each partition, or [] if that is not known."""
     asked = DescribeShareGroupOffsetsRequest(include_counts=True)
     topics = [asked.DescribeShareGroupOffsetsRequestTopic(topic_name=topic.name)]
     asked.groups = [asked.DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=topics)]

@@ -10,9 +10,9 @@ from odradek.node.controller.features import ARRIVAL_LEVEL, DATA_VERSION, SHARE_
 from odradek.node.gateway.admin.topic_creation import TopicSpec, create_topic
 from odradek.node.gateway.call import CallError, ClientCall
 from odradek.node.metadata.image import MetadataImage, ResourceType, TopicImage
-from odradek.node.queues.catalog import lookup
 from odradek.node.queues.catalog.configs import change_configs
 from odradek.node.queues.letters.dead_letter_limits import follows, higher_limits
+from odradek.node.queues.letters.topic_names import PREFIX_SETTING, dead_letter_prefix
 from odradek.node.queues.state.settings import DEAD_LETTERS_SHARE_VERSION
 from odradek.proto.kafka.config_types import INT64_MAX
 from odradek.proto.kafka.errors import ErrorCode
@@ -65,10 +65,9 @@ def check_dead_letter_topic(call: ClientCall, name: str, topic: str) -> None:
     if name == topic:
         message = f"dead_letter_topic '{name}' is the queue's own topic"
         raise CallError(ErrorCode.INVALID_REQUEST, message, field="dead_letter_topic")
-    if not name.startswith(prefix := lookup.dead_letter_prefix(call)):
-        message = (
-            f"dead_letter_topic '{name}' must begin with '{prefix}', the cluster's {lookup.PREFIX_SETTING}"
-        )
+    prefix = dead_letter_prefix(call.ports.config())
+    if not name.startswith(prefix):
+        message = f"dead_letter_topic '{name}' must begin with '{prefix}', the cluster's {PREFIX_SETTING}"
         raise CallError(ErrorCode.INVALID_REQUEST, message, field="dead_letter_topic")
 
 
@@ -83,7 +82,7 @@ def _dead_letter_spec(call: ClientCall, queue: str, name: str, source: TopicSpec
     elif replicas is None:
         replicas = _replicas_like(call.ports.image(), found)
     configs = dict(higher_limits(defaults, config))
-    # Only one that follows may begin below the default, because a later queue may need more.
+    # Only a topic that `follows` the queue may begin below the default, because a later queue may need more.
     if config.retention_ms != defaults.retention_ms and follows(call.ports.config(), name, queue):
         configs["retention.ms"] = str(config.retention_ms)
     if config.min_insync_replicas != defaults.min_insync_replicas:

@@ -5,5 +5,6 @@ Start at `dead_letters`, which repeats the writes to one of two destinations: `t
 * `letter_sending` runs the write of one batch, so that a handover can wait for it.
 * `dead_messages` has what an exchange is handed, and `stuck_letters` serves an operator's requests for the letters that
   an exchange cannot take.
+* `topic_names` has the rule for the names of dead-letter topics.
 * `dead_letter_limits` runs on the controller, and raises a dead-letter topic's limits to those of its queues' topics.
 """

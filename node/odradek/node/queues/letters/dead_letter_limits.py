@@ -25,6 +25,7 @@ from odradek.node.groups.share.state import ShareStates
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import MetadataImage, ResourceType, TopicImage
 from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record
+from odradek.node.queues.letters.topic_names import default_dead_letter_topic
 from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, is_queue
 from odradek.storage.log.retention import NEVER
@@ -33,7 +34,7 @@ from odradek.storage.log_config import LogConfig
 _AGAIN_MS: Final = 2_000
 """A change of configs is checked again after so long, because a new queue gets its topics after its configs."""
 _QUEUES_PER_MS: Final = 10
-"""A check looks at all queues. It waits the longer the more there are, so that it serves more changes."""
+"""A check is put off by a millisecond for so many queues. It looks at all of them, and so should serve many changes."""
 _NOTES_AT_ONCE_MAX: Final = 1_000
 _INHERITED: Final = (97, "")
 """The resource whose configs note the inherited limits, by topic id and name. No request can name its type."""
@@ -43,8 +44,7 @@ def follows(config: NodeConfig, letters: str, queue: str) -> bool:
     """Whether a dead-letter topic follows the limits of a queue that names it.
 
     A queue can name any dead-letter topic. So with ACLs only its own follows, or a user could change another's."""
-    prefix = config.value("errors.deadletterqueue.topic.name.prefix") or "dlq."
-    return not config.value("authorizer.class.name") or letters == f"{prefix}{queue}"
+    return not config.value("authorizer.class.name") or letters == default_dead_letter_topic(config, queue)
 
 
 def higher_limits(letters: LogConfig, *topics: LogConfig) -> dict[str, str]:

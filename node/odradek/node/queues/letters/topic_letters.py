@@ -21,6 +21,7 @@ from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.reader import BatchReader
 from odradek.node.queues.letters.dead_messages import LetterState
 from odradek.node.queues.letters.letter_sending import LetterSending
+from odradek.node.queues.letters.topic_names import PREFIX_SETTING, dead_letter_prefix
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.open_records import Span
 from odradek.node.queues.state.progress import DeadLetterPlace, ShareProgress, note_death
@@ -106,9 +107,9 @@ class TopicLetters:
     async def _topic(self, name: str) -> TopicImage:
         """Return the dead-letter topic if it may have letters. Raises ShareError."""
         ports = self._ports
-        prefix = str(ports.config().value("errors.deadletterqueue.topic.name.prefix"))
+        prefix = dead_letter_prefix(ports.config())
         if not name.startswith(prefix):
-            message = f"the topic {name} must begin with {prefix} (errors.deadletterqueue.topic.name.prefix)"
+            message = f"the topic {name} must begin with {prefix} ({PREFIX_SETTING})"
             raise ShareError(ErrorCode.INVALID_CONFIG, message)
         if ports.image().topic(name) is None and ports.config().value(_AUTO_CREATE):
             await ports.router.send(ports.router.own, _creation_of(name), after(_TIMEOUT_S))

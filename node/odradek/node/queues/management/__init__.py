@@ -1,8 +1,14 @@
 """Carries out an operator's requests on a queue's leader.
 
-Start at `actions`, which hands each request to `counting`, `peeking`, `purging`, `redrive`, `cancelling` or
-`unbinding`. `looking` has the reads that these share, and `counted_fetch` joins a fetch and a count.
+Start at `actions`, which hands each request to one of these:
 
-Two modules run at the coordinator: `restoring` fits the state from a backup to its logs, and `resets` tells the
-leaders of a changed state.
+* `counting` counts the messages by state, and `peeking` shows the first ones.
+* `purging` finishes all messages of some states, and `cancelling` one that waits.
+* `redrive` makes dead messages ready again.
+* `unbinding` counts and drops what new bindings do not match.
+
+`looking` has the reads that they share. `counted_fetch` joins a fetch and a count, for AMQP's `basic.get`.
+
+Two modules run away from the leader: `restoring` fits the state from a backup to its logs, and `resets` tells the
+leaders that the coordinator has changed their state.
 """

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from odradek.common import slices
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
@@ -25,11 +27,14 @@ from odradek.proto.kafka.messages.between_nodes import (
 from odradek.proto.routes import Bindings
 from odradek.storage.disk.port import DiskError
 
+_LOADS_MAX: Final = 2
+"""The state in memory may turn out to be from before a reset, and is then loaded again."""
+
 
 async def manage(shares: ShareService, request: ManageSharePartitionRequest) -> ManageSharePartitionResponse:
     """Load the share partition if necessary, and carry out the request. Raises ShareError."""
     key = request.topic_id, request.partition
-    for _ in range(2):  # the state in memory may turn out to be from before a reset
+    for _ in range(_LOADS_MAX):
         share = await slices.run(shares.find(request.group_id, key))
         if (error := await share.stored().wait()) is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
             break

@@ -22,7 +22,7 @@ from odradek.storage.queue.marks import LIVE
 from odradek.storage.queue.skipped import PAGE, Skipped
 
 _PAGES_MAX: Final = 100_000
-"""With the open records they must fit one entry of a Raft log."""
+"""The most pages of cancelled offsets. With the open records they must fit one entry of a Raft log."""
 
 
 def cancel(share: SharePartition, queue: ShareQueue, view: LogMoment, offset: int) -> Steps[None]:
@@ -47,7 +47,7 @@ def cancel(share: SharePartition, queue: ShareQueue, view: LogMoment, offset: in
     if states and ARCHIVING not in states:
         queue.finish(offset, offset + 1)
         share.serve_soon()
-    elif untaken is None or not untaken[1]:
+    elif untaken is None or not untaken.by_lane:
         message = (
             "it does not wait in this queue: it is finished, cancelled or dead, or the queue never had it"
         )
@@ -89,7 +89,7 @@ def _open_untaken(share: SharePartition, queue: ShareQueue, offsets: Iterable[in
             untaken = yield from index.untaken(lambda: selection_of(queue), offset, offset + 1, 0, LIVE)
             if untaken is None:
                 break
-            for lane in untaken[1]:
+            for lane in untaken.by_lane:
                 queue.skipped.cancel(offset)
                 queue.open.add(Span(offset, offset + 1, lane))
             ended.append(offset)

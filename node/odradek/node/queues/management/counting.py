@@ -21,7 +21,7 @@ from odradek.node.queues.state.open_records import ACQUIRED, ARCHIVING, BACKING_
 from odradek.node.queues.state.progress import recent_deaths
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
 from odradek.proto.kafka.messages.between_nodes import ShareCounts
-from odradek.proto.queue_headers import valid_queue_headers
+from odradek.proto.queue_headers import DEFAULT_LANE, valid_queue_headers
 from odradek.storage.log.retention import NEVER
 from odradek.storage.log.upkeep import overdue_segments
 from odradek.storage.queue.lanes import Backlog
@@ -120,7 +120,7 @@ async def _ready_since(share: SharePartition, view: LogMoment, offset: int) -> i
     """Return when the first deliverable record from `offset` on has become ready, or -1."""
     ready_ms = -1
     if offset >= share.partition.replica.offsets.log_start:
-        async for seen in read_records(share, [Span(offset, view.end_offset, 0)], 1):
+        async for seen in read_records(share, [Span(offset, view.end_offset, DEFAULT_LANE)], most=1):
             due_ms = valid_queue_headers(seen.record.headers).due_ms(seen.arrival_ms)
             ready_ms = max(due_ms or -1, seen.arrival_ms)
     return min(ready_ms, view.wall_ms)
@@ -152,7 +152,7 @@ def _held_bytes(share: SharePartition, queue: ShareQueue, counts: ShareCounts) -
     start = counts.start_offset if counts.lag or share.log.index_error else NEVER
     for place in queue.progress.letters:
         for offset, died_ms in recent_deaths(place, retention_ms, now_ms):
-            its = next((one for one in old if one.end_offset > offset), None)
-            if its is not None and its.is_overdue(retention_ms, died_ms):
+            segment = next((one for one in old if one.end_offset > offset), None)
+            if segment is not None and segment.is_overdue(retention_ms, died_ms):
                 start = min(start, offset)
     return sum(one.size for one in old if one.end_offset > start)

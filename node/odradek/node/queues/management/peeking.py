@@ -15,7 +15,7 @@ from odradek.node.queues.state.open_records import ACQUIRED, Span
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
 from odradek.proto.kafka.messages.between_nodes import ManageSharePartitionResponse, ShareRecordState
 from odradek.proto.kafka.record_batch import Record, build_batch
-from odradek.proto.queue_headers import LANES_PER_PRIORITY, MAX_TIME_MS, valid_queue_headers
+from odradek.proto.queue_headers import DEFAULT_LANE, LANES_PER_PRIORITY, MAX_TIME_MS, valid_queue_headers
 from odradek.storage.log.retention import NEVER
 from odradek.storage.queue.lanes import Cursor
 from odradek.storage.queue.marks import LIVE, marked
@@ -94,7 +94,7 @@ def _first_spans(queue: ShareQueue, view: LogMoment, state: int, most: int) -> S
 def _ready_spans(queue: ShareQueue, view: LogMoment, most: int) -> Steps[list[Span]]:
     spans = [span for ready in ready_by_lane(queue) for span in ready[:most]]
     if view.queue_index is None:
-        return [*spans, Span(queue.progress.first_offset, view.end_offset, 0)]
+        return [*spans, Span(queue.progress.first_offset, view.end_offset, DEFAULT_LANE)]
     for lane in list(view.queue_index.lanes):
         spans += yield from _untaken(queue, view, lane, queue.cursors[lane], view.wall_ms, most)
     return sorted(spans, key=lambda span: (-_priority(span), span.first))

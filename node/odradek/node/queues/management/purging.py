@@ -44,6 +44,7 @@ def purge(share: SharePartition, queue: ShareQueue, states: list[int]) -> Steps[
 
 
 def _purge_untaken(share: SharePartition, queue: ShareQueue, view: LogMoment) -> Steps[int]:
+    """Finish the untaken messages, and return how many they were. A new leader must know its whole log first."""
     index_error = share.log.index_error
     if index_error not in (ErrorCode.NONE, ErrorCode.CORRUPT_MESSAGE):
         raise ShareError(index_error, log_problem(share, queue))

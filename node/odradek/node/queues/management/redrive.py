@@ -33,7 +33,7 @@ from odradek.proto.kafka.record_batch import CODEC_MASK, Entry, Record, iter_hea
 from odradek.proto.queue_headers import DEFAULT_LANE
 
 _TIMEOUT_S: Final = 5.0
-_GLANCE_S: Final = 1.0
+_LIST_OFFSET_S: Final = 1.0
 _REDRIVE_MS: Final = 10_000
 """How long a request that names no time redrives."""
 _LETTERS_AT_ONCE: Final = 500
@@ -46,8 +46,8 @@ _REFUSALS: Final = (ErrorCode.INVALID_RECORD, ErrorCode.MESSAGE_TOO_LARGE, Error
 class OwnLetter(NamedTuple):
     """A dead letter of this share partition."""
 
-    died_at: int
-    """The offset of its record."""
+    record_offset: int
+    """The offset of the dead record in the queue's partition."""
     letter: Record
 
 
@@ -60,7 +60,7 @@ async def drop_deleted_letters(share: SharePartition, queue: ShareQueue) -> None
         if topic is not None:
             request = one_partition.list_offset(topic.name, place.partition, one_partition.EARLIEST)
             try:
-                response = await ports.router.attempt(ports.router.own, request, after(_GLANCE_S))
+                response = await ports.router.attempt(ports.router.own, request, after(_LIST_OFFSET_S))
             except NoAnswerError:
                 continue
             start = response.topics[0].partitions[0].offset
@@ -98,9 +98,9 @@ async def read_letters(
         records, reached = await _fetch(share, topic.name, place.partition, offset)
         letters = []
         for letter in records:
-            died_at = _death_offset(letter, place.series)
-            if died_at is not None and offset <= letter.offset < end and letter.offset not in removed:
-                letters.append(OwnLetter(died_at, letter))
+            record_offset = _record_offset_of(letter, place.series)
+            if record_offset is not None and offset <= letter.offset < end and letter.offset not in removed:
+                letters.append(OwnLetter(record_offset, letter))
         offset = min(reached, end)
         yield letters, offset
 
@@ -122,7 +122,7 @@ async def _fetch(share: SharePartition, topic: str, index: int, offset: int) -> 
     return records, last.last_offset + 1
 
 
-def _death_offset(letter: Record, series: int) -> int | None:
+def _record_offset_of(letter: Record, series: int) -> int | None:
     """Return the offset of a letter's record, or None if it is no letter of this series."""
     facts = dict(letter.headers)
     digits = facts.get(f"{PREFIX}offset") or b""
@@ -232,12 +232,12 @@ async def remove_letter(
 
 
 async def _redrive_one(share: SharePartition, queue: ShareQueue, own: OwnLetter, *, copies: bool) -> None:
-    if _is_lane_unknown(share, own.died_at):
+    if _is_lane_unknown(share, own.record_offset):
         raise ShareError(ErrorCode.LEADER_NOT_AVAILABLE, "the new leader is catching up")
     if len(queue.open.spans) >= queue.settings.max_open:
         message = "the queue is at odradek.share.max.open.records: repeat this when workers have caught up"
         raise ShareError(ErrorCode.POLICY_VIOLATION, message)
-    if _reopen(share, queue, own.died_at):
+    if _reopen(share, queue, own.record_offset):
         return
     if not (copies and await _copy(share, [own])):
         advice = "its dead letter cannot replace it" if copies else "the option `copy` publishes it again"

@@ -19,7 +19,7 @@ def count_changes(queue: ShareQueue, log: LogMoment, bindings: Bindings) -> Step
     if log.queue_index is None:
         return 0, 0
     now = selection_of(queue)._replace(cursors=dict(queue.cursors))
-    taken = len((yield from _taken_ahead(queue, log, bindings)))
+    unmatched = yield from _taken_ahead(queue, log, bindings)
     # What only one set of bindings matches is what either matches, less what the other matches.
     either = None if now.bindings is None else Bindings(now.bindings.patterns | bindings.patterns)
     counts = {}
@@ -28,14 +28,17 @@ def count_changes(queue: ShareQueue, log: LogMoment, bindings: Bindings) -> Step
             now._replace(bindings=matching), log.end_offset, log.wall_ms
         )
         counts[matching] = backlog.ready + backlog.delayed
-    return taken + counts[either] - counts[bindings], counts[either] - counts[now.bindings]
+    dropped = len(unmatched) + counts[either] - counts[bindings]
+    added = counts[either] - counts[now.bindings]
+    return dropped, added
 
 
 def drop_unbound(queue: ShareQueue, log: LogMoment) -> Steps[None]:
     """Finish the records that were taken ahead, and that the queue's bindings do not match. Raises DiskError."""
     if (bindings := queue.settings.bindings.get(queue.topic)) is None:
         return
-    for offset in (yield from _taken_ahead(queue, log, bindings)):
+    unmatched = yield from _taken_ahead(queue, log, bindings)
+    for offset in unmatched:
         if any(map(_is_undelivered, queue.open.overlapping(offset, offset + 1))):
             queue.finish(offset, offset + 1)
         yield
@@ -53,13 +56,15 @@ def _taken_ahead(queue: ShareQueue, log: LogMoment, bindings: Bindings) -> Steps
         return unmatched
     matching = selection_of(queue)._replace(cursors={}, first_offset=0, bindings=bindings)
     every = matching._replace(bindings=None)
-    for first, end in [(span.first, span.end) for span in queue.open.spans if _is_undelivered(span)]:
+    undelivered = [(span.first, span.end) for span in queue.open.spans if _is_undelivered(span)]
+    for first, end in undelivered:
         while first < end:
             found = yield from index.untaken(lambda: every, first, end, log.wall_ms, LIVE)
             kept = yield from index.untaken(lambda: matching, first, end, log.wall_ms, LIVE)
-            if found is None or kept is None or found[0] != kept[0]:  # the index is being rebuilt
+            if found is None or kept is None or found.end != kept.end:  # the index is being rebuilt
                 break
-            unmatched += sorted(set().union(*found[1].values()).difference(*kept[1].values()))
-            first = found[0]
+            offsets = set().union(*found.by_lane.values())
+            unmatched += sorted(offsets.difference(*kept.by_lane.values()))
+            first = found.end
             yield
     return unmatched

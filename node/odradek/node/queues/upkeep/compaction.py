@@ -135,7 +135,8 @@ class QueueCompactions:
 
     def stop(self) -> None:
         while self._led:
-            for known in self._led.popitem()[1].values():
+            _, of_topic = self._led.popitem()
+            for known in of_topic.values():
                 known.stop()
 
 
@@ -195,7 +196,7 @@ class _PartitionCompaction:
         await asyncio.sleep(FINISHED_STAY_S)
 
     async def _run_round(self) -> None:
-        """Raises ShareError and DiskError."""
+        """List the unfinished offsets, and have the replicas apply that. Raises ShareError and DiskError."""
         config = self.partition.log.config
         snapshots = {name: await self._snapshot(name) for name in await self.readers.queues()}
         end = await self._listed_end(snapshots.values())

@@ -24,7 +24,7 @@ from odradek.proto.kafka.errors import ErrorCode
 
 _PAUSE_MS: Final = 1000
 _WATCH_MS: Final = 5000
-"""It looks for so long after its last find, because a shard may be loading, or a consumer's join be on its way."""
+"""How long a group is looked at again, because its shard may be loading, or a consumer's join be on its way."""
 
 
 class OrphanedGroups:
@@ -33,15 +33,15 @@ class OrphanedGroups:
     def __init__(self, ports: CallPorts, new_timer: NewTimer) -> None:
         self._ports = ports
         self._timer = new_timer(self._on_due)
-        self._suspects: dict[str, int] = {}
-        """The groups to look at, each with the time of its last look."""
+        self._candidates: dict[str, int] = {}
+        """The groups that may be orphans, each with the time until which it is looked at."""
         self._search_until_ms: int | None = None
         self._is_stopped = False
 
     def on_image(self, delta: MetadataDelta) -> None:
         for topic in delta.deleted_topics.values():
             if topic.name.startswith(PREFIXES):
-                self._suspect(topic.name)
+                self._add_candidate(topic.name)
         # Only a node that was away can find a queue both created and deleted in one delta.
         if delta.changed_brokers or not delta.is_replayed:
             self.search()
@@ -55,8 +55,8 @@ class OrphanedGroups:
         self._is_stopped = True
         self._timer.cancel()
 
-    def _suspect(self, name: str) -> None:
-        self._suspects[name] = self._timer.monotonic_ms() + _WATCH_MS
+    def _add_candidate(self, name: str) -> None:
+        self._candidates[name] = self._timer.monotonic_ms() + _WATCH_MS
         self.wake()
 
     def wake(self) -> None:
@@ -64,15 +64,17 @@ class OrphanedGroups:
             self._timer.schedule(self._timer.monotonic_ms() + _PAUSE_MS)
 
     def _on_due(self, now_ms: int) -> int | None:
-        names = list(self._suspects)
-        self._suspects = {name: until_ms for name, until_ms in self._suspects.items() if until_ms > now_ms}
+        names = list(self._candidates)
+        self._candidates = {
+            name: until_ms for name, until_ms in self._candidates.items() if until_ms > now_ms
+        }
         if self._search_until_ms is not None:
             names = self._led_groups()
             if self._search_until_ms <= now_ms and not self._is_loading():
                 self._search_until_ms = None
         if self._ports.access.authorizer.is_current:  # the metadata of a starting node lacks queues
             slices.spawn(self._look_at(names))
-        return now_ms + _PAUSE_MS if self._suspects or self._search_until_ms else None
+        return now_ms + _PAUSE_MS if self._candidates or self._search_until_ms else None
 
     def _is_loading(self) -> bool:
         shards = self._ports.coordinators.state_machines()
@@ -92,7 +94,7 @@ class OrphanedGroups:
                 self._ports.coordinators.shard(name).write(
                     GroupShard, GroupShard.delete_group, DeleteGroup(name)
                 )
-                self._suspect(name)
+                self._add_candidate(name)
             yield
 
     def _is_orphan(self, name: str) -> bool:

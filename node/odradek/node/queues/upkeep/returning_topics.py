@@ -83,8 +83,10 @@ class ReturningTopics:
                 if config.dead_letter_group_enable:
                     written.add(one.name)
             yield
+        if not (read or written):
+            return []
         found = []
-        for (kind, queue), own in image.configs.items() if read or written else ():
+        for (kind, queue), own in image.configs.items():
             if kind == ResourceType.GROUP and is_queue(own):
                 if (letters := own.get(DEAD_LETTER_TOPIC, "")) in written:
                     found.append(_awaited(image, letters, queue, _OF_DEAD_LETTER_TOPIC))
@@ -104,13 +106,10 @@ class ReturningTopics:
             yield
         if not needed:
             return new
-        return (
-            yield from collect(
-                self._with(one, needed[one.name]) if one.name in needed else one for one in new
-            )
-        )
+        topics = (self._with_configs(one, needed[one.name]) if one.name in needed else one for one in new)
+        return (yield from collect(topics))
 
-    def _with(self, topic: NewTopic, needed: dict[str, str]) -> NewTopic:
+    def _with_configs(self, topic: NewTopic, needed: dict[str, str]) -> NewTopic:
         node = self._ports.config()
         if node.topic_defaults.is_compacted:
             needed = needed | {"cleanup.policy": "delete"}
@@ -122,7 +121,8 @@ class ReturningTopics:
 
     def _is_wanted(self, image: MetadataImage, awaited: AwaitedTopic) -> bool:
         """Whether the queue still exists, and has not chosen another dead-letter topic."""
-        own, shard = image.config(ResourceType.GROUP, awaited.queue), self._coordinators.shard(awaited.queue)
+        own = image.config(ResourceType.GROUP, awaited.queue)
+        shard = self._coordinators.shard(awaited.queue)
         # Kafka's DeleteGroups leaves the configs.
         exists = shard.is_loading or awaited.queue in shard.machine(GroupShard).stored.groups
         return exists and is_queue(own) and (awaited.is_read or own.get(DEAD_LETTER_TOPIC) == awaited.topic)
@@ -141,10 +141,13 @@ class ReturningTopics:
 
     async def _end_waits(self) -> None:
         while self._is_due and self._controller.is_active:
-            self._is_due, has_failed = False, False
+            self._is_due = False
+            has_failed = False
             found = (one if self._is_over(one) else None for one in awaited_topics(self._ports.image()))
-            # The metadata may change while an earlier one is served, so each is checked again.
-            for awaited in filter(self._is_over, filter(None, await run(collect(found)))):
+            for awaited in await run(collect(found)):
+                # The metadata may change while an earlier one is served, so each is checked again.
+                if awaited is None or not self._is_over(awaited):
+                    continue
                 topic = self._ports.image().topic(awaited.topic)
                 try:
                     await self._start(awaited, topic)
@@ -188,5 +191,6 @@ def _awaited(image: MetadataImage, topic: str, queue: str, names: Iterable[str])
 
 
 def _ended(awaited: AwaitedTopic, topic: TopicImage | None, image: MetadataImage) -> ControllerResult[None]:
+    """Return the record that ends a wait, unless the topic has been deleted again."""
     is_deleted_again = topic is not None and topic.topic_id not in image.topics_by_id
     return ControllerResult([] if is_deleted_again else [awaiting_record([awaited], is_over=True)], None)

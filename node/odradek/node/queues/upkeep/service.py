@@ -14,7 +14,7 @@ from odradek.storage.manager.log_schedule import LogSchedule
 
 
 class Upkeep:
-    """Others get it as `node.queues.upkeep`."""
+    """The upkeep of one node, which others get as `node.queues.upkeep`."""
 
     def __init__(
         self, ports: CallPorts, shares: ShareService, catalog: QueueCatalog, log_schedule: LogSchedule

@@ -106,7 +106,7 @@ class DelayedRecords(NamedTuple):
 
 
 def delayed_records(index: QueueIndex, first: int, end: int, after_ms: int) -> Steps[DelayedRecords]:
-    """Find those among these offsets. Raises ShareError and DiskError."""
+    """Find the records among these offsets that are due after `after_ms`. Raises ShareError and DiskError."""
     ranges: Ranges = []
     first_due_ms = NEVER
     while first < end:
@@ -134,7 +134,7 @@ def union(lists: Iterable[Ranges], end: int) -> Steps[UnfinishedOffsets]:
 
 
 class _Series(NamedTuple):
-    """Names the dead letters that one queue has written to one partition without a doubt in between."""
+    """The key of the dead letters that one queue has written to one partition with one `ShareProgress.series`."""
 
     topic_id: bytes
     partition: int
@@ -177,7 +177,7 @@ class DeadOriginals:
         self._read: dict[_Series, _ReadLetters] = {}
 
     async def ranges(self, snapshots: Iterable[QueueSnapshot]) -> Ranges:
-        """Raises ShareError."""
+        """Return the offsets of the originals of these queues' letters. Raises ShareError."""
         known = self._read
         self._read = {}
         originals: set[int] = set()

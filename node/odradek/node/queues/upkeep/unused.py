@@ -1,4 +1,4 @@
-"""Deletes a declared queue that has lost its purpose. It runs on the queue's leader.
+"""Deletes a declared queue that is not used any more. It runs on the queue's leader.
 
 * An exclusive queue goes when its owner has ended with its node.
 * An auto-delete queue goes when its last consumer has left, or has lost its node and not come back.
@@ -80,7 +80,9 @@ class UseWatch:
         return False
 
     async def _has_letters_to_write(self, queue: AmqpQueueRecord) -> bool:
-        """A queue for delays expires soon after its messages, whose destination may be down just then."""
+        """Whether an expired queue must stay for its dead letters.
+
+        A queue for delays expires soon after its messages, whose destination may be down just then."""
         if not queue.has_dead_letters or queue.owner or queue.was_consumed:
             return False
         return (await self._catalog.count(queue)).archiving > 0

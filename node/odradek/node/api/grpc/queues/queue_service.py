@@ -21,7 +21,7 @@ from odradek.node.controller.features import ARRIVAL_LEVEL
 from odradek.node.controller.operations import ControllerError
 from odradek.node.queues.catalog import lookup
 from odradek.node.queues.catalog.native import NativeCatalog
-from odradek.node.queues.catalog.spec import BindingChange, QueueSpec, StartEdge
+from odradek.node.queues.catalog.spec import WAITING_STATES, BindingChange, QueueSpec, StartEdge
 from odradek.node.queues.letters.topic_letters import PREFIX
 from odradek.node.requests.api import Operation
 from odradek.proto.kafka.errors import ErrorCode
@@ -53,7 +53,6 @@ _STATES: Final = {
     pb.MESSAGE_STATE_IN_PROGRESS: ShareRecordState.ACQUIRED,
     pb.MESSAGE_STATE_DEAD: ShareRecordState.DEAD,
 }
-_WAITING: Final = {ShareRecordState.READY, ShareRecordState.DELAYED, ShareRecordState.BACKING_OFF}
 
 receive = queue_stream.serve
 list_exchanges = amqp_descriptions.list_exchanges
@@ -135,11 +134,13 @@ async def peek_queue(call: GrpcCall, request: pb.PeekQueueRequest) -> pb.PeekQue
         raise invalid(f"limit {request.limit}: allowed are 1 to {PEEK_LIMIT_MAX}, and 0 for {PEEK_LIMIT}")
     partitions = await _partitions(call, "PeekQueue", request.queue, Operation.READ)
     await queue_stream.await_accepts(call, request.queue)
-    if request.state == pb.MESSAGE_STATE_DEAD and (
-        topic := lookup.settings_of(call, request.queue).dead_letter_topic
-    ):
-        call.require("PeekQueue", Operation.READ, topic)
-    answer, limit, room = pb.PeekQueueResponse(), request.limit or PEEK_LIMIT, PEEK_BYTES_MAX
+    if request.state == pb.MESSAGE_STATE_DEAD:
+        topic = lookup.settings_of(call, request.queue).dead_letter_topic
+        if topic:
+            call.require("PeekQueue", Operation.READ, topic)
+    answer = pb.PeekQueueResponse()
+    limit = request.limit or PEEK_LIMIT
+    room = PEEK_BYTES_MAX
 
     def add(
         asked: ManageSharePartitionRequest, entries: list[ManageSharePartitionResponse.Entry]
@@ -147,7 +148,8 @@ async def peek_queue(call: GrpcCall, request: pb.PeekQueueRequest) -> pb.PeekQue
         nonlocal room
         for entry in entries:
             message = _peeked(asked, entry, request.state or pb.MESSAGE_STATE_READY)
-            if (room := room - message.ByteSize()) < 0 and answer.messages:
+            room -= message.ByteSize()
+            if room < 0 and answer.messages:
                 return
             answer.messages.append(message)
             yield
@@ -155,7 +157,8 @@ async def peek_queue(call: GrpcCall, request: pb.PeekQueueRequest) -> pb.PeekQue
     for asked in partitions:
         if room <= 0 or len(answer.messages) >= limit:
             break
-        asked.action, asked.states = ShareAction.PEEK, [_STATES[request.state]]
+        asked.action = ShareAction.PEEK
+        asked.states = [_STATES[request.state]]
         asked.limit = limit - len(answer.messages)
         entries = (await _catalog(call).manage(asked)).entries
         for topic_id in {one.letter_topic_id for one in entries} - {ZERO_UUID}:
@@ -201,7 +204,7 @@ def _peeked(
 async def purge_queue(call: GrpcCall, request: pb.PurgeQueueRequest) -> pb.PurgeQueueResponse:
     for state in set(request.states):
         one_of(state, dict(pb.MessageState.items()), "states")
-    states = {_STATES[state] for state in request.states} or _WAITING
+    states = {_STATES[state] for state in request.states} or set(WAITING_STATES)
     if ShareRecordState.ACQUIRED in states:
         raise invalid(
             "states: messages in progress cannot be purged; stop their workers first", field="states"
@@ -220,8 +223,9 @@ async def redrive_queue(call: GrpcCall, request: pb.RedriveQueueRequest) -> pb.R
         raise invalid(f"limit {request.limit}: must not be negative", field="limit")
     operations = (Operation.READ, Operation.WRITE) if request.copy else (Operation.READ,)
     partitions = await _partitions(call, "RedriveQueue", request.queue, *operations)
+    answer = pb.RedriveQueueResponse()
     # A large redrive ends before the deadline, so that the client learns how far it has come.
-    answer, late_s = pb.RedriveQueueResponse(), (call.now_s() + call.give_up_s) / 2
+    late_s = (call.now_s() + call.give_up_s) / 2
     with _audited(
         call, "RedriveQueue", {"queue": request.queue, "limit": request.limit, "copy": request.copy}
     ):
@@ -230,7 +234,8 @@ async def redrive_queue(call: GrpcCall, request: pb.RedriveQueueRequest) -> pb.R
                 asked.action = ShareAction.DESCRIBE
                 answer.remaining += (await _catalog(call).manage(asked)).counts.dead
                 continue
-            asked.action, asked.copies = ShareAction.REDRIVE, request.copy
+            asked.action = ShareAction.REDRIVE
+            asked.copies = request.copy
             asked.limit = min(max(request.limit - answer.redriven, 0), _INT32_MAX)
             asked.time_ms = max(int((call.give_up_s - call.now_s()) * 1000) // 2, 1)
             done = await _catalog(call).manage(asked)
@@ -276,7 +281,9 @@ async def _change_one(
             await call.node.data_format.require_level(ARRIVAL_LEVEL)
         except ControllerError as failure:
             raise refused(failure.error, f"{message_id}: {failure}", **details) from None
-        asked.action, asked.offset, asked.copies = action, offset, copy
+        asked.action = action
+        asked.offset = offset
+        asked.copies = copy
         done = await call.send_as_node(asked)
         check(done.error_code, done.error_message and f"{message_id}: {done.error_message}", **details)
 
