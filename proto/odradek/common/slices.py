@@ -270,7 +270,8 @@ def prioritize(future: asyncio.Future[Any]) -> None:
 
 def is_busy(loop: asyncio.AbstractEventLoop) -> bool:
     """Whether any generator is waiting for a time slice on this event loop."""
-    return loop in _queues
+    queue = _queues.get(loop)
+    return queue is not None and bool(queue.urgent or queue.new or queue.old)
 
 
 def finish(steps: Steps[T]) -> T:

@@ -132,3 +132,17 @@ async def test_a_limiter_goes_on_after_an_action_that_raises():
     limiter = slices.Limiter(2)
     limiter.call_soon(lambda: 1 / 0)
     await asyncio.wait_for(limiter.later_turn(), 10)
+
+
+def test_work_that_ends_in_its_first_slice_leaves_the_loop_free():
+    loop = Loop()
+
+    async def look():
+        assert slices.run(loop.work(2)).done()
+        assert not slices.is_busy(loop)
+        long = slices.run(loop.work(100))
+        assert slices.is_busy(loop)
+        await long
+
+    loop.run_until_complete(look())
+    loop.close()

@@ -79,7 +79,8 @@ class GarbageCollector:
                 self._blocks = sys.getallocatedblocks()
 
     def _collect(self, *, is_busy: bool) -> None:
-        if _unfrozen() <= UNFROZEN_MAX:
+        # Python also counts objects that it does not track. Only a pass resets that, or each tick would come here.
+        if gc.get_count()[0] <= UNFROZEN_MAX and _unfrozen() <= UNFROZEN_MAX:
             return
         if not is_busy:  # most objects of time-sliced jobs survive, so two passes would double the pause
             gc.collect(0)

@@ -62,6 +62,13 @@ def test_beside_long_work_the_next_tick_makes_a_single_pass(loop, monkeypatch):
     assert passes == [1]
 
 
+def test_objects_that_python_counts_but_does_not_track_lead_to_one_pass(loop):
+    kept = [{} for _ in range(2 * garbage.UNFROZEN_MAX)]
+    assert not gc.is_tracked(kept[0]) and gc.get_count()[0] > garbage.UNFROZEN_MAX
+    loop.callback()
+    assert gc.get_count()[0] < garbage.UNFROZEN_MAX, "or each tick would count the young objects"
+
+
 def test_a_frozen_cycle_is_collected_after_an_hour_if_the_heap_has_grown(loop, monkeypatch):
     dead = weakref.ref(Cycle())
     gc.freeze()
