@@ -1,7 +1,7 @@
 """Visits the declared queues that this node leads. A *visit* does what is due, and says when the next is needed.
 
-A queue is visited when this node becomes its leader, after an append or a write of its state, and at the deadline of
-a message or of the queue itself. An idle queue has no deadline.
+A queue is visited when this node becomes its leader, after a write of its state, after an append that may bring work,
+and at the deadline of a message or of the queue itself. An idle queue has no deadline.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import TopicImage
 from odradek.node.partition.partition import LocalPartition
-from odradek.node.partition.waiters import APPENDED, START_MOVED
+from odradek.node.partition.waiters import APPENDED, HW_ADVANCED, START_MOVED
 from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.errors import QueueError
 from odradek.node.queues.leader.service import ShareService
@@ -58,7 +58,7 @@ class DeclaredUpkeep:
 
     def __init__(self, shares: ShareService, catalog: QueueCatalog, compactions: QueueCompactions) -> None:
         self.on_visit: Callable[[AmqpQueueRecord], None] = lambda queue: None
-        """Lets a protocol add its own work to each visit."""
+        """Lets a protocol add its own work to each visit. It is also called after an append that needs no visit."""
         self.on_end: Callable[[str], None] = lambda name: None
         """Called when a queue is deleted, or its leader epoch ends."""
         self._ports = shares.ports
@@ -66,6 +66,9 @@ class DeclaredUpkeep:
         self._catalog = catalog
         self._led: dict[str, _LedQueue] = {}
         self._visits = VisitSchedule(self._ports.new_timer, self._visit)
+        self._grown: dict[str, None] = {}
+        """The queues with new records, which `_growth_timer` looks at together."""
+        self._growth_timer = self._ports.new_timer(self._look_at_grown)
         self._small_logs = SmallLogs(self._ports.new_timer, self._on_turn)
         self._log_ports = LogPorts(shares, catalog, self._small_logs, compactions)
 
@@ -75,6 +78,7 @@ class DeclaredUpkeep:
     def stop(self) -> None:
         for name in list(self._led):
             self._end(name)
+        self._growth_timer.cancel()
         self._visits.stop()
         self._small_logs.stop()
 
@@ -108,6 +112,7 @@ class DeclaredUpkeep:
     def _end(self, name: str) -> None:
         if (led := self._led.pop(name, None)) is None:
             return
+        self._grown.pop(name, None)
         self._visits.remove(name)
         self._small_logs.remove(name)
         if led.partition is not None:
@@ -119,9 +124,30 @@ class DeclaredUpkeep:
     # -- what leads to a visit
 
     def on_change(self, partition: LocalPartition, change: int) -> bool:
-        if change & ~(APPENDED | START_MOVED) and partition.topic in self._led:
-            self._visits.add(partition.topic, SOON_MS)
+        name = partition.topic
+        if not change & ~(APPENDED | START_MOVED) or name not in self._led:
+            return False
+        if change & ~(APPENDED | START_MOVED | HW_ADVANCED):
+            self._visits.add(name, SOON_MS)
+            return False
+        if not self._grown:
+            self._growth_timer.schedule(self._growth_timer.monotonic_ms() + SOON_MS)
+        self._grown[name] = None
         return False
+
+    def _look_at_grown(self, now_ms: int) -> None:
+        """Visit only the queues whose new records bring work, because one message may have gone to thousands."""
+        grown = self._grown
+        self._grown = {}
+        image = self._ports.image()
+        for name in grown:
+            led = self._led[name]
+            queue = image.amqp_queue_of(name)
+            has_work = led.partition is None or led.log.has_work_after_append(led.partition)
+            if has_work or queue is None or self._must_wait(name):
+                self._visits.add(name, 0)
+            else:
+                self.on_visit(queue)
 
     def wake(self) -> None:
         """`on_change` never asks for it."""
@@ -163,7 +189,7 @@ class DeclaredUpkeep:
         image = self._ports.image()
         if led is None or (queue := image.amqp_queue_of(name)) is None:
             return NEVER
-        if image.is_being_restored(name) or not self._ports.lease.is_held():
+        if self._must_wait(name):
             return _RETRY_MS
         try:
             if queue.owner and led.partition is None and name not in self._shares.groups:
@@ -175,6 +201,9 @@ class DeclaredUpkeep:
             _put_off(name, failure)
             return _RETRY_MS
         return wait_ms
+
+    def _must_wait(self, name: str) -> bool:
+        return self._ports.image().is_being_restored(name) or not self._ports.lease.is_held()
 
     async def _keep_log(self, led: _LedQueue, queue: AmqpQueueRecord) -> int:
         replicas = self._ports.replicas

@@ -46,6 +46,7 @@ class DeclaredLog:
     __slots__ = (
         "_expiries",
         "_has_turn",
+        "_is_empty",
         "_must_count",
         "_needs_round",
         "_ports",
@@ -61,6 +62,8 @@ class DeclaredLog:
         self._needs_round = True  # the last leader may have left work
         self._round_ms = 0
         """No round begins before this time."""
+        self._is_empty = True
+        """Whether `keep` has not seen a record yet, or has found none left. No round is planned then."""
         self._has_turn = False
         """Whether the log is trimmed even though it is small."""
         self._must_count = False
@@ -79,6 +82,13 @@ class DeclaredLog:
         self._needs_round = True
         return not had_need
 
+    def has_work_after_append(self, partition: LocalPartition) -> bool:
+        """Whether new records need `keep`. They do not if a consumer has had them indexed, and none can expire."""
+        index = partition.log.queue
+        if index is None or self._is_empty:
+            return True
+        return index.has_expiries or index.end_offset < partition.log.offsets.high_watermark
+
     def on_turn(self) -> None:
         self._has_turn = True
         self._needs_round = True
@@ -86,7 +96,8 @@ class DeclaredLog:
     async def keep(self, queue: AmqpQueueRecord, partition: LocalPartition, now_ms: int) -> int:
         """Do what is due, and return the ms until more may be. Raises ShareError, QueueError and DiskError."""
         index = partition.log.queue
-        if index is None or partition.log.offsets.log_start >= partition.log.offsets.high_watermark:
+        self._is_empty = partition.log.offsets.log_start >= partition.log.offsets.high_watermark
+        if index is None or self._is_empty:
             self._has_turn = False
             self._expiries = ExpiryWatch()
             return NEVER  # the next append leads to a visit
