@@ -91,6 +91,14 @@ class RaftGroup:
         return self._leading_term == self.raft.term and self.raft.role == Role.LEADER
 
     @property
+    def leads_alone(self) -> bool:
+        """Whether this node leads as the only voter. No other can have replaced it, so a read needs no `read_index`."""
+        raft = self.raft
+        return (
+            self._failure is None and self.is_leader and raft.is_only_voter and raft.is_membership_committed
+        )
+
+    @property
     def term(self) -> int:
         return self.raft.term
 

@@ -6,6 +6,7 @@ import pytest
 from tests.sim.settings.stage import Stage
 
 from odradek.common import slices
+from odradek.node.api.kafka.handlers import share_offsets
 from odradek.node.queues.leader import acquiring
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.state.acknowledgements import ShareError
@@ -134,6 +135,37 @@ def test_a_waiter_hears_that_the_coordinator_has_another_state(stage, queue, cha
     else:
         stage.ask("DELETE_SHARE_GROUP_OFFSETS", group_id=queue.name, topics=[{"topic_name": queue.name}])
     assert waiter.outcome == "NOT_LEADER_OR_FOLLOWER"
+
+
+def test_a_node_that_is_alone_finds_a_reset_of_which_it_was_not_told(monkeypatch):
+    async def tell_nobody(*_):
+        pass
+
+    monkeypatch.setattr(share_offsets, "unload_at_leaders", tell_nobody)
+    with Stage() as stage:
+        queue = Queue(stage)
+        queue.write(delay_ms=1_000)
+        queue.write(delay_ms=1_000)
+        waiter = Waiter(queue)
+        queue.start_at(1)
+        stage.wait(1.5)
+        assert waiter.outcome == 1
+
+
+def test_a_coordinator_that_has_lost_its_quorum_does_not_confirm_its_own_node():
+    with Stage(brokers=3, has_controller=False) as stage:
+        coordinators = stage.node.broker.node.coordinators
+        queue = Queue(stage)
+        while not coordinators.shard(queue.name).is_leading:
+            queue = Queue(stage)
+        queue.write(delay_ms=700)
+        waiter = Waiter(queue)
+        stage.wait(0.55)
+        for other in stage.cluster.brokers[1:]:
+            other.freeze()
+        stage.wait(0.15)
+        assert coordinators.shard(queue.name).is_leading and stage.node.broker.node.lease.is_held()
+        assert waiter.outcome is None
 
 
 def test_a_write_that_is_due_and_has_to_wait_does_not_spin(stage, queue, monkeypatch):

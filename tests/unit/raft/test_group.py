@@ -353,8 +353,12 @@ class TestMembership:
         await cluster.groups[1].propose(b"alone")
         await cluster.start(2, 3, voters=[1])
         await cluster.groups[1].change_membership([1], [2, 3])
-        await cluster.groups[1].change_membership([1, 2, 3])
+        assert [group.leads_alone for group in cluster.groups.values()] == [True, False, False]
+        growing = cluster.groups[1].change_membership([1, 2, 3])
+        assert not cluster.groups[1].leads_alone
+        await growing
         await cluster.groups[1].propose(b"together")
+        assert not cluster.groups[1].leads_alone
         await cluster.same([b"alone", b"together"])
         await cluster.groups[1].change_membership([2])
         await cluster.groups[2].wait_until_leader()

@@ -215,6 +215,11 @@ class Shard:
             for machine in self._machines:
                 self._execute(machine, machine.on_image(delta, now))
 
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether a read needs no `confirm` in this turn of the event loop, because the shard has no other voter."""
+        return self.is_leading and self.log is not None and self.log.leads_alone
+
     async def confirm(self) -> ErrorCode:
         """Check that a read from this shard is not stale: return NONE if it has every acknowledged write, or an error.
         A paused node may have been replaced without knowing it, so even the leader confirms with a Raft quorum."""

@@ -94,7 +94,7 @@ class Raft:
         self._hard_state_writes: deque[tuple[int, HardState]] = deque()
         self._now: list[Message] = []
         self._after: list[Message] = []
-        if self._is_alone:
+        if self.is_only_voter:
             self._campaign(now_ms)
 
     # -- queries
@@ -148,18 +148,18 @@ class Raft:
     @property
     def _election_deadline(self) -> int | None:
         # A single voter that waits for the sync of its own vote gains nothing by campaigning again.
-        is_waiting = self.role == Role.CANDIDATE and self._is_alone
+        is_waiting = self.role == Role.CANDIDATE and self.is_only_voter
         return self._election.deadline_ms if self._may_campaign and not is_waiting else None
 
     @property
-    def _is_alone(self) -> bool:
+    def is_only_voter(self) -> bool:
         return self.configuration.voters == {self.node_id}
 
     @property
     def _may_campaign(self) -> bool:
         is_able = self.log.last_index > 0 or may_found(self.config, self.node_id, self.configuration)
         # Without a writable disk a candidate cannot store its own vote. A single voter has to wait for the disk.
-        has_disk = self._following.is_writable or self._is_alone
+        has_disk = self._following.is_writable or self.is_only_voter
         is_voter = self._membership.may_lead(self.node_id, self.log.commit)
         return is_able and has_disk and is_voter and not self._following.damaged
 
@@ -438,7 +438,7 @@ class Raft:
         """Start a pre-vote. The term is raised only if that shows that an election can be won."""
         if not self._may_campaign:
             return
-        if self._is_alone:
+        if self.is_only_voter:
             self._become_candidate(now_ms, is_transfer=False)
             return
         self._become_follower(self.term, now_ms)

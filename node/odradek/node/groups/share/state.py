@@ -176,13 +176,22 @@ class ShareStates(Machine):
 
     def outcomes(self, request: UpdateShareStateRequest) -> UpdateShareStateResponse:
         """Say which of a leader's updates have counted, once the records of `update` are applied."""
-        topics, response = self.groups.get(request.group_id, {}), UpdateShareStateResponse()
+        response = UpdateShareStateResponse()
         for update in request.updates:
-            state = topics.get(update.topic_id, {}).get(update.partition)
-            is_owner = state is not None and (state.owner, state.version) == (update.owner, update.version)
-            loaded = state if is_owner and update.kind == LOAD else None
+            key = update.topic_id, update.partition
+            state = self.owned(request.group_id, key, update.owner, update.version)
+            is_owner = state is not None
+            loaded = state if update.kind == LOAD else None
             response.outcomes.append(response.Outcome(is_owner=is_owner, state=loaded))
         return response
+
+    def owned(
+        self, group_id: str, key: tuple[bytes, int], owner: int, version: int
+    ) -> SharePartitionUpdate | None:
+        """Return the state in a partition, given by topic id and index, if it has this owner and version."""
+        topic_id, index = key
+        state = self.groups.get(group_id, {}).get(topic_id, {}).get(index)
+        return state if state is not None and state.owner == owner and state.version == version else None
 
     def on_refused(self, result: Result[object], error: ErrorCode, now: MachineContext) -> Result[None]:
         return Result()

@@ -42,7 +42,7 @@ async def update_share_state(shard: Shard, request: UpdateShareStateRequest) -> 
 def write_at_once(
     shard: Shard, requests: Requests, respond: Callable[[UpdateShareStatesResponse], None]
 ) -> bool:
-    """Serve requests that change a share group which this node coordinates. Return False if none of them does."""
+    """Serve requests, unless the shard's leader must be confirmed first. Return False then."""
     served = _of_share_groups(shard, requests)
     for request in served:
         for update in request.updates:
@@ -50,7 +50,20 @@ def write_at_once(
                 written = shard.write(ShareStates, ShareStates.update, served)
                 written.then(lambda error: respond(_response(shard, requests, served, error)))
                 return True
-    return False
+    if not shard.is_confirmed:
+        return False
+    respond(_response(shard, requests, served, ErrorCode.NONE))
+    return True
+
+
+def is_owner_now(shard: Shard, group_id: str, key: tuple[bytes, int], owner: int, version: int) -> bool:
+    """Serve a CHECK of this node without a request. False also if that would need a confirmation of the leader."""
+    if not shard.is_confirmed:
+        return False
+    group = shard.machine(GroupShard).groups.get(group_id)
+    if group is None or group.TYPE != SHARE:
+        return False
+    return shard.machine(ShareStates).owned(group_id, key, owner, version) is not None
 
 
 async def _after_confirming(shard: Shard, requests: Requests) -> UpdateShareStatesResponse:

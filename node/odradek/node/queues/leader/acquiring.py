@@ -57,7 +57,9 @@ def acquire(
 
     With `whole_batches`, also lock the rest of the last batch. Raises ShareError."""
     ownership = share.ownership
-    if now_ms >= ownership.until_ms and not ownership.has_waited(arrived_ms, now_ms):
+    if now_ms >= ownership.until_ms and not (
+        ownership.has_waited(arrived_ms, now_ms) or share.check_at_once(now_ms)
+    ):
         if has_records(share, member_id, now_ms, risk_max):
             share.request_store(share)
         return None
@@ -75,21 +77,10 @@ def acquire(
             _await_horizon(share, spans)
             return None
         acquired = AcquiredBatches(most, room, is_first)
-        if share.log.read_ms != now_ms:
-            share.log.begin_reads(now_ms)
-            share.timer.schedule(now_ms + _KEPT_MS)
-        assert share.queue is not None
-        try:
-            acquired.read(
-                share.queue, share.log.reader, spans, share.serve_soon, share.log.last, whole_batches
-            )
-        except DiskError as error:
-            raise share.on_disk_error(error) from None
+        _read(share, member_id, spans, acquired, whole_batches, now_ms)
         if acquired.count:
             share.turn = None
             share.partition.traffic.bytes_out += room - acquired.room
-            if member_id in share.streams.members:
-                share.lock_timer.schedule(share.log.last.monotonic_ms + claims.STORE_AFTER_MS)
             if share.fetches or share.watchers:
                 share.serve_rest()
             return acquired
@@ -99,6 +90,36 @@ def acquire(
             return None
     share.timer.schedule(now_ms)  # go on after other requests have had their turn
     return None
+
+
+def _read(
+    share: SharePartition,
+    member_id: str,
+    spans: list[Span],
+    acquired: AcquiredBatches,
+    whole_batches: bool,
+    now_ms: int,
+) -> None:
+    """Read locked records into `acquired`, and have the timer free the batches and store the changes later.
+
+    A stream's locks are stored by `lock_timer`, so a quiet queue with streams needs no other. Raises ShareError."""
+    log = share.log
+    is_stream = member_id in share.streams.members
+    if log.read_ms != now_ms:
+        log.begin_reads(now_ms)
+        if not is_stream:
+            share.timer.schedule(now_ms + _KEPT_MS)
+    assert share.queue is not None
+    try:
+        acquired.read(share.queue, log.reader, spans, share.serve_soon, log.last, whole_batches)
+    except DiskError as error:
+        raise share.on_disk_error(error) from None
+    if not is_stream:
+        return
+    if acquired.count:
+        share.lock_timer.schedule(log.last.monotonic_ms + claims.STORE_AFTER_MS)
+    if log.reader.kept or not acquired.count:
+        share.timer.schedule(now_ms + _KEPT_MS)
 
 
 def _fair_share(share: SharePartition, most: int, waiters: int) -> int:
@@ -148,12 +169,14 @@ def _choose(share: SharePartition, member_id: str, most: int, risk_max: int, now
     except DiskError as error:
         raise share.on_disk_error(error) from None
     if queue.next_unlock_ms < unlock_ms:
-        share.lock_timer.schedule(queue.next_unlock_ms + UNLOCK_SLACK_MS)
+        # No later than a stream's lock needs it, so that the timer is not set twice.
+        due_ms = min(queue.next_unlock_ms + UNLOCK_SLACK_MS, view.monotonic_ms + claims.STORE_AFTER_MS)
+        share.lock_timer.schedule(due_ms)
     if queue.open.archiving:
         share.dead_letters.write_soon(queue)
     if not spans:
         _on_nothing_found(share, queue, now_ms)
-    elif now_ms > share.ownership.renew_ms:
+    elif now_ms > share.ownership.renew_ms and not share.check_at_once(now_ms):
         share.request_store(share)
     return spans
 

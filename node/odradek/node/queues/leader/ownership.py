@@ -39,7 +39,6 @@ class Ownership:
     __slots__ = (
         "_confirmed_ms",
         "_key",
-        "_owner",
         "_sent",
         "_unconfirmed",
         "asked_ms",
@@ -47,6 +46,7 @@ class Ownership:
         "horizon",
         "is_requested",
         "must_write",
+        "owner",
         "renew_ms",
         "until_ms",
         "version",
@@ -54,6 +54,8 @@ class Ownership:
     )
 
     def __init__(self, key: PartitionKey, now_ms: int) -> None:
+        self.owner = 0
+        """The random id under which the state was loaded."""
         self.version = 0
         """Counts the writes since the load."""
         self.from_ms = 0
@@ -72,7 +74,6 @@ class Ownership:
         """The callbacks that wait for the next update."""
         self.horizon: DeliveryHorizon | None = None
         self._key = key
-        self._owner = 0
         self._confirmed_ms = 0
         self._sent: list[OnConfirmed] = []  # those that wait for the update in flight
         self._unconfirmed: SharePartitionUpdate | None = None  # a WRITE whose outcome is not known
@@ -86,7 +87,7 @@ class Ownership:
     ) -> SharePartitionUpdate:
         """Return the update that makes `owner` the only writer, and asks for the stored state."""
         assert self._unconfirmed is None, self._unconfirmed
-        self._owner = owner
+        self.owner = owner
         self.version = 0
         update = self._begin_update(ShareUpdateKind.LOAD, now_ms)
         update.leader_epoch = leader_epoch
@@ -125,7 +126,7 @@ class Ownership:
         self.must_write = False
         topic_id, index = self._key
         return SharePartitionUpdate(
-            kind=kind, topic_id=topic_id, partition=index, owner=self._owner, version=self.version
+            kind=kind, topic_id=topic_id, partition=index, owner=self.owner, version=self.version
         )
 
     def on_stored(self, now_ms: int) -> list[OnConfirmed]:
@@ -139,6 +140,11 @@ class Ownership:
         confirmed = self._sent
         self._sent = []
         return confirmed
+
+    def on_checked(self, now_ms: int) -> None:
+        """Note that the coordinator has confirmed the owner at this moment, without an update."""
+        self.until_ms = now_ms + OWNED_MS
+        self.renew_ms = now_ms + OWNED_MS // 2
 
     def on_lost(self) -> None:
         """Note that the state was reset, or has another owner. Only a load can follow."""
@@ -161,7 +167,7 @@ class Ownership:
                 kind=ShareUpdateKind.WRITE,
                 topic_id=topic_id,
                 partition=index,
-                owner=self._owner,
+                owner=self.owner,
                 version=self.version + 1,
             )
             queue.take_update(last)

@@ -33,6 +33,7 @@ from typing import Final, NamedTuple, Protocol
 
 from odradek.common.slices import Steps
 from odradek.node.controller.features import DATA_VERSION, HORIZON_LEVEL
+from odradek.node.groups.share.updates import is_owner_now
 from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.waiters import APPENDED
@@ -317,6 +318,17 @@ class SharePartition:
         else:
             ownership.is_requested = True
             self.request_store(self)
+
+    def check_at_once(self, now_ms: int) -> bool:
+        """Renew the ownership without a request, if the coordinator is in this process and has no other voter."""
+        ownership = self.ownership
+        shard = self.ports.coordinators.shard(self.group_id)
+        if self.queue is None or not is_owner_now(
+            shard, self.group_id, self.key, ownership.owner, ownership.version
+        ):
+            return False
+        ownership.on_checked(now_ms)
+        return True
 
     def write_soon(self) -> None:
         self.ownership.must_write = True

@@ -143,7 +143,8 @@ class BatchReader:
     def __init__(self, partition: LocalPartition, reads_committed: bool) -> None:
         self._partition = partition
         self.reads_committed = reads_committed
-        self._batches: list[StoredBatch] = []
+        self.kept: list[StoredBatch] = []
+        """The batches that it remembers, by offset."""
         self._last_read: list[StoredBatch] = []
         self._read_end = -1
         self.ahead_end = 0
@@ -164,15 +165,15 @@ class BatchReader:
             kept[0].fetches += 1
             if kept[0].fetches == _FETCHES_BEFORE_UNPACKING:
                 kept[0] = kept[0].unpacked()
-        self._batches = kept.copy()
+        self.kept = kept.copy()
 
     def batch_at(self, offset: int, end: int, on_ready: Callable[[], None]) -> StoredBatch | None:
         """Return the batch that holds `offset`, and read ahead up to `end`. Raises ShareError.
 
         Returns None if that has to wait for the disk. `on_ready` is then called later."""
-        at = bisect_right(self._batches, offset, key=_FIRST)
-        if at and offset < self._batches[at - 1].end:
-            return self._batches[at - 1]
+        at = bisect_right(self.kept, offset, key=_FIRST)
+        if at and offset < self.kept[at - 1].end:
+            return self.kept[at - 1]
         return None if self._is_waiting else self._read(offset, end, on_ready)
 
     def _read(self, offset: int, end: int, on_ready: Callable[[], None]) -> StoredBatch | None:
@@ -201,7 +202,7 @@ class BatchReader:
             batches.insert(0, StoredBatch(offset, batches[0].first, b"", True))
         for batch in batches:
             # A known copy stays in use: a response cannot mix its pieces with the compressed batch.
-            insort_left(self._batches, batch, key=_FIRST)
+            insort_left(self.kept, batch, key=_FIRST)
         self._last_read = batches
         self._read_end = batches[-1].end
         return batches[0]
