@@ -64,6 +64,8 @@ class DeliveryHorizon:
         """Put a new horizon into the queue's progress, which is about to be written."""
         count = min(_RECORDS_AHEAD_MIN + _WRITES_AHEAD * self._locked, _RECORDS_AHEAD_MAX)
         for lane, reached in self._reached.items():
+            if self._has_room(lane, max(reached, log.end_offset) + count - _RECORDS_AHEAD_MIN // 2, log):
+                continue
             ahead = self._ahead(lane, reached, count, log)
             self._written[lane] = covering(ahead, self._written.get(lane, ahead))
         self._queue.progress.horizon = flattened(self._written)
@@ -72,6 +74,13 @@ class DeliveryHorizon:
 
     def on_stored(self) -> None:
         self._stored = self._written.copy()
+
+    def _has_room(self, lane: int, end: int, log: LogMoment) -> bool:
+        """Whether a lane's horizon admits all offsets below `end`. A quiet queue then saves a look at the index."""
+        written = self._written.get(lane)
+        if written is None or (log.queue_index is not None and log.queue_index.has_delays(lane)):
+            return False
+        return covering(written, self._queue.cursors[lane]) == written and end <= written.offset
 
     def _ahead(self, lane: int, reached: int, count: int, log: LogMoment) -> Cursor:
         """Return where a lane's cursor would be after `count` more deliveries."""
