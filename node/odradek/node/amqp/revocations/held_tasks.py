@@ -185,7 +185,7 @@ class HeldTasks:
 
 async def _names_at(reader: BatchReader, offset: int) -> list[int]:
     try:
-        records, _ = await reader.records_at(offset)
+        records = await reader.records_at(offset)
     except ShareError as failure:
         if failure.error is not ErrorCode.CORRUPT_MESSAGE:
             raise

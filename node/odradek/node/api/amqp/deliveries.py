@@ -76,13 +76,16 @@ class _Consuming:
 
 
 class Deliveries:
-    """`transaction` has the answers that wait for a commit, and is None outside of transactions."""
+    """The consumers of one channel, and the messages that it has not acknowledged.
+
+    `transaction` has the answers that wait for a commit, and is None outside of transactions."""
 
     def __init__(self, link: ClientLink, number: int, topology_methods: TopologyMethods) -> None:
         self._link = link
         self._topology = link.topology
         self._number = number
-        self._queue_name, self._delete_queue = topology_methods.queue_name, topology_methods.queue_delete
+        self._queue_name = topology_methods.queue_name
+        self._delete_queue = topology_methods.queue_delete
         self._cancelled: list[_Consuming] | None = None
         """During a `queue.delete`, the consumers that the broker has cancelled."""
         self.transaction: list[tuple[int, _Unacked, Verdict]] | None = None
@@ -93,7 +96,8 @@ class Deliveries:
         self._unacked: dict[int, _Unacked] = {}
         self._used: set[QueueSubscription] = set()
         """The subscriptions that may have answers of this channel on their way."""
-        self._last_tag = self._prefetch = 0
+        self._last_tag = 0
+        self._prefetch = 0
         self._shared = Credit()
         self._is_stopped = False
         self._writable: asyncio.Event | None = None
@@ -119,14 +123,16 @@ class Deliveries:
         else:
             self._prefetch = method.prefetch_count
             self._shared.set_prefetch(0)  # as in RabbitMQ
-            for one in self._consumers.values() if self._link.adjusts_prefetch else ():
-                one.consumer.own.set_prefetch(0 if one.no_ack else self._prefetch)
-                one.consumer.wake(one.consumer)
+            if self._link.adjusts_prefetch:
+                for one in self._consumers.values():
+                    one.consumer.own.set_prefetch(0 if one.no_ack else self._prefetch)
+                    one.consumer.wake(one.consumer)
         self._reply(Basic.QosOk)
 
     async def basic_consume(self, method: Any) -> None:
         topology = self._topology
-        tag = method.consumer_tag = method.consumer_tag or topology.new_name("amq.ctag-")
+        tag = method.consumer_tag or topology.new_name("amq.ctag-")
+        method.consumer_tag = tag
         if tag in self._consumers or self._is_of_replies(tag):
             raise AmqpError(ReplyCode.NOT_ALLOWED, f"attempt to reuse consumer tag '{tag}'")
         if self._link.consumer_count >= CONSUMERS_MAX:
@@ -152,8 +158,10 @@ class Deliveries:
         except asyncio.CancelledError:
             self._link.service.spawn(membership.leave())
             raise
-        own, shared = (Credit(), Credit()) if method.no_ack else (Credit(self._prefetch), self._shared)
-        deliver, on_cancelled = partial(self._deliver, consuming), partial(self._on_cancelled, consuming)
+        own = Credit() if method.no_ack else Credit(self._prefetch)
+        shared = Credit() if method.no_ack else self._shared
+        deliver = partial(self._deliver, consuming)
+        on_cancelled = partial(self._on_cancelled, consuming)
         is_open = partial(self._takes_deliveries, membership)
         consuming.consumer = SubscribedConsumer(own, shared, is_open, deliver, on_cancelled, self)
         membership.stay(partial(self._wake_one, consuming), on_cancelled)
@@ -227,7 +235,8 @@ class Deliveries:
 
     async def queue_delete(self, method: Any) -> None:
         """Reply before the queue's consumers are cancelled, or kombu and amqplib take the deletion for failed."""
-        cancelled = self._cancelled = []
+        cancelled: list[_Consuming] = []
+        self._cancelled = cancelled
         try:
             await self._delete_queue(method)
         finally:
@@ -370,11 +379,13 @@ class Deliveries:
         self._reply(Basic.RecoverOk)
 
     def _return_unacked(self) -> None:
-        unacked, self._unacked = self._unacked, {}
+        unacked = self._unacked
+        self._unacked = {}
         self._settle_all(unacked.values(), RETURN)
 
     async def commit(self) -> None:
-        answers, self.transaction = self.transaction or [], []
+        answers = self.transaction or []
+        self.transaction = []
         for _, delivery, verdict in answers:
             self._settle_all([delivery], verdict)
         await self._settled()
@@ -382,7 +393,8 @@ class Deliveries:
     def roll_back(self) -> None:
         if self.transaction:
             kept = self._unacked | {tag: delivery for tag, delivery, _ in self.transaction}
-            self._unacked, self.transaction = {tag: kept[tag] for tag in sorted(kept)}, []
+            self._unacked = {tag: kept[tag] for tag in sorted(kept)}
+            self.transaction = []
 
     async def _settled(self) -> None:
         await asyncio.gather(*(one.settled(with_accepts=True) for one in self._used))

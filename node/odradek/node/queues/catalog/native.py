@@ -3,18 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 from odradek.common.slices import Steps, run
 from odradek.node.gateway.call import ClientCall, check
 from odradek.node.queues.catalog import bindings, creation, deletion, lookup
-from odradek.node.queues.catalog.spec import BindingChange, ChangedBindings, QueueCreation, QueueSpec
+from odradek.node.queues.catalog.spec import (
+    BindingChange,
+    ChangedBindings,
+    QueueCreation,
+    QueueSpec,
+    RedriveCounts,
+)
 from odradek.node.requests.api import Operation
 from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
     ManageSharePartitionResponse,
     ShareAction,
 )
+
+_REQUEST_LIMIT_MAX: Final = (1 << 31) - 1
+"""The largest limit that a request to a leader can name."""
 
 
 class NativeCatalog:
@@ -64,6 +73,33 @@ class NativeCatalog:
             asked.states = states
             purged += (await self.manage(asked)).changed
         return purged
+
+    async def redrive(
+        self, partitions: Sequence[ManageSharePartitionRequest], limit: int, *, copies: bool
+    ) -> RedriveCounts:
+        """Make up to `limit` dead messages ready again, or all if that is 0.
+
+        A large redrive ends well before the call's deadline, so that the client learns how far it has come."""
+        call = self._call
+        late_s = (call.now_s() + call.give_up_s) / 2
+        redriven = 0
+        missing = 0
+        remaining = 0
+        for asked in partitions:
+            if redriven and (redriven == limit or call.now_s() > late_s):
+                asked.action = ShareAction.DESCRIBE
+                remaining += (await self.manage(asked)).counts.dead
+                continue
+            left_ms = int((call.give_up_s - call.now_s()) * 1000)
+            asked.action = ShareAction.REDRIVE
+            asked.copies = copies
+            asked.limit = min(max(limit - redriven, 0), _REQUEST_LIMIT_MAX)
+            asked.time_ms = max(left_ms // 2, 1)
+            done = await self.manage(asked)
+            redriven += done.changed
+            missing += done.gone
+            remaining += done.remaining
+        return RedriveCounts(redriven, missing, remaining)
 
 
 def _requests(name: str, topics: Sequence[Any]) -> Steps[list[ManageSharePartitionRequest]]:

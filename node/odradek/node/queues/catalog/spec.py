@@ -78,3 +78,13 @@ class ChangedBindings(NamedTuple):
     effect: BindingEffect
     missing: list[str]
     """The patterns to remove that the queue did not have."""
+
+
+class RedriveCounts(NamedTuple):
+    """What has become of a queue's dead messages in a redrive."""
+
+    redriven: int
+    missing: int
+    """Those that stay dead, because their topic has lost them."""
+    remaining: int
+    """Those that the redrive has not reached."""

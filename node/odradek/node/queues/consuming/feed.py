@@ -26,12 +26,12 @@ from odradek.common.slices import Steps, begin
 from odradek.node.gateway.consume.fetcher import RECORD_COPIES, WAIT_MS
 from odradek.node.queues.consuming.consumer import Delivery, SubscribedConsumer
 from odradek.node.queues.consuming.dealer import Grant, MessageDealer
-from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.leader import Acquired, Demand
 from odradek.node.queues.consuming.leaders import MemberLeaders
 from odradek.node.queues.consuming.pending_verdicts import PendingVerdicts
 from odradek.node.queues.consuming.watches import Watches
 from odradek.node.queues.leader.fetch import FOREVER_MS
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
 

@@ -21,10 +21,10 @@ from typing import Final
 
 from odradek.node.gateway.consume.subscription import RETRY_PAUSE_S, ConsumeError
 from odradek.node.queues.consuming.acquisition import Acquisition
-from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.leader import Demand
 from odradek.node.queues.consuming.leaders import MemberLeaders
 from odradek.node.queues.consuming.watches import Watch, Watches
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.state.suspects import NO_TRIALS
 from odradek.node.requests.router import after
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit

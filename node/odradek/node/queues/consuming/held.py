@@ -9,11 +9,10 @@ from operator import attrgetter
 from struct import Struct
 from typing import Final, NamedTuple
 
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.state.acknowledgements import Answer
 from odradek.node.queues.state.queue import LEASE_MS
 
-PartitionId = tuple[bytes, int]
-"""A topic id and the index of a partition."""
 LEASE_S: Final = LEASE_MS / 1000
 _JOIN_S: Final = 0.02
 """Runs that were locked within this time may be joined. It is far below the time until a lock's first renewal."""

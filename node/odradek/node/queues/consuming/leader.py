@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol
 
-from odradek.node.queues.consuming.held import PartitionId
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.state.acknowledgements import Acknowledgement
 from odradek.node.queues.state.suspects import HARMLESS, TAKES_ALL
 from odradek.node.runtime.deferred import Deferred

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 from odradek.node.metadata.image import PartitionImage
-from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.leader import Leader
 from odradek.node.queues.consuming.local_leader import LocalLeader
 from odradek.node.queues.consuming.remote_leader import RemoteLeader
 from odradek.node.queues.consuming.share_member import ShareMember
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.service import ShareService
 
 NO_LEADER: Final = -1

@@ -14,7 +14,6 @@ from typing import Final, TypeVar
 
 from odradek.common.slices import Steps, begin
 from odradek.node.controller.features import SHARE_VERSION
-from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.leader import (
     DONE,
     Acquired,
@@ -32,6 +31,7 @@ from odradek.node.queues.consuming.share_requests import (
     set_limits,
 )
 from odradek.node.queues.leader.fetch import FOREVER_MS, ShareRequest
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.sessions import CLOSING
 from odradek.node.queues.leader.standing_fetch import StandingFetch

@@ -19,10 +19,11 @@ from typing import Final
 
 from odradek.common.slices import Steps, begin
 from odradek.node.gateway.consume.subscription import RETRY_PAUSE_S
-from odradek.node.queues.consuming.held import HeldMessages, HeldRun, PartitionId
+from odradek.node.queues.consuming.held import HeldMessages, HeldRun
 from odradek.node.queues.consuming.leader import LeaderResult, Settled
 from odradek.node.queues.consuming.leaders import NO_LEADER, MemberLeaders
 from odradek.node.queues.consuming.settlements import Settlement, as_acknowledgements
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.state.acknowledgements import KEEPING, Answer
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.errors import ErrorCode

@@ -10,7 +10,6 @@ from typing import Final, TypeVar
 
 from odradek.common.slices import run_if_long
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S
-from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.leader import (
     Acquired,
     AcquiredPart,
@@ -21,6 +20,7 @@ from odradek.node.queues.consuming.leader import (
 )
 from odradek.node.queues.consuming.share_member import ShareMember
 from odradek.node.queues.consuming.share_requests import ANY_EPOCH, acknowledge_request, fetch_request
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.sessions import CLOSING
 from odradek.node.queues.state.acknowledgements import Acknowledgement
 from odradek.node.requests.router import NoAnswerError

@@ -13,11 +13,12 @@ from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, begin
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S
-from odradek.node.queues.consuming.held import LEASE_S, HeldMessages, HeldRun, PartitionId, id_ranges
+from odradek.node.queues.consuming.held import LEASE_S, HeldMessages, HeldRun, id_ranges
 from odradek.node.queues.consuming.leader import DONE, LeaderResult
 from odradek.node.queues.consuming.leaders import MemberLeaders
 from odradek.node.queues.consuming.outbox import SettlementOutbox
 from odradek.node.queues.consuming.settlements import MAKING_LETTERS, Settlement, Verdict
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.state.acknowledgements import KEEPING, Answer
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.errors import ErrorCode

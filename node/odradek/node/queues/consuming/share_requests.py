@@ -6,9 +6,9 @@ from collections import defaultdict
 from typing import Final
 
 from odradek.common.slices import Steps
-from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.leader import Demand
 from odradek.node.queues.leader.fetch import RECORD_LIMIT
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.state.acknowledgements import KAFKA_TYPES, KEEPING, Acknowledgement
 from odradek.proto.kafka.messages.share import ShareAcknowledgeRequest, ShareFetchRequest
 

@@ -11,11 +11,11 @@ from odradek.common.slices import run_if_long
 from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.consuming.consumer import Delivery
-from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.leader import Demand
 from odradek.node.queues.consuming.leaders import NO_LEADER
 from odradek.node.queues.consuming.subscription import PUT_BACK, QueueSubscription
 from odradek.node.queues.errors import unavailable
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.service import QueueService
 from odradek.node.requests.router import after
 

@@ -20,13 +20,14 @@ from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.consuming.consumer import Delivery, SubscribedConsumer, unsubscribed
 from odradek.node.queues.consuming.dealer import MessageDealer
 from odradek.node.queues.consuming.feed import Feed
-from odradek.node.queues.consuming.held import HeldMessages, HeldRun, PartitionId
+from odradek.node.queues.consuming.held import HeldMessages, HeldRun
 from odradek.node.queues.consuming.leader import Acquired, AcquiredPart, AcquiredRange
 from odradek.node.queues.consuming.leaders import NO_LEADER, MemberLeaders
 from odradek.node.queues.consuming.pending_verdicts import PendingVerdicts
 from odradek.node.queues.consuming.settlements import Verdict
 from odradek.node.queues.consuming.settler import Pipelining, Settler
 from odradek.node.queues.consuming.watches import Watches
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.reader import decode_batches
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.options import queue_options
@@ -206,6 +207,7 @@ class QueueSubscription:
             ids = run.ids
             self._settler.hold(run, may_join=True)
             records = map(by_offset.__getitem__, offsets)
+            # A message may be a repeat if it was delivered before, or lies below `unsure_end`.
             are_repeats = repeat(True) if run.delivery_count > 1 else map(part.unsure_end.__gt__, offsets)
             deliveries += zip(ids, records, repeat(run.delivery_count), are_repeats)
         return deliveries

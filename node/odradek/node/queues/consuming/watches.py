@@ -24,10 +24,10 @@ from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.gateway.consume.fetcher import WAIT_MS
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S
 from odradek.node.metadata.delta import MetadataDelta
-from odradek.node.queues.consuming.held import PartitionId
 from odradek.node.queues.consuming.leader import Demand
 from odradek.node.queues.consuming.remote_leader import RemoteLeader
 from odradek.node.queues.consuming.share_member import ShareMember
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.watch import POLL_MS, PartitionsWatch

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Set
+from collections.abc import Set
 from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple
@@ -27,17 +27,19 @@ from odradek.node.gateway.consume.subscription import ConsumeError
 from odradek.node.queues.consuming.acquisition import Acquisition
 from odradek.node.queues.consuming.fetcher import ShareFetcher
 from odradek.node.queues.consuming.handout import Handout, Holdings
-from odradek.node.queues.consuming.held import LEASE_S, HeldMessages, HeldRun, PartitionId, Receipt
+from odradek.node.queues.consuming.held import LEASE_S, HeldMessages, HeldRun, Receipt
 from odradek.node.queues.consuming.leaders import MemberLeaders
 from odradek.node.queues.consuming.outlet import WorkerOutlet, WorkerTerms
 from odradek.node.queues.consuming.settlements import Verdict
 from odradek.node.queues.consuming.settler import Pipelining, Settler
 from odradek.node.queues.consuming.trials import PATIENCE_S, Trials, spread
 from odradek.node.queues.consuming.watches import Watches
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.members.member import QueueMember
 from odradek.node.queues.members.roster import Rosters
 from odradek.node.queues.state.acknowledgements import Answer
+from odradek.node.queues.state.settings import share_settings
 from odradek.node.queues.state.suspects import RETRIAL
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.router import after
@@ -77,8 +79,6 @@ class WorkerSettings(NamedTuple):
     topics: list[str]
     follows_topics: bool
     """Whether the stream also reads the topics that the queue gets later."""
-    terms_of: Callable[[list[str]], WorkerTerms]
-    """Returns the queue's present terms for a worker of these topics."""
     credit: int
     credit_bytes: int
     auto_renew_s: float
@@ -123,6 +123,7 @@ class StreamWorker:
         self.is_login_over = False
         """Whether the stream ends because its login has expired."""
         self._outlet = outlet
+        self._config = shares.ports.config
         self._image = shares.ports.image
         self._memory = shares.memory
         self._refusal = partial(shares.access.refusal, context, settings.api, Operation.READ)
@@ -133,7 +134,7 @@ class StreamWorker:
         self._topics = settings.topics
         roster = rosters.of(settings.queue)
         self._membership = QueueMember(roster, context, settings.queue, settings.member_id, settings.topics)
-        self._terms = settings.terms_of(settings.topics)
+        self._terms = self._present_terms()
         self._told_terms = self._terms
         self._seen_topics = set(settings.topics)
         """The topics for which the client's permission has been checked."""
@@ -274,11 +275,21 @@ class StreamWorker:
         if self.settings.follows_topics:
             for topic_id in self._membership.group_topic_ids:
                 self._follow_topic(topic_id)
-        terms = self.settings.terms_of(self._topics)
+        terms = self._present_terms()
         if terms != self._terms:
             self._terms = terms
             self._must_follow = True
             self._wake()
+
+    def _present_terms(self) -> WorkerTerms:
+        settings = share_settings(self._config(), self._image(), self.settings.queue)
+        return WorkerTerms(
+            topics=self._topics,
+            max_deliveries=settings.max_deliveries,
+            backoff_ms=settings.backoff_ms,
+            backoff_max_ms=settings.backoff_max_ms,
+            lock_ms=settings.lock_ms,
+        )
 
     def _follow_topic(self, topic_id: bytes) -> None:
         topic = self._image().topics_by_id.get(topic_id)

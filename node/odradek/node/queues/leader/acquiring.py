@@ -36,6 +36,7 @@ _KEPT_MS: Final = 1_000
 _NEAR_MS: Final = 100
 """The partition's own timer waits for a record that is due so soon. It would miss a jump of the wall clock."""
 _WATCHERS_AT_ONCE_MAX: Final = 32
+"""The most records that `has_records` makes ready."""
 _ATTEMPTS: Final = range(4)
 """How often one fetch acquires again, after it got only markers or aborted records."""
 _AFTER_VOID: Final = 500
@@ -55,7 +56,8 @@ def acquire(
 ) -> AcquiredBatches | None:
     """Lock and read up to `most` records in `room` bytes. The first batch of a response may be larger.
 
-    With `whole_batches`, also lock the rest of the last batch. Raises ShareError."""
+    With `whole_batches`, also lock the rest of the last batch. `arrived_ms` is when the fetch began. None if there is
+    nothing to deliver now. Raises ShareError."""
     ownership = share.ownership
     if now_ms >= ownership.until_ms and not (
         ownership.has_waited(arrived_ms, now_ms) or share.check_at_once(now_ms)
@@ -203,6 +205,7 @@ def _on_nothing_found(share: SharePartition, queue: ShareQueue, now_ms: int) -> 
 
 
 def _await_horizon(share: SharePartition, locked: list[Span]) -> None:
+    """Put back records that lie beyond the stored horizon, and pause until a write has moved it."""
     assert share.queue is not None
     for span in locked:
         share.queue.put_back(span.first, span.end)

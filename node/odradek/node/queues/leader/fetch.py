@@ -15,10 +15,10 @@ from odradek.node.metadata import guards
 from odradek.node.partition.replica import LED_ELSEWHERE
 from odradek.node.queues.leader import acquiring, locks
 from odradek.node.queues.leader.acquired import AcquiredBatches
-from odradek.node.queues.leader.ownership import SLOW_CONFIRMATION_MS
+from odradek.node.queues.leader.ownership import SLOW_CONFIRMATION_MS, PartitionId
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
-from odradek.node.queues.leader.sessions import CLOSING, OPENING, PartitionKey, ShareSession
+from odradek.node.queues.leader.sessions import CLOSING, OPENING, ShareSession
 from odradek.node.queues.leader.shard_writer import LINGER_MS
 from odradek.node.queues.state.acknowledgements import ShareError, invalid
 from odradek.node.queues.state.suspects import RISK_MAX, SUSPECT, TRIAL
@@ -94,9 +94,9 @@ class ShareRequest:
         """Called when the request is over, unless it was abandoned."""
         self.failure: ShareError | None = None
         """The top-level error of the response."""
-        self.answered: dict[PartitionKey, AcquiredBatches | None] = {}
+        self.answered: dict[PartitionId, AcquiredBatches | None] = {}
         """The partitions of the response, with their records."""
-        self.remarks: dict[PartitionKey, ShareRemark] = {}
+        self.remarks: dict[PartitionId, ShareRemark] = {}
         self.lock_ms = 0
         self.batch_size: int | None = None
         """The request's `BatchSize` in the mode `batch_optimized`, and None in `record_limit`."""
@@ -161,9 +161,9 @@ class ShareRequest:
         if request.caution not in RISK_MAX:
             raise invalid(f"{request.caution} is no caution.")
 
-    def _take_partitions(self, session: ShareSession, *, adds: bool) -> Steps[list[PartitionKey]]:
+    def _take_partitions(self, session: ShareSession, *, adds: bool) -> Steps[list[PartitionId]]:
         """Apply the acknowledgements of the request's partitions, and return their keys. `adds` them to the session."""
-        named: list[PartitionKey] = []
+        named: list[PartitionId] = []
         for topic in self.request.topics:
             for one in topic.partitions:
                 key = topic.topic_id, one.partition_index
@@ -197,7 +197,7 @@ class ShareRequest:
             self._awaited += 1
             released.then(self._on_stored)
 
-    def _remark(self, key: PartitionKey) -> ShareRemark:
+    def _remark(self, key: PartitionId) -> ShareRemark:
         """Return a partition's remark, and make the partition a part of the response."""
         self.answered.setdefault(key)
         if key not in self.remarks:
@@ -214,7 +214,7 @@ class ShareRequest:
             raise ShareError(*refusal)
         self._readable.add(topic_id)
 
-    def _find(self, group_id: str, key: PartitionKey) -> Steps[SharePartition]:
+    def _find(self, group_id: str, key: PartitionId) -> Steps[SharePartition]:
         """Find a share partition that the group may read. A fetch needs no heartbeat before it. Raises ShareError."""
         image = self._shares.ports.image()
         topic_id, _ = key
@@ -248,7 +248,7 @@ class ShareRequest:
                 return False
         return bool(request.max_records > 0 and request.min_bytes > 0 and request.max_wait_ms > LINGER_MS)
 
-    def _on_stored(self, error: ErrorCode, acknowledged: PartitionKey | None = None) -> None:
+    def _on_stored(self, error: ErrorCode, acknowledged: PartitionId | None = None) -> None:
         if error and acknowledged is not None:
             self._remark(acknowledged).acknowledge_failure = ShareError(error)
             self._put_back()
@@ -263,7 +263,7 @@ class ShareRequest:
 
     # -- fetching
 
-    def _open_sources(self, session: ShareSession, named: list[PartitionKey]) -> Steps[None]:
+    def _open_sources(self, session: ShareSession, named: list[PartitionId]) -> Steps[None]:
         """Find the share partitions to fetch from, and become the session's fetch."""
         request = self.request
         if request.is_renew_ack or (request.max_records <= 0 and not request.is_unordered):
@@ -306,7 +306,7 @@ class ShareRequest:
             first = session.fetch_count % len(self._sources)
             self._sources = self._sources[first:] + self._sources[:first]
 
-    def _join(self, session: ShareSession, key: PartitionKey) -> Steps[SharePartition]:
+    def _join(self, session: ShareSession, key: PartitionId) -> Steps[SharePartition]:
         """Find a share partition that the session has not fetched from yet. Raises ShareError."""
         partition = yield from self._find(session.group_id, key)
         if session.stream_number:

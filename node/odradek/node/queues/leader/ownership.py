@@ -27,9 +27,9 @@ OWNED_MS: Final = 300
 SLOW_CONFIRMATION_MS: Final = 100
 """An answer that comes after `OWNED_MS` still serves the fetches that have waited for it, but only for so long."""
 
-PartitionKey = tuple[bytes, int]
-"""A topic id and a partition."""
-OnConfirmed = Callable[[ErrorCode, PartitionKey], None]
+PartitionId = tuple[bytes, int]
+"""A topic id and the index of a partition."""
+OnConfirmed = Callable[[ErrorCode, PartitionId], None]
 """Takes the outcome of a confirmation, and the partition's key."""
 
 
@@ -53,7 +53,7 @@ class Ownership:
         "waiting",
     )
 
-    def __init__(self, key: PartitionKey, now_ms: int) -> None:
+    def __init__(self, key: PartitionId, now_ms: int) -> None:
         self.owner = 0
         """The random id under which the state was loaded."""
         self.version = 0

@@ -72,8 +72,8 @@ _WATCHER_MS: Final = 10
 log = logging.getLogger(__name__)
 
 
-class ParkedFetch(Protocol):
-    """One who waits for records, among a partition's `fetches` or `watchers`. It ends that with `leave`."""
+class Waiter(Protocol):
+    """A parked fetch or a watch, among a partition's `fetches` or `watchers`. It ends its wait with `leave`."""
 
     def attempt(self, woken_by: SharePartition) -> bool:
         """Try to get records from this partition. True if the wait is over."""
@@ -150,9 +150,9 @@ class SharePartition:
         self._on_closed = on_closed
 
         self.timer = ports.new_timer(self._on_due)
-        """Wakes the waiters when it fires. It keeps only its earliest time, so a waiter that is still early sets it."""
+        """Wakes the waiters. It keeps only its earliest time, so a waiter that is woken too early sets it again."""
         self.lock_timer = RunningTimer(ports.new_timer, self._expire_locks)
-        """Locks do not count the pauses of this node, but its ownership must."""
+        """Ends locks. Its clock stands still while this node is paused, unlike that of `timer` and the ownership."""
         self.used_ms = self.timer.monotonic_ms()
         self._is_kept_by_waiters = False  # the timer does not wait for `_IDLE_MS`
 
@@ -160,14 +160,15 @@ class SharePartition:
             partition, settings.reads_committed, ports.wall_ms, self.lock_timer.monotonic_ms
         )
         self.queue: ShareQueue | None = None
+        """None until the state is loaded, and after `close`."""
         self.ownership = Ownership(self.key, self.used_ms)
         self.streams = StreamLocks()
         self.dead_letters = DeadLetters(ports, group_id, partition, self.stored)
         self.sweeper = Sweeper(partition)
 
-        self.fetches: dict[ParkedFetch, None] = {}
+        self.fetches: dict[Waiter, None] = {}
         """The waiters that take turns at acquiring, in the order of their turns."""
-        self.watchers: dict[ParkedFetch, None] = {}
+        self.watchers: dict[Waiter, None] = {}
         """The waiters that acquire nothing, and only wait until there is something to acquire."""
         self.turn: KeptTurn | None = None
         self.while_storing: list[Callable[[int], None]] = []
@@ -193,11 +194,6 @@ class SharePartition:
         if partition.log.config.restore_id != self._restore_id:
             return False
         return partition.replica.is_leader and partition.replica.leader_epoch == self.leader_epoch
-
-    @property
-    def version(self) -> int:
-        """Counts the writes since the load."""
-        return self.ownership.version
 
     def configure(self, settings: ShareSettings) -> None:
         self.settings = settings
@@ -249,7 +245,8 @@ class SharePartition:
         self.ports.replicas.watchers.remove(self, self.partition)
         self._on_closed(self, last_write)
         self.lock_timer.close()
-        del self.timer, self.dead_letters  # they refer to this object
+        del self.timer  # this and the next refer to this object
+        del self.dead_letters
         self._fail_callbacks(error)
         for waiter in [*self.fetches, *self.watchers]:
             waiter.attempt(self)
@@ -270,8 +267,8 @@ class SharePartition:
 
     # -- the log
 
-    def view(self, now_ms: int = -1) -> LogMoment:
-        return self.log.look(self.serve_soon, now_ms)
+    def view(self) -> LogMoment:
+        return self.log.look(self.serve_soon)
 
     def follow_log_start(self, view: LogMoment) -> bool:
         """Give up some of the records that the log no longer has. True if more may be left. Raises ShareError."""
@@ -331,6 +328,7 @@ class SharePartition:
         return True
 
     def write_soon(self) -> None:
+        """Have the queue's changes stored, without waiting for that."""
         self.ownership.must_write = True
         self.request_store(self)
 
@@ -357,6 +355,7 @@ class SharePartition:
         return self.ownership.next_load(owner, self.leader_epoch, partition_count, now_ms)
 
     def on_sent(self) -> None:
+        """Run `while_storing`, because the update is on its way to the disk."""
         if self.error or not self.while_storing:  # it may have closed since the update was sent, a turn ago
             return
         due = self.while_storing
@@ -366,6 +365,7 @@ class SharePartition:
             work(now_ms)
 
     def on_stored(self) -> None:
+        """Answer those who have waited for the update, and let the waiters acquire again."""
         ownership = self.ownership
         confirmed = ownership.on_stored(self.timer.monotonic_ms())
         if ownership.waiting or ownership.must_write:  # a repeated WRITE has taken the place of their request
@@ -398,7 +398,7 @@ class SharePartition:
 
     # -- waiters
 
-    def leave(self, waiter: ParkedFetch) -> None:
+    def leave(self, waiter: Waiter) -> None:
         """End a wait, if there is one."""
         if waiter in self.fetches:
             del self.fetches[waiter]
@@ -494,6 +494,7 @@ class SharePartition:
     # -- locks
 
     def after_release(self, queue: ShareQueue) -> None:
+        """Write the dead letters and wake the waiters, after locks have ended."""
         if queue.open.archiving:
             self.dead_letters.write_soon(queue)
         self.serve_rest()
@@ -502,6 +503,7 @@ class SharePartition:
         return [] if self.queue is None else self.queue.held_by(member_id)
 
     def watch_locks(self, queue: ShareQueue) -> None:
+        """Set `lock_timer` for the next end of a lock."""
         if queue.next_unlock_ms < NEVER:
             self.lock_timer.schedule(queue.next_unlock_ms + UNLOCK_SLACK_MS)
 

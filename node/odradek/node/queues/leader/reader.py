@@ -1,4 +1,4 @@
-"""Reads the batches of given offsets from a partition's log, and tells those that a share group must not deliver."""
+"""Reads the batches of given offsets from a partition's log, and marks those that a group must not deliver."""
 
 from __future__ import annotations
 
@@ -41,6 +41,8 @@ _FIRST: Final = attrgetter("first")
 _END: Final = attrgetter("end")
 _READ_BYTES_MAX: Final = 256 * 1024
 _AHEAD_OFFSETS_MIN: Final = 32
+_FETCHES_AHEAD: Final = 8
+"""A read that goes ahead reads enough for so many fetches of the present size."""
 _FETCHES_BEFORE_UNPACKING: Final = 3
 """When so many fetches have ended inside a compressed batch, it is decompressed, so that it can be cut."""
 _UNPACKED_BYTES_MAX: Final = 1024 * 1024
@@ -187,7 +189,7 @@ class BatchReader:
             on_ready()
 
         if offset == self._read_end and end < self.ahead_end:
-            end = min(self.ahead_end, offset + max(8 * (end - offset), _AHEAD_OFFSETS_MIN))
+            end = min(self.ahead_end, offset + max(_FETCHES_AHEAD * (end - offset), _AHEAD_OFFSETS_MIN))
         data = self._read_log(offset, end, on_cached if self._waits < _DISK_WAITS_MAX else None)
         self._is_waiting = data is None
         if data is None:
@@ -199,7 +201,7 @@ class BatchReader:
         if not batches or batches[0].end <= offset:
             raise ShareError(ErrorCode.CORRUPT_MESSAGE, f"The log has no batch with offset {offset}.")
         if batches[0].first > offset:  # a hole that compaction has left
-            batches.insert(0, StoredBatch(offset, batches[0].first, b"", True))
+            batches.insert(0, StoredBatch(offset, batches[0].first, b"", is_void=True))
         for batch in batches:
             # A known copy stays in use: a response cannot mix its pieces with the compressed batch.
             insort_left(self.kept, batch, key=_FIRST)
@@ -227,7 +229,9 @@ class BatchReader:
         headers = list(iter_headers(data))
         aborts: _Aborts | None = {}
         if self.reads_committed and headers and log.producers.aborts.runs:
-            aborts = self._aborts_between(headers[0][1].base_offset, headers[-1][1].last_offset + 1, on_ready)
+            _, first_header = headers[0]
+            _, last_header = headers[-1]
+            aborts = self._aborts_between(first_header.base_offset, last_header.last_offset + 1, on_ready)
         if aborts is None:
             return None
         view = memoryview(data)
@@ -262,12 +266,12 @@ class BatchReader:
         return aborts
 
     def arrival_of(self, record: Record) -> int:
-        """Return the time from which the delay and the age of a record count. It is of the last `records_at`."""
+        """Return the time from which the delay and the age of a record count, for one from the last `records_at`."""
         assert self._decoded is not None
         return parse_header(self._decoded.batch.data).arrival_ms or record.timestamp
 
-    async def records_at(self, offset: int) -> tuple[dict[int, Record], int]:
-        """Return the deliverable records of the batch that holds `offset`, and the batch's end. Raises ShareError."""
+    async def records_at(self, offset: int) -> dict[int, Record]:
+        """Return the deliverable records of the batch that holds `offset`, by offset. Raises ShareError."""
         self._decoded = self._decoded_at.get(offset, self._decoded)
         if self._decoded is None or not self._decoded.batch.first <= offset < self._decoded.batch.end:
             is_ready = asyncio.Event()
@@ -280,7 +284,7 @@ class BatchReader:
             records = [] if batch.is_void else await slices.run(decode_batches(batch.data))
             self._decoded = _DecodedBatch(batch, {record.offset: record for record in records})
             self._remember(self._decoded)
-        return self._decoded.records, self._decoded.batch.end
+        return self._decoded.records
 
     def _remember(self, decoded: _DecodedBatch) -> None:
         records = decoded.records

@@ -14,9 +14,10 @@ from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader import locks
 from odradek.node.queues.leader.handover import Handovers
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.ports import SharePorts
-from odradek.node.queues.leader.sessions import PartitionKey, ShareSession, ShareSessions
+from odradek.node.queues.leader.sessions import ShareSession, ShareSessions
 from odradek.node.queues.leader.shard_writer import ShardWriter
 from odradek.node.queues.leader.store import GroupStore
 from odradek.node.queues.state.acknowledgements import ShareError
@@ -53,7 +54,7 @@ class ShareService:
         self._handovers = Handovers(ports)
         self._is_stopped = False
 
-    def loaded(self, group_id: str, key: PartitionKey) -> SharePartition | None:
+    def loaded(self, group_id: str, key: PartitionId) -> SharePartition | None:
         """Return a share partition if it is in memory, and belongs to the present leader epoch."""
         group = self.groups.get(group_id)
         found = None if group is None else group.partitions.get(key)
@@ -62,7 +63,7 @@ class ShareService:
         found.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         return None
 
-    def find(self, group_id: str, key: PartitionKey) -> Steps[SharePartition]:
+    def find(self, group_id: str, key: PartitionId) -> Steps[SharePartition]:
         """Return a share partition, and begin to load it if necessary. Raises ShareError."""
         if (found := self.loaded(group_id, key)) is not None:
             return found

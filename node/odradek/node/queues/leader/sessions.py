@@ -13,7 +13,7 @@ from typing import Any, Final
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.node_bound import is_node_bound
 from odradek.node.net.liveness import ClientLiveness
-from odradek.node.queues.leader.ownership import PartitionKey as PartitionKey
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.suspects import TRIAL
@@ -63,7 +63,7 @@ class ShareSession:
         """The number of a worker's latest Receive stream. 1 for a subscription, and 0 for a Kafka client."""
         self.trial_in: SharePartition | None = None
         """Where a Kafka client got its last trial: see `suspects`."""
-        self.partitions: dict[PartitionKey, SharePartition | None] = {}
+        self.partitions: dict[PartitionId, SharePartition | None] = {}
         """Each is None until the session first fetches from it."""
         self.fetch_count = 0
         self.used_ms = 0
@@ -182,7 +182,7 @@ class ShareSessions:
             message = f"The broker has group.share.max.share.sessions={self._sessions_max} sessions."
             raise ShareError(ErrorCode.SHARE_SESSION_LIMIT_REACHED, message)
 
-    def add_partition(self, session: ShareSession, key: PartitionKey) -> None:
+    def add_partition(self, session: ShareSession, key: PartitionId) -> None:
         """Add a new partition. If the sessions have too many, remove the largest: ShareError if that is this one."""
         if not session.is_open:
             return
@@ -193,7 +193,7 @@ class ShareSessions:
         session.partitions[key] = None
         self._partition_count += 1
 
-    def forget_partition(self, session: ShareSession, key: PartitionKey) -> None:
+    def forget_partition(self, session: ShareSession, key: PartitionId) -> None:
         if key in session.partitions:
             del session.partitions[key]
             self._partition_count -= 1

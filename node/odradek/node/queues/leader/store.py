@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.handover import Handovers, LastWrite
-from odradek.node.queues.leader.ownership import PartitionKey
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.shard_writer import ShardWriter
@@ -36,7 +36,7 @@ class GroupStore:
         handovers: Handovers,
         on_empty: Callable[[str], object],
     ) -> None:
-        self.partitions: dict[PartitionKey, SharePartition] = {}
+        self.partitions: dict[PartitionId, SharePartition] = {}
         self.settings = share_settings(ports.config(), ports.image(), group_id)
         self._ports = ports
         self._group_id = group_id

@@ -15,9 +15,10 @@ from odradek.common.slices import Steps, begin
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.node_bound import is_node_bound
 from odradek.node.queues.leader import acquiring
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
-from odradek.node.queues.leader.sessions import PartitionKey, ShareSession
+from odradek.node.queues.leader.sessions import ShareSession
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.suspects import RISK_MAX
 from odradek.node.runtime.deferred import Deferred
@@ -52,7 +53,7 @@ class PartitionsWatch:
         self._session: ShareSession | None = None
         self._watched: list[SharePartition] = []
 
-    def start(self, group_id: str, keys: Iterable[PartitionKey]) -> Steps[None]:
+    def start(self, group_id: str, keys: Iterable[PartitionId]) -> Steps[None]:
         """Wait at these partitions, or wake at once if one has a record.
 
         One that is not loaded wakes the watch too: only an acquisition loads it, after a check of permissions."""

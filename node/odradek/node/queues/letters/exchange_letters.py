@@ -138,7 +138,7 @@ class ExchangeLetters:
             if offset < self._partition.replica.offsets.log_start or not is_dead(queue, offset):
                 continue
             try:
-                record = (await reader.records_at(offset))[0].get(offset)
+                record = (await reader.records_at(offset)).get(offset)
             except ShareError as failure:
                 if failure.error is not ErrorCode.CORRUPT_MESSAGE:
                     raise

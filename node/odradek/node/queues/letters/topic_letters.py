@@ -150,7 +150,7 @@ class TopicLetters:
             # One that has expired undelivered may have been aborted, which nothing can tell now.
             return None, span.deliveries > 0 or not reader.reads_committed
         try:
-            records, _ = await reader.records_at(offset)
+            records = await reader.records_at(offset)
         except ShareError as failure:
             if failure.error is not ErrorCode.CORRUPT_MESSAGE:
                 raise

@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, run_if_long
 from odradek.node.queues.leader.fetch import ShareRequest
+from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
-from odradek.node.queues.leader.sessions import PartitionKey
 from odradek.node.queues.leader.sweeping import selection_of
 from odradek.node.queues.management.actions import manage
 from odradek.node.queues.state.acknowledgements import ShareError
@@ -100,7 +100,7 @@ def _has_failed(served: ShareRequest) -> bool:
     return served.failure is not None or any(remark.failure for remark in served.remarks.values())
 
 
-async def _count_exactly(shares: ShareService, group_id: str, keys: list[PartitionKey]) -> int:
+async def _count_exactly(shares: ShareService, group_id: str, keys: list[PartitionId]) -> int:
     """Count what can be delivered now, after the coordinator has confirmed this leader. Raises ShareError."""
     ready = 0
     for topic_id, index in keys:
@@ -111,7 +111,7 @@ async def _count_exactly(shares: ShareService, group_id: str, keys: list[Partiti
     return ready
 
 
-async def _count_quickly(shares: ShareService, group_id: str, keys: list[PartitionKey]) -> int:
+async def _count_quickly(shares: ShareService, group_id: str, keys: list[PartitionId]) -> int:
     """Count the waiting messages without asking the coordinator. Raises ShareError and DiskError."""
     waiting = 0
     for key in keys:

@@ -76,7 +76,7 @@ async def read_records(share: SharePartition, spans: Iterable[Span], most: int) 
             if most <= 0 or spare <= 0:
                 return
             try:
-                records, _ = await reader.records_at(offset)
+                records = await reader.records_at(offset)
             except ShareError as failure:
                 if failure.error is not ErrorCode.CORRUPT_MESSAGE:
                     raise

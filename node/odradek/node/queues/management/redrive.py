@@ -141,7 +141,7 @@ class Redrive:
         self._request = request
         self._response = ManageSharePartitionResponse()
         self._deadline = after((request.time_ms or _REDRIVE_MS) / 1000)
-        self._stays: DeadLetterPlace | None = None
+        self._kept_place: DeadLetterPlace | None = None
         """The place of the last letter, if that stays dead."""
 
     async def run(self) -> ManageSharePartitionResponse:
@@ -153,7 +153,7 @@ class Redrive:
         response.remaining = sum(place.count for place, _ in places)
         response.gone = sum(place.count for place in known) - response.remaining
         for place, end in places:
-            self._stays = None
+            self._kept_place = None
             holes = place.removed
             async for letters, reached in read_letters(self._share, place, end):
                 while letters:
@@ -181,7 +181,9 @@ class Redrive:
         return min(limit - self._response.changed, _LETTERS_AT_ONCE) if limit > 0 else _LETTERS_AT_ONCE
 
     async def _step(self, place: DeadLetterPlace, letters: list[OwnLetter], holes: list[int]) -> int:
-        """Redrive the first letters of a place, and store that. Returns how many of them have left the place."""
+        """Redrive the first letters of a place, and store that. Returns how many of them have left the place.
+
+        `holes` is the place's `removed` from before the redrive."""
         share = self._share
         queue = self._queue
         response = self._response
@@ -195,12 +197,12 @@ class Redrive:
             if copied or _reopen(share, queue, offset):
                 response.changed += 1
                 copied = max(copied - 1, 0)
-                self._stays = None
+                self._kept_place = None
             else:
                 response.gone += 1
-                stays = _keep(queue, place, letter.offset, self._stays)
-                stays.removed = holes[bisect_left(holes, stays.first) : bisect_left(holes, stays.end)]
-                self._stays = stays
+                kept = _keep(queue, place, letter.offset, self._kept_place)
+                kept.removed = holes[bisect_left(holes, kept.first) : bisect_left(holes, kept.end)]
+                self._kept_place = kept
             response.remaining = max(response.remaining - 1, 0)
             count += 1
             _advance(share, queue, place, letter.offset + 1, 1)
@@ -315,7 +317,7 @@ async def _copy(share: SharePartition, letters: list[OwnLetter]) -> int:
     for offset, letter in letters:
         if not _is_gone(share, offset) or f"{PREFIX}omitted" in dict(letter.headers):
             break
-        headers = [one for one in letter.headers if not one[0].startswith(PREFIX)]
+        headers = [(name, value) for name, value in letter.headers if not name.startswith(PREFIX)]
         if letter.key is None and letter.value is None and not headers:
             break
         entries.append((share.ports.wall_ms(), letter.key, letter.value, headers))

@@ -526,7 +526,9 @@ class ShareQueue:
         """Apply all acknowledgements, which ascend, or raise ShareError.
 
         Unless strict, those below the start offset are ignored."""
-        checked = []
+        checked: list[
+            tuple[Acknowledgement, list[Span] | None]
+        ] = []  # each with its span, if it is exactly one
         for one in acknowledgements:
             if one.kind == RENEW and not self.settings.may_renew:
                 raise ShareError(ErrorCode.INVALID_RECORD_STATE, "share.renew.acknowledge.enable is false.")

@@ -54,7 +54,7 @@ class _LedQueue:
 
 
 class DeclaredUpkeep:
-    """One for each node."""
+    """Keeps the declared queues that one node leads, and decides when each is visited."""
 
     def __init__(self, shares: ShareService, catalog: QueueCatalog, compactions: QueueCompactions) -> None:
         self.on_visit: Callable[[AmqpQueueRecord], None] = lambda queue: None
@@ -150,7 +150,7 @@ class DeclaredUpkeep:
                 self.on_visit(queue)
 
     def wake(self) -> None:
-        """`on_change` never asks for it."""
+        """Do nothing. A watcher of partitions needs this method, but `on_change` never asks for a call."""
 
     def on_state_written(self, group_id: str) -> None:
         if (led := self._led.get(group_id)) is not None and led.log.on_state_written():

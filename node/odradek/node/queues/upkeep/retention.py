@@ -124,7 +124,7 @@ class RetentionUpkeep:
         for topic in topics:
             if self._is_concerned(topic):
                 for index in range(len(topic.partitions)):
-                    self._add(topic.name, index, False)
+                    self._add(topic.name, index, is_check=False)
                     yield
             yield
 
@@ -167,7 +167,7 @@ class RetentionUpkeep:
 
     def _repeat(self, visit: _Visit) -> None:
         self.rests.end(visit.place)
-        self._add(*visit.place, True)
+        self._add(*visit.place, is_check=True)
 
     # -- what the log knows
 

@@ -43,7 +43,6 @@ MESSAGE_BYTES_MAX: Final = 16 * 1024 * 1024
 PEEK_LIMIT: Final = 10
 PEEK_LIMIT_MAX: Final = 1_000
 PEEK_BYTES_MAX: Final = 3 * 1024 * 1024
-_INT32_MAX: Final = (1 << 31) - 1
 _EDGES: Final = {record_pb2.EDGE_EARLIEST: StartEdge.EARLIEST, record_pb2.EDGE_LATEST: StartEdge.LATEST}
 _STATES: Final = {
     pb.MESSAGE_STATE_UNSPECIFIED: ShareRecordState.READY,
@@ -223,26 +222,12 @@ async def redrive_queue(call: GrpcCall, request: pb.RedriveQueueRequest) -> pb.R
         raise invalid(f"limit {request.limit}: must not be negative", field="limit")
     operations = (Operation.READ, Operation.WRITE) if request.copy else (Operation.READ,)
     partitions = await _partitions(call, "RedriveQueue", request.queue, *operations)
-    answer = pb.RedriveQueueResponse()
-    # A large redrive ends before the deadline, so that the client learns how far it has come.
-    late_s = (call.now_s() + call.give_up_s) / 2
-    with _audited(
-        call, "RedriveQueue", {"queue": request.queue, "limit": request.limit, "copy": request.copy}
-    ):
-        for asked in partitions:
-            if answer.redriven and (answer.redriven == request.limit or call.now_s() > late_s):
-                asked.action = ShareAction.DESCRIBE
-                answer.remaining += (await _catalog(call).manage(asked)).counts.dead
-                continue
-            asked.action = ShareAction.REDRIVE
-            asked.copies = request.copy
-            asked.limit = min(max(request.limit - answer.redriven, 0), _INT32_MAX)
-            asked.time_ms = max(int((call.give_up_s - call.now_s()) * 1000) // 2, 1)
-            done = await _catalog(call).manage(asked)
-            answer.redriven += done.changed
-            answer.missing += done.gone
-            answer.remaining += done.remaining
-    return answer
+    details = {"queue": request.queue, "limit": request.limit, "copy": request.copy}
+    with _audited(call, "RedriveQueue", details):
+        counts = await _catalog(call).redrive(partitions, request.limit, copies=request.copy)
+    return pb.RedriveQueueResponse(
+        redriven=counts.redriven, missing=counts.missing, remaining=counts.remaining
+    )
 
 
 async def cancel_message(call: GrpcCall, request: pb.CancelMessageRequest) -> pb.CancelMessageResponse:

@@ -20,7 +20,6 @@ from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.queues.catalog import lookup
 from odradek.node.queues.consuming.held import Receipt
-from odradek.node.queues.consuming.outlet import WorkerTerms
 from odradek.node.queues.consuming.settlements import Verdict
 from odradek.node.queues.consuming.settler import Pipelining
 from odradek.node.queues.consuming.worker import CREDIT_MAX, EarlierMessage, StreamWorker, WorkerSettings
@@ -87,7 +86,6 @@ async def _settings_of(call: GrpcCall, join: pb.Join, credit: int) -> WorkerSett
         member_id=_member_id(call, join),
         topics=sorted(topics),
         follows_topics=not join.topics,
-        terms_of=partial(_terms_of, call, name),
         credit=credit,
         credit_bytes=join.credit_bytes or CREDIT_BYTES,
         auto_renew_s=auto_renew_ms / 1000,
@@ -116,17 +114,6 @@ async def _topics_of_queue(call: GrpcCall, name: str) -> set[str]:
     if not all(map(call.node.image.topic, topics)):
         await call.node.router.catch_up()  # another node has just created the queue
     return topics | lookup.settings_of(call, name).bindings.keys()
-
-
-def _terms_of(call: GrpcCall, queue: str, topics: list[str]) -> WorkerTerms:
-    settings = lookup.settings_of(call, queue)
-    return WorkerTerms(
-        topics=topics,
-        max_deliveries=settings.max_deliveries,
-        backoff_ms=settings.backoff_ms,
-        backoff_max_ms=settings.backoff_max_ms,
-        lock_ms=settings.lock_ms,
-    )
 
 
 def _member_id(call: GrpcCall, join: pb.Join) -> str:
