@@ -32,7 +32,7 @@ _OF_QUEUE: Final[dict[str, _Allowed]] = {
     "x-odradek-topic": None,
     "x-odradek-queue": None,
 }
-"""In the order of the fields of `QueueOptions`. A repeated declaration must agree in these."""
+"""In the order of the fields of `QueueArguments`. A repeated declaration must agree in these."""
 _TIMEOUT: Final[dict[str, _Allowed]] = {"x-consumer-timeout": range(30 * 60_000, 2**63)}
 """A node has no such timeout. That serves a program which raises RabbitMQ's default, and none that lowers it."""
 _OF_STORAGE: Final[dict[str, _Allowed]] = {

@@ -26,7 +26,7 @@ from odradek.node.metadata.amqp_tables import (
 from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.metadata.tables import AmqpRow
 from odradek.node.queues.errors import ErrorKind, QueueError
-from odradek.node.queues.options import QueueOptions, queue_options
+from odradek.node.queues.options import QueueArguments, queue_options
 from odradek.node.quotas.rules import QuotaType
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
@@ -232,7 +232,7 @@ class ClientTopology:
         self._owned = {key: is_sure for key, is_sure in self._owned.items() if key in queues or not is_sure}
         self._owned_max = 2 * len(self._owned)
 
-    async def _find_target(self, alias: AmqpQueueRecord, options: QueueOptions, what: str) -> None:
+    async def _find_target(self, alias: AmqpQueueRecord, options: QueueArguments, what: str) -> None:
         others = options._replace(target_topic=None, target_group=None, is_quorum=False)
         is_both = options.target_topic is not None and options.target_group is not None
         if is_both or alias.owner or alias.is_auto_delete or others != queue_options(b""):

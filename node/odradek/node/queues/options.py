@@ -11,7 +11,7 @@ _BALANCED_LOCATORS: Final = ("balanced", "least-leaders", "random")
 """RabbitMQ takes the last two as old names of the first."""
 
 
-class QueueOptions(NamedTuple):
+class QueueArguments(NamedTuple):
     """What the arguments of a queue ask for. None stands for an argument that it does not have."""
 
     ttl_ms: int | None
@@ -30,14 +30,14 @@ class QueueOptions(NamedTuple):
 
 
 @lru_cache(1024)
-def queue_options(arguments: bytes) -> QueueOptions:
+def queue_options(arguments: bytes) -> QueueArguments:
     table = read_table(arguments)
 
     def value(name: str) -> Any:
         return value_of(table.get(name))
 
     is_at_least_once = value("x-dead-letter-strategy") == "at-least-once"
-    return QueueOptions(
+    return QueueArguments(
         ttl_ms=value("x-message-ttl"),
         expires_ms=value("x-expires"),
         max_priority=value("x-max-priority"),
