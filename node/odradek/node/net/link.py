@@ -5,8 +5,8 @@ in flight, and a `KafkaConnection`. So a request that waits blocks no other, and
 
 A link always reads its socket. In place of TCP's flow control, a stream may send only `_WINDOW_BYTES` beyond what its
 reader has taken, and a request's unread bytes count against the memory limit. Long messages take turns in pieces,
-which share one write with the other frames of their event loop iteration. A short message on an idle link is written at
-once, so that a request takes no more iterations than on a socket of its own.
+which share one write with the other frames of their event loop iteration. A short message is written at once, so
+that a request takes no more iterations than on a socket of its own. In a burst, all but the first few share a write.
 """
 
 from __future__ import annotations
@@ -35,6 +35,8 @@ _WRITE_BYTES: Final = 256 * 1024
 _RECEIVE_BUFFER_BYTES: Final = 256 * 1024
 _FRAMES_PER_TURN: Final = 64
 _CLOSES_PER_TURN: Final = 64
+_OWN_WRITES_MAX: Final = 8
+"""After so many messages with a system call each, the link collects the others of that iteration of the event loop."""
 _CLOSE_GRACE_S: Final = 5
 _HEADER: Final = Struct(">iBq")  # size, kind, stream number
 _HEADER_AFTER_SIZE: Final = Struct(">Bq")
@@ -79,6 +81,8 @@ class Link(asyncio.BufferedProtocol):
         self._senders: dict[LinkStream, None] = {}
         """The streams that have bytes to send and credit for them, the next one first."""
         self._is_flush_due = False
+        self._own_writes = 0
+        """The messages that were written at once since the last `_flush`."""
         self._is_socket_full = False
         self.room = _WRITE_BYTES
         """How many more bytes of streams the next write takes. None are taken while the socket is full."""
@@ -181,8 +185,11 @@ class Link(asyncio.BufferedProtocol):
             self._unwritten.append(header)
             self._unwritten.append(piece)
             self.room -= size
-        else:
-            self._write(header + piece)
+            return
+        self._write(header + piece)
+        self._own_writes += 1
+        if self._own_writes == _OWN_WRITES_MAX:
+            self._flush_soon()
 
     def wait_for_turn(self, stream: LinkStream) -> None:
         self._senders[stream] = None
@@ -302,6 +309,7 @@ class Link(asyncio.BufferedProtocol):
         self._unwritten = []
         self.room = room
         self._is_flush_due = False
+        self._own_writes = 0
         transport = self.transport
         if transport is None or transport.is_closing():
             return
