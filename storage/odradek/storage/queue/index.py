@@ -228,9 +228,12 @@ class QueueIndex:
                     keys.position(at - base, run.end - base)
                     for at in (max(first, selection.first_offset), end)
                 )
+                candidates = keys.by_offset[low:high]
+                if cursor.offset >= end and max(candidates, default=taken_key) <= taken_key:
+                    continue  # compaction asks about all that a queue has taken, which is too much for the loop below
                 if offsets := [
                     offset
-                    for key in run.matching(keys.by_offset[low:high], flags)
+                    for key in run.matching(candidates, flags)
                     if marks[(offset := base + place_of(key)) - first] == mark
                     and (offset >= cursor.offset or key > taken_key)
                 ]:
