@@ -36,6 +36,8 @@ class History:
         self.on_not_leader: Callable[[TopicPartition, int], None] = lambda tp, crc: None
         self.on_acked: Callable[[TopicPartition, int], None] | None = None
         """Hears of every acknowledged (partition, last offset) of acks=all."""
+        self.on_shown: Callable[[TopicPartition, int], None] = lambda tp, offset: None
+        """Hears of the last offset of every Fetch with records."""
         self._now_us = now_us
         self._events: list[Event] = []
         self._operations = count()
@@ -92,6 +94,7 @@ class History:
         if records:
             self._poll(reader, tp, {_key(tp): position}, records, group=group)
             self.verdict.count("records read", len(records))
+            self.on_shown(tp, records[-1][0])
 
     def _poll(self, reader: str, tp: TopicPartition, seek: Any, records: Records, **more: Any) -> None:
         key = _key(tp)

@@ -73,6 +73,7 @@ class Invariants:
         cluster.on_process_end = self.on_process_end
         history.on_not_leader = self.replicas.on_not_leader
         history.on_acked = self.replicas.on_acked
+        history.on_shown = self.replicas.on_shown
 
     def on_turn(self, loop: HostLoop) -> None:
         node: Node | None = loop.owner

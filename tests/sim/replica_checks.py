@@ -419,6 +419,18 @@ class ReplicaChecks:
             holders,
         )
 
+    def on_shown(self, tp: TopicPartition, offset: int) -> None:
+        """A consumer has read up to `offset`. The high watermark in its response may be as wrong as the records."""
+        if tp in self._watched:
+            committed_end = self.truth(tp).committed_end
+            self._verdict.check(
+                offset < committed_end,
+                "P6 nothing above the high watermark is shown",
+                tp,
+                offset,
+                committed_end,
+            )
+
     def on_not_leader(self, tp: TopicPartition, crc: int) -> None:
         """The batch with this checksum was answered NOT_LEADER_OR_FOLLOWER: without idempotence it would come twice."""
         place = self.place(tp)
