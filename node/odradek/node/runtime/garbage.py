@@ -84,7 +84,7 @@ class GarbageCollector:
             return
         if not is_busy:  # most objects of time-sliced jobs survive, so two passes would double the pause
             gc.collect(0)
-        if _unfrozen() > UNFROZEN_MAX // 2:
+        if is_busy or _unfrozen() > UNFROZEN_MAX // 2:
             # Not generation 2: its pass untracks dicts of plain values, which then escape the freeze.
             gc.collect(1)
             gc.freeze()

@@ -73,6 +73,8 @@ def decompress(codec: int, data: Buffer, limit: int) -> bytes:
 
 def decompress_steps(codec: int, data: Buffer, limit: int) -> Steps[bytes]:
     """Decompress all of `data`, up to `limit` bytes, as a generator that yields to the event loop."""
+    if codec == NONE and len(data) <= min(limit, _CHUNK):
+        return bytes(data)
     view, size = memoryview(data), limit + 1
     if codec == SNAPPY:
         parts = _inflate_snappy(view, size, limit)

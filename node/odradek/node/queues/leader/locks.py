@@ -16,7 +16,7 @@ from odradek.node.queues.state.acknowledgements import (
     ShareError,
     parse_acknowledgements,
 )
-from odradek.node.queues.state.queue import ShareQueue
+from odradek.node.queues.state.queue import LogMoment, ShareQueue
 from odradek.node.queues.state.streams import check_claims
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.errors import ErrorCode
@@ -38,11 +38,11 @@ def acknowledge(
     if queue is None:
         raise share.streams.refusal_before_load(member_id)
     only_accepts = len(parsed) == 1 and parsed[0].kind == ACCEPT  # an accept needs no reading of the clock
+    moment = share.log.last if only_accepts else share.log.now()
     has_claims = False
     if member_id in share.streams.members:
-        has_claims = _acknowledge_for_stream(share, queue, member_id, parsed, is_strict)
+        has_claims = _acknowledge_for_stream(share, queue, member_id, parsed, moment, is_strict)
     else:
-        moment = share.log.last if only_accepts else share.log.now()
         queue.acknowledge(member_id, parsed, moment, is_strict=is_strict)
     if allows_renew and all(one.kind in KEEPING for one in parsed):
         share.watch_locks(queue)
@@ -55,14 +55,19 @@ def acknowledge(
 
 
 def _acknowledge_for_stream(
-    share: SharePartition, queue: ShareQueue, member_id: str, parsed: list[Acknowledgement], is_strict: bool
+    share: SharePartition,
+    queue: ShareQueue,
+    member_id: str,
+    parsed: list[Acknowledgement],
+    moment: LogMoment,
+    is_strict: bool,
 ) -> bool:
     """Apply a stream's acknowledgements, and return whether any has claimed a lock. Raises ShareError."""
     claimed = [one for one in parsed if one.claimed_count > 0]
     if claimed:
         repeated = _claim(share, queue, member_id, claimed)
         parsed = [one for one in parsed if one not in repeated]
-    queue.acknowledge(member_id, parsed, share.log.now(), is_strict=is_strict)
+    queue.acknowledge(member_id, parsed, moment, is_strict=is_strict)
     share.streams.accepted.add(member_id, parsed)
     return bool(claimed)
 

@@ -68,7 +68,8 @@ class DeliveryHorizon:
                 continue
             ahead = self._ahead(lane, reached, count, log)
             self._written[lane] = covering(ahead, self._written.get(lane, ahead))
-        self._queue.progress.horizon = flattened(self._written)
+        if self._written != self._stored:
+            self._queue.progress.horizon = flattened(self._written)
         self._reached.clear()
         self._locked = 0
 
@@ -80,7 +81,9 @@ class DeliveryHorizon:
         written = self._written.get(lane)
         if written is None or (log.queue_index is not None and log.queue_index.has_delays(lane)):
             return False
-        return covering(written, self._queue.cursors[lane]) == written and end <= written.offset
+        cursor = self._queue.cursors[lane]
+        is_due_covered = (cursor.due_ms, cursor.due_offset) <= (written.due_ms, written.due_offset)
+        return is_due_covered and end <= written.offset
 
     def _ahead(self, lane: int, reached: int, count: int, log: LogMoment) -> Cursor:
         """Return where a lane's cursor would be after `count` more deliveries."""
