@@ -54,7 +54,7 @@ class FrameSocket(asyncio.BufferedProtocol, ABC):
         self._has_header = self._is_parsing = False
         self._output: list[bytes] = []
         self._output_bytes = self._reply_bytes = 0
-        self._is_flush_due = False
+        self._is_collecting = False
 
     @abstractmethod
     def on_start(self) -> None: ...
@@ -212,23 +212,21 @@ class FrameSocket(asyncio.BufferedProtocol, ABC):
     # -- sending
 
     def send(self, data: bytes, *, is_delivery: bool = False) -> None:
-        """Send frames at the end of this turn of the event loop, with all others.
-
-        Deliveries that are the first frames of a turn leave at once, because their queue does more work after them."""
+        """Send the first frames of a turn of the event loop at once, and all further ones together at its end."""
         if self.transport is None:
             return
-        is_first = not self._is_flush_due
-        if is_first:
-            self._is_flush_due = True
-            self.loop.call_soon(self._end_turn)
         self._output.append(data)
         self._output_bytes += len(data)
         self._reply_bytes += 0 if is_delivery else len(data)
-        if (is_first and is_delivery) or self._output_bytes > _UNSENT_BYTES_MAX:
+        if not self._is_collecting:
+            self._is_collecting = True
+            self.flush()
+            self.loop.call_soon(self._end_turn)
+        elif self._output_bytes > _UNSENT_BYTES_MAX:
             self.flush()
 
     def _end_turn(self) -> None:
-        self._is_flush_due = False
+        self._is_collecting = False
         if self._output:
             self.flush()
 

@@ -82,5 +82,5 @@ class _LocalAttempt:
             return
         self._batch = None
         self._produce.finish(self)
-        self._traffic.count_produce(self._began_ns)
         self._on_answer(batch, error, reason)
+        self._traffic.count_produce(self._began_ns)
