@@ -30,6 +30,7 @@ from odradek.node.queues.upkeep.unused import UseWatch, may_become_unused
 from odradek.node.queues.upkeep.visits import SOON_MS, VisitSchedule
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.retention import NEVER
+from odradek.storage.log_config import LogConfig
 
 _RETRY_MS: Final = 1_000
 
@@ -66,8 +67,10 @@ class DeclaredUpkeep:
         self._catalog = catalog
         self._led: dict[str, _LedQueue] = {}
         self._visits = VisitSchedule(self._ports.new_timer, self._visit)
-        self._grown: dict[str, None] = {}
-        """The queues with new records, which `_growth_timer` looks at together."""
+        self._grown: dict[str, LogConfig] = {}
+        """The queues with new records, which `_growth_timer` looks at together, and their logs' configs at that time.
+
+        They are not watched until then, so that the further appends to a busy queue wake nobody."""
         self._growth_timer = self._ports.new_timer(self._look_at_grown)
         self._small_logs = SmallLogs(self._ports.new_timer, self._on_turn)
         self._log_ports = LogPorts(shares, catalog, self._small_logs, compactions)
@@ -132,7 +135,8 @@ class DeclaredUpkeep:
             return False
         if not self._grown:
             self._growth_timer.schedule(self._growth_timer.monotonic_ms() + SOON_MS)
-        self._grown[name] = None
+        self._grown[name] = partition.log.config
+        self._ports.replicas.watchers.remove(self, partition)
         return False
 
     def _look_at_grown(self, now_ms: int) -> None:
@@ -140,10 +144,18 @@ class DeclaredUpkeep:
         grown = self._grown
         self._grown = {}
         image = self._ports.image()
-        for name in grown:
+        for name, config in grown.items():
             led = self._led[name]
             queue = image.amqp_queue_of(name)
-            has_work = led.partition is None or led.log.has_work_after_append(led.partition)
+            partition = led.partition
+            if partition is not None:
+                self._ports.replicas.watchers.add(self, partition)
+            has_work = (
+                partition is None
+                or partition.is_closed
+                or partition.log.config is not config
+                or led.log.has_work_after_append(partition)
+            )
             if has_work or queue is None or self._must_wait(name):
                 self._visits.add(name, 0)
             else:
