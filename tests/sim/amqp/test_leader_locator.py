@@ -32,6 +32,7 @@ def test_the_argument_chooses_between_the_declaring_node_and_the_least_loaded(st
     # The first replica is the one to which the controller moves leadership back.
     replicas = {tuple(stage.partition(f"amqp.{name}").replica_nodes) for name in "defg"}
     assert replicas == {(1, 2), (1, 3)}
+    assert leaders_of(stage, "hi", {"x-queue-leader-locator": "min-masters"}) == {2: 1, 3: 1}
 
 
 def test_a_node_far_above_its_share_gets_only_exclusive_queues_and_a_cordoned_one_none(stage, monkeypatch):

@@ -7,8 +7,8 @@ from typing import Any, Final, NamedTuple
 
 from odradek.proto.amqp.tables import read_table, value_of
 
-_BALANCED_LOCATORS: Final = ("balanced", "least-leaders", "random")
-"""RabbitMQ takes the last two as old names of the first."""
+_BALANCED_LOCATORS: Final = ("balanced", "least-leaders", "min-masters", "random")
+"""RabbitMQ takes the others as old names of the first."""
 
 
 class QueueArguments(NamedTuple):
