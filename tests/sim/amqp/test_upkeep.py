@@ -6,7 +6,7 @@ from tests.sim.settings.stage import Stage
 
 from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.errors import unavailable
-from odradek.node.queues.upkeep import trimming, unused
+from odradek.node.queues.upkeep import declared, trimming, unused
 from odradek.node.queues.upkeep.declared import DeclaredUpkeep
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.queue.index import QueueIndex
@@ -59,6 +59,27 @@ def test_idle_queues_are_not_visited(stage, client, visits):
     visits.clear()
     stage.wait(40)
     assert not visits
+
+
+@pytest.mark.parametrize("change", ["none", "config", "expiring message"])
+def test_a_change_while_a_busy_queue_is_not_watched_leads_to_a_visit(
+    stage, client, visits, monkeypatch, change
+):
+    client.declare("q")
+    client.consume("q", prefetch=10)
+    client.publish("", "q", b"first")
+    stage.wait(11)
+    monkeypatch.setattr(declared, "SOON_MS", 1_000)
+    visits.clear()
+    client.publish("", "q", b"second")
+    stage.wait(0.1)
+    if change == "config":
+        stage.configure("BROKER", "", {"message.max.bytes": 500_000})
+    elif change == "expiring message":
+        client.publish("", "q", b"third", expiration="60000")
+    assert not visits
+    stage.wait(1)
+    assert visits == ([] if change == "none" else ["amqp.q"])
 
 
 def test_small_logs_are_trimmed_late_and_one_after_the_other(stage, client, monkeypatch):
