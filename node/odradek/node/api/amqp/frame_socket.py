@@ -7,6 +7,7 @@ not read. Reading stops only when much else waits for it too.
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable
@@ -18,6 +19,7 @@ from odradek.node.amqp.errors import AmqpError, ReplyCode
 from odradek.node.api.amqp.frames import FRAME_BYTES_MAX, FRAME_HEAD, FRAME_OVERHEAD, PROTOCOL_HEADER
 from odradek.node.net.listener import SocketListener
 from odradek.node.net.liveness import is_sending
+from odradek.node.net.outbox import sendfile_socket
 from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim
 
 UNREAD: Final = "the client does not read"
@@ -27,6 +29,17 @@ _UNSENT_BYTES_MAX: Final = 256 * 1024
 _REPLY_BYTES_MAX: Final = 4 * 1024 * 1024
 _LOOK_AGAIN_S: Final = 0.1
 _CLOSE_GRACE_S: Final = 5.0
+
+
+def _read_after_reset(transport: asyncio.Transport) -> bytes:
+    """Return what has arrived before a reset and is still unread. Only Linux keeps that, and TLS is not decrypted.
+
+    A consumer that exits with unread deliveries resets its connection. If a write notices that first, the event loop
+    closes the socket without reading the consumer's last acks."""
+    with suppress(OSError):
+        if (descriptor := sendfile_socket(transport)) >= 0:
+            return os.read(descriptor, _READ_BYTES)
+    return b""
 
 
 class FrameSocket(asyncio.BufferedProtocol, ABC):
@@ -84,6 +97,8 @@ class FrameSocket(asyncio.BufferedProtocol, ABC):
             self.transport.set_write_buffer_limits(high=_UNSENT_BYTES_MAX)
 
     def connection_lost(self, exc: Exception | None) -> None:
+        if isinstance(exc, ConnectionError) and self.transport is not None:
+            self._input += _read_after_reset(self.transport)
         self.transport = None
         self.listener.forget(self)
         self._output.clear()
