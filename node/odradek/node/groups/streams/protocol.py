@@ -166,15 +166,17 @@ class StreamsProtocol(ModernProtocol[StreamsGroup]):
         is_changed = assigned is not before.assigned and assigned.keys() != before.assigned.keys()
         if is_changed and member.profile.endpoint_host is not None:
             group.note_endpoint_change(member)
-        # After a lost response, the client says what it owns. Kafka does not repeat the assignment then.
-        is_behind = command.owned is not None and command.owned != assigned.keys()
+        # After a lost response, the client says what it owns, just as in an acknowledgement. Even if that equals its
+        # assignment, it may be about to start a task that the lost response withdrew. Kafka repeats nothing then.
+        may_be_behind = command.owned is not None
+        needs_tasks = is_first or is_changed or may_be_behind or command.epoch == JOINING
         # The epoch of the endpoints starts anew with each coordinator, so a member's may be equal by chance.
         endpoints = None
         if command.endpoints_epoch != group.endpoints_epoch or (is_first and command.epoch != JOINING):
             endpoints = group.endpoints(now.image)
         statuses = list(self._statuses(group, member.profile, now))
         return HeartbeatResult(
-            assigned=assigned if is_first or is_changed or is_behind or command.epoch == JOINING else None,
+            assigned=assigned if needs_tasks else None,
             streams=StreamsReport(statuses, group.endpoints_epoch, endpoints, group.configured.missing),
         )
 

@@ -1,3 +1,4 @@
+import pytest
 from tests.support.in_process.modern_world import ModernWorld
 
 from odradek.node.groups.commands import EndpointPartitions
@@ -101,7 +102,26 @@ def test_a_standby_waits_for_another_member_of_its_process():
 def test_a_member_that_has_missed_its_tasks_gets_them_again():
     world = StreamsWorld()
     tasks = world.join("a").assigned
-    assert [world.beat("a", owned=owned).assigned for owned in (None, tasks, ())] == [None, None, tasks]
+    assert [world.beat("a", owned=owned).assigned for owned in (None, ())] == [None, tasks]
+
+
+@pytest.mark.parametrize("is_reported", [False, True], ids=["revoking", "released at once"])
+def test_a_member_that_has_missed_the_withdrawal_of_a_task_does_not_start_it(is_reported):
+    world = StreamsWorld()
+    world.join("a")
+    world.join("b")
+    world.confirm("a", "b")
+    running = set(world.assigned["a"])
+    world.beat("b", -1)
+    offered = world.beat("a")
+    (withdrawn,) = set(offered.assigned) - running  # a is slow, and has not started it yet
+    world.join("c")
+    world.beat("a", owned=running if is_reported else None)  # the response is lost
+
+    retried = world.beat("a", offered.epoch, running)
+
+    assert withdrawn in world.beat("c").assigned
+    assert set(retried.assigned or offered.assigned) == running
 
 
 def test_an_older_epoch_commits_only_for_tasks_that_the_member_has_had_since():
