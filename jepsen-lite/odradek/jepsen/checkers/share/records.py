@@ -148,26 +148,24 @@ class ShareHistory:
         for asked, _ in (*self.confirmed("fetch"), *self.confirmed("ack")):
             session = asked.value["session"]
             self._answered[session] = max(asked.time, self._answered.get(session, 0))
-        self._add_sends()
-        self._add_deliveries_and_acks()
-        for event in own:
-            if event.type != "ok":
-                continue
-            if event.f == "share-setup":
-                self.groups |= {name: GroupRules(**rules) for name, rules in event.value["groups"].items()}
-                self.retention_ms |= event.value["retention_ms"]
-                self._keeps_unfinished = event.value["keeps_unfinished"]
-            elif event.f == "share-letters":
-                self._add_letters(event)
-        for change in self.all("change"):
-            value = change.invoke.value
-            if change.type != "fail" and (record := self.records[value["key"]].get(value["offset"])):
-                record.fates[value["group"]].changes.append((change, value["change"]))
+        for _, told in self.confirmed("setup"):
+            self.groups |= {name: GroupRules(**rules) for name, rules in told.value["groups"].items()}
+            self.retention_ms |= told.value["retention_ms"]
+            self._keeps_unfinished = told.value["keeps_unfinished"]
         self.log_starts: dict[str, int] = defaultdict(int)
         """The highest log start offset seen for each key."""
         for _, told in self.confirmed("log-start"):
             for key, offset in told.value.items():
                 self.log_starts[key] = max(offset, self.log_starts[key])
+        self._add_sends()
+        self._add_deliveries_and_acks()
+        for event in own:
+            if event.type == "ok" and event.f == "share-letters":
+                self._add_letters(event)
+        for change in self.all("change"):
+            value = change.invoke.value
+            if change.type != "fail" and (record := self.records[value["key"]].get(value["offset"])):
+                record.fates[value["group"]].changes.append((change, value["change"]))
 
     def all(self, f: str, group: str | None = None) -> list[Operation]:
         """Return the operations of kind `f`, which is given without the prefix "share-"."""
@@ -222,10 +220,16 @@ class ShareHistory:
     def _add_deliveries_and_acks(self) -> None:
         for fetch in self.confirmed("fetch"):
             told = fetch.completion
+            group = told.value["group"]
             for key, delivered in told.value["records"].items():
                 for offset, id_, count, arrival_ms in delivered:
-                    if record := self._place(told, key, offset, id_, arrival_ms):
-                        record.fates[told.value["group"]].deliveries.append(Delivery(fetch, count))
+                    # Retention may take a record out of its batch. The consumer then acquires a gap, as in Kafka.
+                    if id_ is None and self.may_lose(group, key, offset):
+                        record = self.records[key].get(offset)
+                    else:
+                        record = self._place(told, key, offset, id_, arrival_ms)
+                    if record:
+                        record.fates[group].deliveries.append(Delivery(fetch, count))
         for ack in self.all("ack"):
             value = ack.invoke.value
             for offset, type_ in value["acks"] if ack.type != "fail" else ():

@@ -40,7 +40,7 @@ class Story:
         asked = {"key": KEY, "records": records, "timestamp": self.now - age_ms, "transaction": transaction}
         return self.do("send", asked, {"key": KEY, "offset": first, "arrival": arrival})
 
-    def fetch(self, member, count=1, offsets=(0,), outcome="ok", is_alone=False, session=""):
+    def fetch(self, member, count=1, offsets=(0,), outcome="ok", is_alone=False, session="", is_gap=False):
         asked = {
             "group": GROUP,
             "member": member,
@@ -48,7 +48,7 @@ class Story:
             "keys": [KEY],
             "is_alone": is_alone,
         }
-        records = {KEY: [[offset, offset, count, None] for offset in offsets]}
+        records = {KEY: [[offset, None if is_gap else offset, count, None] for offset in offsets]}
         return self.do(
             "fetch", asked, {**asked, "lock_ms": LOCK_MS, "records": records, "failed": []}, outcome
         )
@@ -197,6 +197,7 @@ LEGAL = {
     "removed after its time": Story(retention_ms=100).send(delay_ms=500).wait(600).log_start(1),
     "removed when finished": old().take("a").log_start(1),
     "removed when dead": old_and_dead().log_start(1),
+    "a gap in a topic that does not wait": old(keeps=False).take("a", is_gap=True).log_start(1),
     "removed by a topic that does not wait": old(keeps=False).log_start(1).counts(lost=1),
     "old event with a ttl": sent(ttl_ms=100, age_ms=5_000).take("a"),
     "cancelled while delayed": sent(delay_ms=60_000).change("cancel"),
@@ -268,6 +269,7 @@ ILLEGAL = [
     ("share-uncommitted", committing(read_committed=True).take("a").do("commit", "t")),
     ("share-unbound", bound("user.new").take("a")),
     ("share-unexpected", sent().take("a", offsets=[0, 1])),
+    ("share-unexpected", old().fetch("b", is_gap=True).take("a").log_start(1)),
     ("share-unexplained", sent().take("a", 2).take("b", 9).ack("c")),
     ("share-removed-early", Story(retention_ms=100).send(delay_ms=500).wait(300).log_start(1)),
     ("share-counts", sent().counts(ready=2).take("a")),
