@@ -558,9 +558,11 @@ class Node:
         if delta.changed_brokers or delta.changed_configs:
             self.returning_topics.wake()
         self.coordinators.on_image(delta, image)
-        self.queues.on_image(delta, image)
+        # A fenced node closes its connections before it ends their subscriptions. A client that is told of a
+        # cancelled consumer would not bring it back when it reconnects.
         if image.amqp_queues or self.loaded_amqp is not None:
             self.amqp.on_image(delta, image)
+        self.queues.on_image(delta, image)
         if delta.deleted_topics:
             slices.spawn(self._forget_described(delta.deleted_topics))
 

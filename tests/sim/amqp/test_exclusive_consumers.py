@@ -161,6 +161,7 @@ def test_one_whose_node_is_fenced_gets_no_more_when_the_next_one_has_won(stage):
     assert (len(old.deliveries), len(new.deliveries)) == (0, 2)
     stage.cluster.network.mend()
     stage.until(lambda: old.closed)
+    assert not old.is_cancelled, "clients do not bring a cancelled consumer back when they reconnect"
     new.close()
     stage.wait(2)
 

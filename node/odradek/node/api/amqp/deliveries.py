@@ -250,7 +250,8 @@ class Deliveries:
         elif self._consumers.get(consuming.tag) is consuming:
             self._remove(consuming)
             self._link.service.spawn(self._end(consuming))
-            if self._link.capabilities.get("consumer_cancel_notify") and not self._is_stopped:
+            is_listening = self._link.is_open and not self._is_stopped
+            if is_listening and self._link.capabilities.get("consumer_cancel_notify"):
                 self._reply(Basic.Cancel, consuming.tag, True)
 
     def _remove(self, consuming: _Consuming) -> None:
