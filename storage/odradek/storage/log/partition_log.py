@@ -615,7 +615,7 @@ class PartitionLog:
         if is_full or local.is_sealed:
             self.epochs.save(local)
             self.roll(local, now_ms)
-            self._schedule_retention(local, now_ms)
+            self.schedule_retention(local, now_ms)
         if local.active.file is None:
             local.open_active()
         if local.needs_purge_file:
@@ -633,8 +633,8 @@ class PartitionLog:
             local.begin_segment(now_ms, bulk)
         local.is_sealed = False
 
-    def _schedule_retention(self, local: LocalLog, now_ms: int) -> None:
-        """After a roll, have `retention.bytes` applied soon: a fast writer fills a disk between two periodic checks."""
+    def schedule_retention(self, local: LocalLog, now_ms: int) -> None:
+        """Have `retention.bytes` applied soon, because a fast writer fills a disk between two periodic checks."""
         config = self.config
         is_limited = config.segment_bytes is None and config.is_deleted and config.retention_bytes >= 0
         if is_limited and local.segments.size > config.retention_bytes:

@@ -40,13 +40,17 @@ def maintain(log: PartitionLog, now_ms: int) -> Steps[int]:
         log_dir.backlog.add("flush.ms", local.submit_pending)
     if log.is_retention_due:
         log.producers.state.expire(now_ms, log_dir.producer_expiration_ms)
+    committed = log.high_watermark
     try:
         retention = local.unless_changed(_run_retention(log, local, now_ms), False)
         if not (yield from as_long_as(lambda: log_dir.responds and not local.is_truncating, retention)):
             return now_ms + _TRUNCATION_MS * local.is_truncating
     except DiskError as error:
         log_dir.on_error(error)
+    was_due = log.is_retention_due
     log.is_retention_due = False
+    if was_due and 0 <= committed < local.active.base_offset:  # retention stops at the high watermark
+        log.schedule_retention(local, now_ms)
     return min(index_ms, local.flush_due_ms)
 
 

@@ -93,6 +93,19 @@ def test_the_size_limit_holds_between_the_periodic_checks(storage):
         assert limit <= sum(sizes(log)) <= 1.25 * limit
 
 
+def test_the_size_limit_is_checked_again_when_the_records_are_committed(storage):
+    log = storage.open(LogConfig(retention_bytes=200 * KIB))
+    write(storage, log, KIB)
+    while sum(sizes(log)) < 600 * KIB:
+        log.append_as_leader(batch(value=VALUE), 0, NOW_MS)
+        storage.flush()
+    storage.dirs.run_maintenance(NOW_MS + 1000)
+    assert log.log_start_offset == 0
+    commit(log)
+    storage.dirs.run_maintenance(NOW_MS + 2000)
+    assert sum(sizes(log)) <= 250 * KIB
+
+
 def test_a_chosen_segment_size_is_obeyed_as_in_kafka(storage):
     config = LogConfig(segment_bytes=100 * KIB, retention_bytes=KIB, retention_ms=HOUR_MS)
     log = storage.open(config)
