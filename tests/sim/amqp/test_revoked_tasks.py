@@ -1,5 +1,6 @@
 """A held task of Celery is delivered as soon as it is revoked, while the workers still know of that."""
 
+import asyncio
 from itertools import count
 
 import pytest
@@ -10,6 +11,7 @@ from tests.sim.settings.stage import Stage
 from odradek.node.amqp.revocations import held_tasks, spreading
 from odradek.node.api.kafka.handlers import cluster
 from odradek.node.controller.features import DATA_VERSION, FeatureRange
+from odradek.node.queues.publishing.writer import MessageWriter
 
 NAMES = (f"tasks-{number}" for number in count())
 WITH_ACLS = {
@@ -231,3 +233,22 @@ def test_a_node_of_an_earlier_release_is_sent_no_revocation(three, monkeypatch):
     confirmed(three, revoke(client, "a"))
     assert three.now_ms() - sent_ms < 1000
     assert not requests
+
+
+def test_a_worker_gets_the_command_before_the_task(stage, client, monkeypatch):
+    queue = holding(stage, client, ["overtaking"])
+    client.declare(mailbox := next(NAMES))
+    client.call("Queue.Bind", queue=mailbox, exchange=CONTROL)
+    worker = client_of(stage)
+    for one in (queue, mailbox):
+        worker.call("Basic.Consume", queue=one, consumer_tag=one, no_ack=True)
+    append = MessageWriter._append
+
+    def append_late(*arguments):
+        asyncio.get_running_loop().call_later(0.3, append, *arguments)
+
+    monkeypatch.setattr(MessageWriter, "_append", append_late)
+    confirmed(stage, revoke(client, "overtaking"))
+    stage.until(lambda: len(worker.deliveries) == 2)
+    assert worker.deliveries[1].body == b"overtaking"
+    client.call("Queue.Delete", queue=mailbox)

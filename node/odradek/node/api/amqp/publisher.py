@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_left, bisect_right
 from collections import OrderedDict
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from pamqp import commands
@@ -38,6 +39,8 @@ _ROUTES_MAX: Final = 64
 _NACK: Final = commands.Basic.Nack.index.to_bytes(4)
 _REPLY_TO: Final = REPLY_TO.encode()
 _UNROUTED_BYTES: Final = 512
+_COMMAND_FIRST_S: Final = 1.0
+"""A revocation waits no longer for its command to be stored, because the queue of one worker may be down."""
 
 
 class _Uncommitted(NamedTuple):
@@ -154,7 +157,8 @@ class ChannelPublisher:
             if returning is not None:
                 self._confirm_after(returning, message, self._last_number)
         if exchange.endswith(CONTROL_SUFFIX):
-            self._confirm_after(self._service.spawn(self._revoke(message)), message, self._last_number)
+            revoking = self._service.spawn(self._revoke_when_stored(message, destinations))
+            self._confirm_after(revoking, message, self._last_number)
         if copies:
             self._link.hold(self._service.queues.writer.write(copies, self._on_written, self._last_number))
         else:
@@ -166,6 +170,14 @@ class ChannelPublisher:
         self._unstored[number] += 1
         self._link.hold(size)
         work.add_done_callback(lambda _: self._on_written([number], size, ""))
+
+    async def _revoke_when_stored(self, message: AmqpMessage, destinations: list[Destination]) -> None:
+        """Let the workers get the command first. One that gets a task before that keeps it until it is due."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_COMMAND_FIRST_S):
+                for to in destinations:
+                    await self._service.queues.writer.drained(to.queue.topic)
+        await self._revoke(message)
 
     async def _revoke(self, message: AmqpMessage) -> None:
         vhost = self._link.topology.vhost
