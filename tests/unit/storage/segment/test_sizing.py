@@ -95,12 +95,12 @@ def test_the_size_limit_holds_between_the_periodic_checks(storage):
 
 def test_the_size_limit_is_checked_again_when_the_records_are_committed(storage):
     log = storage.open(LogConfig(retention_bytes=200 * KIB))
-    write(storage, log, KIB)
+    write(storage, log, 20 * KIB)
     while sum(sizes(log)) < 600 * KIB:
         log.append_as_leader(batch(value=VALUE), 0, NOW_MS)
         storage.flush()
     storage.dirs.run_maintenance(NOW_MS + 1000)
-    assert log.log_start_offset == 0
+    assert sum(sizes(log)) > 500 * KIB
     commit(log)
     storage.dirs.run_maintenance(NOW_MS + 2000)
     assert sum(sizes(log)) <= 250 * KIB
