@@ -25,7 +25,15 @@ from tests.browser.nodes import IDS, Nodes
 from tests.browser.shop_records import TOPICS, TRAFFIC, booking, email
 from tests.support.waiting import until
 
-from odradek.client import Admin, Consumer, OdradekError, Producer, QueueConsumer, TopicPartition
+from odradek.client import (
+    Admin,
+    CommitFailedError,
+    Consumer,
+    OdradekError,
+    Producer,
+    QueueConsumer,
+    TopicPartition,
+)
 from odradek.client.descriptions import QuotaEntity
 
 DEAD_REASONS = (
@@ -141,7 +149,7 @@ class Shop:
             left = 450
             while left:
                 left -= len(await consumer.poll(max_records=left))
-            await consumer.commit()
+            await self._commit(consumer)
             ready.set()
             while True:
                 await consumer.poll(max_records=2, timeout_ms=1000)
@@ -161,6 +169,15 @@ class Shop:
             while True:
                 await consumer.poll(max_records=1000, timeout_ms=1000)
                 await asyncio.sleep(TICK_S)
+
+    @staticmethod
+    async def _commit(consumer):
+        """A new cluster moves its coordinators after a second, and a commit that meets the move fails."""
+        for _ in range(10):
+            with contextlib.suppress(CommitFailedError):
+                return await consumer.commit()
+            await asyncio.sleep(0.2)
+        return await consumer.commit()
 
     @staticmethod
     async def _await_half(consumer, topic):
