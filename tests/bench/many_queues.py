@@ -21,7 +21,9 @@ _CONNECTIONS = 12
 _FAN_OUT, _FAN_OUT_MESSAGES, _FAN_OUT_PAUSE_S = 100, 5, 1.0
 _TEMPORARY_QUEUES = 100
 _BODY_BYTES, _BODIES = 100_000, 2000
-_SETTLE_S, _IDLE_S, _CLEANING_S = 20, 30, 35
+_SETTLE_S = 65
+"""The journal's checkpoint syncs the files of the last messages within a minute. That is no cost of idle queues."""
+_IDLE_S, _CLEANING_S = 30, 35
 _MB = 1e6
 
 
@@ -140,6 +142,8 @@ def _costs(prefix):
         return Load(f"{prefix}-{name}", turn, [Line(words, unit)], [RABBITMQ], runs)
 
     return [
+        # First, because the other loads leave files that are deleted later.
+        load("disk", _behind_one, "Disk kept of 200 MB finished behind one message", "MB", Runs.ONCE),
         load(
             "fanout-classic", partial(_fan_out, arguments=None), "One message to 100 classic queues", "CPU ms"
         ),
@@ -150,7 +154,6 @@ def _costs(prefix):
             "CPU ms",
         ),
         load("temporary", _temporary, "A temporary queue with one message", "CPU ms"),
-        load("disk", _behind_one, "Disk kept of 200 MB finished behind one message", "MB", Runs.ONCE),
     ]
 
 

@@ -96,7 +96,7 @@ Figures are medians of {rounds} alternating rounds.
 {tables}
 """
 _MANY = """
-`make bench-queues ARGS="--amend --only many"` writes this section. The client is pika, and the CPU time is that of all
+`make bench-queues ARGS="--amend --only many-one"` writes this section. The client is pika, and the CPU time is that of all
 nodes together unless a row says otherwise. Odradek replicates every queue. RabbitMQ's queues are classic ones, which
 have one replica, unless a row says quorum. Figures are medians of {rounds} alternating rounds.
 
@@ -123,7 +123,7 @@ Figures are medians of {rounds} alternating rounds. The [method](benchmark-metho
 """
 OWN_SECTIONS = {
     "amqp": ("\n## AMQP and Celery\n", _AMQP, amqp.SCENARIOS),
-    "many": ("\n## Many queues\n", _MANY, many_queues.SCENARIOS),
+    "many": ("\n## Many queues\n", _MANY, many_queues.SCENARIOS[:1]),
     "pauses": ("\n## Pauses and other faults\n", _PAUSES, cluster_scenarios.PAUSE_SCENARIOS),
     "groups": ("\n## Consumer groups\n", _GROUPS, groups.SCENARIOS),
     "console": ("\n## The console\n", _CONSOLE, ()),
