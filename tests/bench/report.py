@@ -96,9 +96,8 @@ Figures are medians of {rounds} alternating rounds.
 {tables}
 """
 _MANY = """
-`make bench-queues ARGS="--amend --only many-one"` writes this section. The client is pika, and the CPU time is that of all
-nodes together unless a row says otherwise. Odradek replicates every queue. RabbitMQ's queues are classic ones, which
-have one replica, unless a row says quorum. Figures are medians of {rounds} alternating rounds.
+`make bench-queues ARGS="--amend --only many-one"` writes this section. The client is pika. RabbitMQ's queues are
+classic ones unless a row says quorum. Figures are medians of {rounds} alternating rounds.
 
 {facts}
 {tables}
