@@ -62,7 +62,7 @@ class NodeConnections:
         self.broker_ids: Set[str] = frozenset()
         """The client ids by which the registered brokers identify themselves."""
         self.login_ids: Set[str] = frozenset()
-        """The same for their SASL requests."""
+        """The client ids of the SASL requests of those brokers."""
         self.claims: dict[Admitted, tuple[SocketListener, str]] = {}
         """The connections that gave another such id. Their broker's registration may not have arrived here yet."""
 

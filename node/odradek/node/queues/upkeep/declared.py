@@ -70,7 +70,7 @@ class DeclaredUpkeep:
         self._grown: dict[str, LogConfig] = {}
         """The queues with new records, which `_growth_timer` looks at together, and their logs' configs at that time.
 
-        They are not watched until then, so that the further appends to a busy queue wake nobody."""
+        The upkeep stops watching them until then, so that further appends to a busy queue do not call it."""
         self._growth_timer = self._ports.new_timer(self._look_at_grown)
         self._small_logs = SmallLogs(self._ports.new_timer, self._on_turn)
         self._log_ports = LogPorts(shares, catalog, self._small_logs, compactions)
