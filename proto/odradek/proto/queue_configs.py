@@ -10,6 +10,8 @@ DELETING: Final = "odradek.share.deleting"
 QUEUE_MARK: Final = {"odradek.share.backoff.ms": "0"}
 """Makes a share group a queue. It spells out a default, since a controller of 0.3.0 would refuse a new name."""
 BINDINGS: Final = "odradek.share.bindings"
+MAX_MESSAGES: Final = "odradek.share.max.messages"
+MAX_BYTES: Final = "odradek.share.max.bytes"
 
 
 def is_queue(own: Mapping[str, str]) -> bool:

@@ -26,7 +26,14 @@ from odradek.proto.kafka.config_types import (
     InvalidValueError,
     split_list,
 )
-from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, DELETING, is_queue
+from odradek.proto.queue_configs import (
+    BINDINGS,
+    DEAD_LETTER_TOPIC,
+    DELETING,
+    MAX_BYTES,
+    MAX_MESSAGES,
+    is_queue,
+)
 from odradek.proto.routes import parse_bindings
 
 ASSIGNOR_NAME: Final = "streams.assignor.name"
@@ -71,9 +78,15 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
     (DELETING, "BOOLEAN", "false", "",
      "Do not set this yourself. Odradek uses it to mark a queue that is being deleted, so that a new queue with the"
      " same name does not inherit the old queue's settings."),
+    (MAX_BYTES, "LONG", "0", ">=0",
+     "Size of the values of the ready messages at which the queue is full, as for odradek.share.max.messages. With 0,"
+     " there is no limit."),
     ("odradek.share.max.deliveries", "INT", "0", "0..32767",
      "Maximum number of times that a record is delivered. With 0, share.delivery.count.limit applies instead. Use"
      " this setting for a limit outside the range that share.delivery.count.limit allows."),
+    (MAX_MESSAGES, "LONG", "0", ">=0",
+     "Number of ready messages at which the queue is full, and its topics refuse further messages for it. Each"
+     " partition gets an equal part of the limit. With 0, there is no limit."),
     ("odradek.share.max.open.records", "INT", "20000", "100..100000",
      "Maximum number of records per partition that are in progress or waiting for a retry. At the limit, delivery of"
      " new records pauses."),
