@@ -42,10 +42,6 @@ INTENDED = {
     **{
         f"refuses a queue with {name}": ([declare("a", {name: value})], _TAKEN, _REFUSED)
         for name, value in {
-            "x-max-length": 1,
-            "x-max-length-bytes": 1,
-            "x-single-active-consumer": True,
-            "x-consumer-timeout": 600_000,
             "x-queue-type": "stream",
         }.items()
     },

@@ -233,9 +233,6 @@ def test_a_letter_that_cannot_be_written_and_a_deleted_topic_hold_up_no_others(a
 @pytest.mark.parametrize(
     "arguments",
     [
-        {"x-max-length": 5},
-        {"x-consumer-timeout": 60_000},
-        {"x-single-active-consumer": True},
         {"x-queue-type": "stream"},
         {"x-odradek-topik": "a"},
     ],

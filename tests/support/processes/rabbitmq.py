@@ -26,7 +26,10 @@ class RabbitMq:
 
     name = "rabbitmq"
 
-    def __init__(self):
+    def __init__(self, plugins=(), settings=()):
+        """`settings` are further lines of rabbitmq.conf."""
+        self._plugins = plugins
+        self._settings = settings
         found = shutil.which("rabbitmq-server") or shutil.which("rabbitmq-server", path="/usr/sbin")
         if found is None or shutil.which("epmd") is None:
             raise ToolMissing(
@@ -43,7 +46,7 @@ class RabbitMq:
 
     def prepare(self, folder, port, properties):
         """`properties` are those that `Cluster` makes for Kafka. They say which nodes there are."""
-        lines = [f"listeners.tcp.1 = {HOST}:{port}"]
+        lines = [f"listeners.tcp.1 = {HOST}:{port}", *self._settings]
         ids = [voter.partition("@")[0] for voter in properties["controller.quorum.voters"].split(",")]
         if len(ids) > 1:
             lines.append("cluster_formation.peer_discovery_backend = classic_config")
@@ -52,7 +55,7 @@ class RabbitMq:
         cookie = folder / ".erlang.cookie"
         cookie.touch(0o600)
         cookie.write_text(self._cookie)
-        (folder / "enabled_plugins").write_text("[].\n")
+        (folder / "enabled_plugins").write_text(f"[{','.join(self._plugins)}].\n")
 
     def command(self, folder, port, properties):
         loopback = "{" + HOST.replace(".", ",") + "}"
@@ -111,8 +114,8 @@ class Rival(Cluster):
 
 
 @contextlib.contextmanager
-def running_rabbitmq(folder):
+def running_rabbitmq(folder, plugins=(), settings=()):
     """Starts a RabbitMQ with its files in the folder, and yields its port. The user and password are `guest`."""
-    with Rival(RabbitMq(), folder, nodes=1) as rival:
+    with Rival(RabbitMq(plugins, settings), folder, nodes=1) as rival:
         rival.start()
         yield rival.nodes[1].port

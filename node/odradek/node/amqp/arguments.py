@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from odradek.node.amqp.errors import AmqpError, ReplyCode, precondition_failed
-from odradek.node.queues.options import queue_options
+from odradek.node.queues.options import Overflow, queue_options
 from odradek.proto.amqp.tables import Table, read_table, value_of, write_table
 
 ARGUMENTS_BYTES_MAX: Final = 4096
@@ -20,8 +20,8 @@ TIME_MS_MAX: Final = 315_360_000_000
 EXCHANGE_TYPES: Final = ("direct", "fanout", "topic", "headers")
 DELAYED_TYPE: Final = "x-delayed-message"
 
-_Allowed = range | Collection[str] | None
-"""The numbers or the texts that an argument may have. None stands for any name."""
+_Allowed = range | Collection[str] | type[bool] | None
+"""The numbers or the texts that an argument may have. `bool` stands for a flag, and None for any name."""
 _OF_QUEUE: Final[dict[str, _Allowed]] = {
     "x-message-ttl": range(TIME_MS_MAX + 1),
     "x-expires": range(1, TIME_MS_MAX + 1),
@@ -29,23 +29,25 @@ _OF_QUEUE: Final[dict[str, _Allowed]] = {
     "x-delivery-limit": range(-(2**63), 2**63),
     "x-dead-letter-exchange": None,
     "x-dead-letter-routing-key": None,
+    "x-max-length": range(2**63),
+    "x-max-length-bytes": range(2**63),
+    "x-single-active-consumer": bool,
     "x-odradek-topic": None,
     "x-odradek-queue": None,
 }
 """In the order of the fields of `QueueArguments`. A repeated declaration must agree in these."""
-_TIMEOUT: Final[dict[str, _Allowed]] = {"x-consumer-timeout": range(30 * 60_000, 2**63)}
-"""A node has no such timeout. That serves a program which raises RabbitMQ's default, and none that lowers it."""
+_LENGTH_LIMITS: Final = ("x-max-length", "x-max-length-bytes")
+"""These may also be `false`, for no limit."""
+_NAME_FIELD_BYTES_MAX: Final = 5 + 255
+_TIMEOUT: Final[dict[str, _Allowed]] = {"x-consumer-timeout": range(1, 2**63)}
 _OF_STORAGE: Final[dict[str, _Allowed]] = {
     "x-queue-type": ("classic", "quorum"),
     "x-queue-mode": ("default", "lazy"),
-    "x-overflow": ("drop-head", "reject-publish", "reject-publish-dlx"),
+    "x-overflow": tuple(one.value for one in Overflow),
     "x-dead-letter-strategy": ("at-most-once", "at-least-once"),
     **_TIMEOUT,
 }
 _NOT_FOR_QUEUES: Final = (
-    "x-max-length",
-    "x-max-length-bytes",
-    "x-single-active-consumer",
     "x-max-age",
     "x-message-deduplication",
     "x-delayed-retry-type",
@@ -121,19 +123,28 @@ def check_equivalent(asked: Mapping[str, Any], current: Mapping[str, Any], what:
 
 def _checked(table: Table, rules: Mapping[str, _Allowed], what: str) -> bytes:
     for name, allowed in rules.items():
-        if (value := value_of(table.get(name))) is None:
-            continue
-        if isinstance(allowed, range):
-            if type(value) is not int or value not in allowed:
-                raise _invalid(name, what, f"expected a whole number from {allowed[0]} to {allowed[-1]}")
-        elif allowed is None:
-            if type(value) is not str or len(table[name]) > 5 + 255:
-                raise _invalid(name, what, "expected a text of at most 255 bytes")
-        elif type(value) is not str or value not in allowed:
-            raise _invalid(name, what, f"expected one of {', '.join(allowed)}, not {_shown(value)}")
+        if expected := _unmet_expectation(name, table.get(name), allowed):
+            raise _invalid(name, what, f"expected {expected}")
     if len(stored := write_table(dict(sorted(table.items())))) > ARGUMENTS_BYTES_MAX:
         raise precondition_failed(f"the arguments of {what} may have {ARGUMENTS_BYTES_MAX} bytes")
     return stored
+
+
+def _unmet_expectation(name: str, field: bytes | None, allowed: _Allowed) -> str | None:
+    """Say what an argument should be, or return None if it is valid or missing."""
+    value = value_of(field)
+    if field is None or value is None or (value is False and name in _LENGTH_LIMITS):
+        return None
+    if isinstance(allowed, range):
+        is_valid = type(value) is int and value in allowed
+        return None if is_valid else f"a whole number from {allowed[0]} to {allowed[-1]}"
+    if isinstance(allowed, type):
+        return None if type(value) is allowed else f"true or false, not {_shown(value)}"
+    if allowed is None:
+        is_valid = type(value) is str and len(field) <= _NAME_FIELD_BYTES_MAX
+        return None if is_valid else "a text of at most 255 bytes"
+    is_valid = type(value) is str and value in allowed
+    return None if is_valid else f"one of {', '.join(allowed)}, not {_shown(value)}"
 
 
 def _shown(value: object) -> str:

@@ -25,7 +25,7 @@ from odradek.node.amqp.routing import ExchangeRouter, ReachedQueue, find_exchang
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.letters.dead_messages import DeadMessage, LetterRound, LetterState
-from odradek.node.queues.options import queue_options
+from odradek.node.queues.options import options_of
 from odradek.node.queues.publishing.batch import RecordCopy
 from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.node.queues.state.queue import EXCEEDED, EXPIRED
@@ -86,7 +86,7 @@ class _LetterBatch:
         queue: AmqpQueueRecord,
         this_round: LetterRound,
     ) -> None:
-        options = queue_options(queue.arguments)
+        options = options_of(queue)
         self._ports = ports
         self._router = router
         self._replies = replies
@@ -248,7 +248,7 @@ def letter_of(
     message: AmqpMessage, queue: AmqpQueueRecord, reason: str, now_ms: int
 ) -> tuple[AmqpMessage, list[str]]:
     """Return a dead letter, and its routing keys."""
-    options, content = queue_options(queue.arguments), message.content
+    options, content = options_of(queue), message.content
     properties, headers = dict(content.properties), dict(content.headers)
     copies = value_of(headers.get("CC"))
     keys = [message.routing_key.decode(errors="surrogateescape")]

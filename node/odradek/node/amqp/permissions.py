@@ -32,7 +32,7 @@ from odradek.node.amqp.routing import ReachedQueue
 from odradek.node.controller.amqp_authorization import AT_EXCHANGE
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord, AmqpQueueRecord
-from odradek.node.queues.options import queue_options
+from odradek.node.queues.options import options_of
 from odradek.node.queues.publishing.writer import log_left_out
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
@@ -91,7 +91,7 @@ class LetterPermissions:
         self._ports = ports
         self._source = source
         self._exchange = exchange
-        has_own_key = queue_options(source.arguments).dead_letter_routing_key is not None
+        has_own_key = options_of(source).dead_letter_routing_key is not None
         self._publisher_names_queue = not exchange.name and not has_own_key
 
     def decide(

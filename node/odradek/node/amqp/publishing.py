@@ -14,7 +14,7 @@ from odradek.node.amqp.permissions import LetterPermissions, RefusedQueue, permi
 from odradek.node.amqp.routing import ReachedQueue
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord, AmqpQueueRecord
-from odradek.node.queues.options import queue_options
+from odradek.node.queues.options import options_of
 from odradek.node.queues.publishing.batch import CopyTarget
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.partitioner import partition_for
@@ -77,7 +77,7 @@ def _destination(
     )
     return Destination(
         queue=partition,
-        options=queue_options(queue.arguments),
+        options=options_of(queue),
         config=config,
         is_delayed=reached.is_delayed,
         publisher=noted.encode(errors="replace"),

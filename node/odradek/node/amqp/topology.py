@@ -233,9 +233,16 @@ class ClientTopology:
         self._owned_max = 2 * len(self._owned)
 
     async def _find_target(self, alias: AmqpQueueRecord, options: QueueArguments, what: str) -> None:
-        others = options._replace(target_topic=None, target_group=None, is_quorum=False)
+        plain = queue_options(b"")
+        others = options._replace(
+            target_topic=None,
+            target_group=None,
+            is_quorum=False,
+            overflow=plain.overflow,
+            consumer_timeout_ms=None,
+        )
         is_both = options.target_topic is not None and options.target_group is not None
-        if is_both or alias.owner or alias.is_auto_delete or others != queue_options(b""):
+        if is_both or alias.owner or alias.is_auto_delete or others != plain:
             raise precondition_failed(
                 f"{what} only stands for a topic or a queue, so it takes one of x-odradek-topic and x-odradek-queue,"
                 " no other argument, and is neither exclusive nor auto-delete"

@@ -71,6 +71,9 @@ write. An earlier release would deliver further, and its successor would not fla
 QUEUES_LEVEL: Final = 18
 """From this level of `odradek.data.version` on, nodes share requests and connections among queues, and remove finished
 messages from the middle of a log. An earlier release knows neither those requests nor such gaps in a queue."""
+RULES_LEVEL: Final = 19
+"""From this level of `odradek.data.version` on, the metadata may hold policies and consistent-hash exchanges, and a
+queue may have a length limit, a single active consumer or order by key. An earlier release would ignore them."""
 _DATA_LEVELS: Final = {GROUP_VERSION: GROUPS_LEVEL, STREAMS_VERSION: GROUPS_LEVEL, SHARE_VERSION: SHARE_LEVEL}
 
 
@@ -90,7 +93,7 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
         GROUP_VERSION: FeatureRange(0, 1),
         STREAMS_VERSION: FeatureRange(0, 1),
         SHARE_VERSION: FeatureRange(0, 2),
-        DATA_VERSION: FeatureRange(0, QUEUES_LEVEL),
+        DATA_VERSION: FeatureRange(0, RULES_LEVEL),
     }
 )
 """Every feature that this release knows. Level 0 is 'switched off'."""
@@ -103,7 +106,7 @@ BOOTSTRAP_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
         GROUP_VERSION: 1,
         STREAMS_VERSION: 1,
         SHARE_VERSION: 2,
-        DATA_VERSION: QUEUES_LEVEL,
+        DATA_VERSION: RULES_LEVEL,
     }
 )
 

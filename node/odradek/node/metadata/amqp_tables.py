@@ -44,6 +44,8 @@ class AmqpQueueRecord(Message, versions="0", flexible="0+"):
     declarer_allowed: list[str] = array(string, "0+", tag=0)
     declarer_denied: list[str] = array(string, "0+", tag=1)
     """The declarer's `WriteGrants` at the declaration. Release 0.4.0 drops them, and then only its ACLs count."""
+    effective_arguments: bytes = octets("0+", tag=2)
+    """`arguments` merged with the definition of a policy. Empty if no policy applies."""
 
     @property
     def topic(self) -> str:

@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
+from enum import Enum
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
+from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.proto.amqp.tables import read_table, value_of
 
 _BALANCED_LOCATORS: Final = ("balanced", "least-leaders", "min-masters", "random")
 """RabbitMQ takes the others as old names of the first."""
+
+
+class Overflow(Enum):
+    """What a queue does with a message that exceeds its length limit."""
+
+    DROP_HEAD = "drop-head"
+    """It takes the message, and gives up its oldest."""
+    REJECT = "reject-publish"
+    REJECT_WITH_LETTER = "reject-publish-dlx"
+    """It refuses the message, and writes a dead letter of it."""
 
 
 class QueueArguments(NamedTuple):
@@ -20,13 +32,28 @@ class QueueArguments(NamedTuple):
     delivery_limit: int | None
     dead_letter_exchange: str | None
     dead_letter_routing_key: str | None
+    max_length: int | None
+    max_length_bytes: int | None
+    is_single_active: bool
     target_topic: str | None
     target_group: str | None
+    overflow: Overflow
+    consumer_timeout_ms: int | None
     is_quorum: bool
     keeps_unrouted: bool
     """Whether a dead letter that reaches no queue waits for one."""
     is_balanced: bool
     """Whether the least loaded broker should lead it, in place of the one at which it is declared."""
+
+    @property
+    def needs_rules_level(self) -> bool:
+        """Whether it asks for a rule that a node below `controller/features.RULES_LEVEL` would ignore."""
+        return self.max_length is not None or self.max_length_bytes is not None or self.is_single_active
+
+
+def options_of(queue: AmqpQueueRecord) -> QueueArguments:
+    """Return the options that are in effect. They change with the queue's policy."""
+    return queue_options(queue.effective_arguments or queue.arguments)
 
 
 @lru_cache(1024)
@@ -36,6 +63,11 @@ def queue_options(arguments: bytes) -> QueueArguments:
     def value(name: str) -> Any:
         return value_of(table.get(name))
 
+    def limit(name: str) -> int | None:
+        found = value(name)
+        return None if found is False else found  # stored arguments may say "no limit" so
+
+    overflow = Overflow(value("x-overflow") or Overflow.DROP_HEAD.value)
     is_at_least_once = value("x-dead-letter-strategy") == "at-least-once"
     return QueueArguments(
         ttl_ms=value("x-message-ttl"),
@@ -44,9 +76,14 @@ def queue_options(arguments: bytes) -> QueueArguments:
         delivery_limit=value("x-delivery-limit"),
         dead_letter_exchange=value("x-dead-letter-exchange"),
         dead_letter_routing_key=value("x-dead-letter-routing-key"),
+        max_length=limit("x-max-length"),
+        max_length_bytes=limit("x-max-length-bytes"),
+        is_single_active=value("x-single-active-consumer") is True,
         target_topic=value("x-odradek-topic"),
         target_group=value("x-odradek-queue"),
+        overflow=overflow,
+        consumer_timeout_ms=value("x-consumer-timeout"),
         is_quorum=value("x-queue-type") == "quorum",
-        keeps_unrouted=is_at_least_once and value("x-overflow") == "reject-publish",  # RabbitMQ needs both
+        keeps_unrouted=is_at_least_once and overflow is Overflow.REJECT,  # RabbitMQ needs both
         is_balanced=value("x-queue-leader-locator") in _BALANCED_LOCATORS,
     )

@@ -37,7 +37,7 @@ from odradek.node.queues.consuming.single_message import get_one
 from odradek.node.queues.consuming.subscription import ACCEPT, REJECT, REQUEUE, RETURN, QueueSubscription
 from odradek.node.queues.errors import QueueError
 from odradek.node.queues.members.admission import QueueMembership
-from odradek.node.queues.options import queue_options
+from odradek.node.queues.options import options_of
 from odradek.node.requests.api import Operation
 from odradek.proto.amqp.tables import field_of, short
 from odradek.proto.kafka.record_batch import Record
@@ -419,7 +419,7 @@ class Deliveries:
 
 def _message(subscription: QueueSubscription, record: Record, count: int) -> AmqpMessage:
     message = message_of(record, subscription.queue.name)
-    if count > 1 and queue_options(subscription.queue.arguments).is_quorum:
+    if count > 1 and options_of(subscription.queue).is_quorum:
         headers = message.content.headers | {"x-delivery-count": field_of(count - 1)}
         return message._replace(content=changed(message.content, message.content.properties, headers))
     return message

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from odradek.node.cluster.data_format import DataFormatUpgrade
-from odradek.node.controller.features import SHARE_VERSION
+from odradek.node.controller.features import AMQP_LEVEL, RULES_LEVEL, SHARE_VERSION
 from odradek.node.gateway.call import CallError, CallPorts, ClientCall
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.node_bound import has_ended_with_node
@@ -62,12 +62,14 @@ class QueueCatalog:
             raise refused(f"queues need the feature {SHARE_VERSION}: run `odradek cluster features upgrade`")
         if not (queue.target_topic or is_name_fresh):
             await self._is_share_group(queue.key)  # which refuses a group of another type
+        options = queue_options(queue.arguments)
         await self.change(
             AmqpChange.CREATE_QUEUE,
             queue,
+            level=RULES_LEVEL if options.needs_rules_level else AMQP_LEVEL,
             topic_configs=[f"{name}={value}" for name, value in TOPIC_CONFIGS.items()],
             group_configs=[f"{name}={value}" for name, value in group_configs(queue).items()],
-            leader_id=-1 if queue_options(queue.arguments).is_balanced else self._node_id,
+            leader_id=-1 if options.is_balanced else self._node_id,
         )
         # Most exclusive queues get a consumer at once, whose join creates the group. For the others, upkeep does.
         if not (queue.target_topic or queue.owner):

@@ -35,10 +35,10 @@ class MetadataChanges:
         self._spread = _weak_tables(EMPTY_IMAGE)
         """The tables that all brokers are known to have."""
 
-    async def change(self, kind: AmqpChange, row: AmqpRow, **fields: Any) -> None:
-        """Make a change, and wait until each node that serves clients knows it."""
+    async def change(self, kind: AmqpChange, row: AmqpRow, *, level: int = AMQP_LEVEL, **fields: Any) -> None:
+        """Make a change that needs a `level` of the data format, and wait until all live brokers know it."""
         try:  # a controller of an earlier release would not answer
-            await self._data_format.require_level(AMQP_LEVEL)
+            await self._data_format.require_level(level)
         except ControllerError as refusal:
             raise refused(str(refusal)) from None
         request = ChangeAmqpRequest(change=kind, row=b"".join(encode(row, 0)), **fields)

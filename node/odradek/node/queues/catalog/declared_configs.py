@@ -6,7 +6,7 @@ from typing import Final
 
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.topic_names import AMQP_SEGMENT_BYTES
-from odradek.node.queues.options import queue_options
+from odradek.node.queues.options import options_of
 from odradek.node.queues.state.settings import COUNTED_DELIVERIES_MAX
 from odradek.proto.queue_configs import QUEUE_MARK
 
@@ -31,7 +31,7 @@ _GROUP_CONFIGS: Final = QUEUE_MARK | {
 
 
 def group_configs(queue: AmqpQueueRecord) -> dict[str, str]:
-    options = queue_options(queue.arguments)
+    options = options_of(queue)
     limit = options.delivery_limit
     if limit is None and options.is_quorum and queue.has_dead_letters:
         limit = _QUORUM_DELIVERY_LIMIT

@@ -30,7 +30,7 @@ from odradek.node.queues.consuming.watches import Watches
 from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.reader import decode_batches
 from odradek.node.queues.leader.service import ShareService
-from odradek.node.queues.options import queue_options
+from odradek.node.queues.options import options_of
 from odradek.node.queues.state.acknowledgements import Answer, ShareError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import Record
@@ -106,7 +106,7 @@ class QueueSubscription:
         self.loop = asyncio.get_running_loop()
         self._shares = shares
         self._on_idle = on_idle
-        options = queue_options(queue.arguments)
+        options = options_of(queue)
         self._has_priorities = bool(queue.target_group or options.max_priority or options.is_quorum)
 
         self.consumers: dict[SubscribedConsumer, None] = {}

@@ -24,7 +24,7 @@ from odradek.node.queues.consuming.subscription import QueueSubscription
 from odradek.node.queues.errors import ErrorKind, QueueError, named, not_found, refused, unavailable
 from odradek.node.queues.members.member import QueueMember
 from odradek.node.queues.members.roster import RETRY_PAUSE_S, Leave
-from odradek.node.queues.options import queue_options
+from odradek.node.queues.options import options_of
 from odradek.node.queues.service import QueueService
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.errors import ErrorCode
@@ -79,7 +79,7 @@ class QueueMembership:
         catalog = self._service.catalog
         await self._join_group()
         self._was_admitted = True
-        if queue.is_auto_delete or queue_options(queue.arguments).expires_ms:
+        if queue.is_auto_delete or options_of(queue).expires_ms:
             # Its leader may have looked before the join, and be deleting it.
             await catalog.count(queue, is_use=True)
         if queue.is_auto_delete and not queue.was_consumed:
@@ -146,7 +146,7 @@ class QueueMembership:
         An auto-delete queue goes with its last consumer, but waits a while for one that its node has sent away."""
         self._member.withdraw()
         catalog = self._service.catalog
-        if self._was_admitted and queue_options(self.queue.arguments).expires_ms and self._queue_exists():
+        if self._was_admitted and options_of(self.queue).expires_ms and self._queue_exists():
             with suppress(QueueError):  # the queue then expires that much earlier
                 await catalog.count(self.queue, is_use=True)
         unfinished = await self._member.leave()

@@ -12,7 +12,7 @@ from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.image import MetadataImage, ResourceType
-from odradek.node.queues.options import queue_options
+from odradek.node.queues.options import options_of
 from odradek.proto.queue_configs import is_queue
 from odradek.proto.routes import Bindings, parse_bindings
 
@@ -108,7 +108,7 @@ def _as_in_rabbitmq(settings: ShareSettings, amqp: AmqpQueueRecord, delivery_lim
     # A consumer may requeue a message without end, and hold as many as it likes.
     max_deliveries = delivery_limit or COUNTED_DELIVERIES_MAX + 1
     # As in RabbitMQ, a classic queue and one with a delivery limit keep their order while a message is retried.
-    is_quorum = queue_options(amqp.arguments).is_quorum
+    is_quorum = options_of(amqp).is_quorum
     return settings._replace(
         max_deliveries=max_deliveries,
         max_locks=settings.max_open,

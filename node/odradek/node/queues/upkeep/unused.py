@@ -14,7 +14,7 @@ from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.leader.ports import SharePorts
-from odradek.node.queues.options import queue_options
+from odradek.node.queues.options import options_of
 from odradek.node.requests.router import after
 from odradek.storage.log.retention import NEVER
 
@@ -24,7 +24,7 @@ _LETTERS_MS: Final = 1_000
 
 
 def may_become_unused(queue: AmqpQueueRecord) -> bool:
-    return bool(queue.owner) or queue.is_auto_delete or queue_options(queue.arguments).expires_ms is not None
+    return bool(queue.owner) or queue.is_auto_delete or options_of(queue).expires_ms is not None
 
 
 class UseWatch:
@@ -88,7 +88,7 @@ class UseWatch:
         return (await self._catalog.count(queue)).archiving > 0
 
     def _expiry_ms(self, queue: AmqpQueueRecord) -> int:
-        expires_ms = queue_options(queue.arguments).expires_ms
+        expires_ms = options_of(queue).expires_ms
         return NEVER if expires_ms is None else self._used_ms + expires_ms
 
     def _wait_ms(self, queue: AmqpQueueRecord) -> int:
