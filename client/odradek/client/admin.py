@@ -73,6 +73,7 @@ from odradek.client.queue_descriptions import (
     peeked_of,
     queue_of,
 )
+from odradek.client.queue_rules import checked_rules, explaining_old_nodes
 from odradek.client.records import Position, TopicPartition, check_int, isolation_of
 from odradek.client.security import Security
 from odradek.common.addresses import format_address
@@ -358,6 +359,9 @@ class Admin:
         start_offsets: Mapping[int, int] | None = None,
         configs: Mapping[str, str | int] | None = None,
         topic_configs: Mapping[str, str | int] | None = None,
+        ordered: bool | None = None,
+        max_length: int | None = None,
+        max_bytes: int | None = None,
     ) -> CreatedQueue:
         """Create a queue with its topic and dead-letter topic, or change the given settings of an existing queue.
 
@@ -372,6 +376,10 @@ class Admin:
         * `dead_letter_topic` (`dlq.<name>`): the topic for dead letters. With "", dead letters are discarded.
         * `start`: "earliest" includes the messages that the topic already has, and "latest" skips them.
         * `start_offsets`: the offset at which a new queue starts, by partition number.
+        * `ordered` (False): deliver the messages with one key one after the other. Different keys still run in
+          parallel. The new topic of an ordered queue has one partition by default.
+        * `max_length`, `max_bytes` (no limit): the number of ready messages, and the size of their values, at which the
+          queue is full and refuses publishers. The value 0 removes a limit.
         * `configs`: further settings of the queue, which the settings reference lists as group settings.
 
         Without `start`, a queue that you delete and create again continues where the deleted queue stopped. A new queue
@@ -382,6 +390,8 @@ class Admin:
             raise TypeError("bindings must be a list of patterns, not one str")
         if start not in (None, "earliest", "latest"):
             raise ValueError(f"start {start!r}: allowed are earliest, latest")
+        # A node of release 0.4.0 ignores the fields of these rules, but refuses their configs.
+        rules = checked_rules(ordered=ordered, max_length=max_length, max_bytes=max_bytes).turned_on
         request = queue_pb.CreateQueueRequest(
             queue=name,
             topic=topic,
@@ -395,10 +405,14 @@ class Admin:
             dead_letter_topic=dead_letter_topic,
             start=start and f"EDGE_{start.upper()}",
             start_offsets=start_offsets,
-            configs=config_texts(configs),
+            configs=rules | config_texts(configs),
             topic_configs=config_texts(topic_configs),
+            ordered=ordered,
+            max_length=max_length,
+            max_bytes=max_bytes,
         )
-        done = await self._call(request)
+        with explaining_old_nodes():
+            done = await self._call(request)
         return value_of(CreatedQueue, done, **binding_counts(done))
 
     async def bind_queue(

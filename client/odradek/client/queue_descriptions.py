@@ -201,6 +201,16 @@ class Queue(ExtendedTuple, _QueueItems):
     #: The options with which a RabbitMQ (AMQP) client created the queue, or None for any other queue. For an AMQP
     #: queue, `max_deliveries` is 32768 if the number of attempts is unlimited.
     amqp: AmqpQueue | None = None
+    #: Whether the queue delivers the messages with one key one after the other. It is shown without DescribeConfigs.
+    ordered: bool = False
+    #: The number of ready messages at which the queue is full, or None if there is no such limit.
+    max_length: int | None = None
+    #: The size of the ready messages' values at which the queue is full, or None if there is no such limit.
+    max_bytes: int | None = None
+    #: What a full queue does with a further message, or "" if it has no limit. With "reject-publish", it refuses the
+    #: message. An AMQP queue can also have "reject-publish-dlx" (refuse it and write a dead letter) or "drop-head"
+    #: (give up on the oldest message).
+    overflow: str = ""
 
 
 class _PeekedMessageItems(NamedTuple):
@@ -246,6 +256,11 @@ class RedriveOutcome(NamedTuple):
     remaining: int
 
 
+def _present(message: Any, name: str) -> Any:
+    """Return an optional field of a message, or None if it is absent."""
+    return getattr(message, name) if message.HasField(name) else None
+
+
 def _with_arguments(cls: Any, message: Any, **given: Any) -> Any:
     return value_of(cls, message, arguments=json.loads(message.arguments or "{}"), **given)
 
@@ -280,22 +295,21 @@ def queue_of(message: Any) -> Queue:
         ),
         configs=dict(message.configs),
         amqp=_with_bindings(AmqpQueue, message.amqp) if message.HasField("amqp") else None,
+        max_length=_present(message, "max_length"),
+        max_bytes=_present(message, "max_bytes"),
     )
 
 
 def peeked_of(message: Any) -> PeekedMessage:
-    def present(owner: Any, name: str) -> bytes | None:
-        return getattr(owner, name) if owner.HasField(name) else None
-
     found = message.record
     record = ConsumerRecord(
         message.topic,
         message.partition,
         found.offset,
         found.timestamp_ms,
-        present(found, "key"),
-        present(found, "value"),
-        tuple((header.key, present(header, "value")) for header in found.headers),
+        _present(found, "key"),
+        _present(found, "value"),
+        tuple((header.key, _present(header, "value")) for header in found.headers),
     )
     state, properties = enum_text(message, "state"), json.loads(message.amqp_properties or "null")
     return value_of(PeekedMessage, message, record=record, state=state, amqp_properties=properties)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
 DELETING: Final = "odradek.share.deleting"
@@ -12,6 +12,7 @@ QUEUE_MARK: Final = {"odradek.share.backoff.ms": "0"}
 BINDINGS: Final = "odradek.share.bindings"
 MAX_MESSAGES: Final = "odradek.share.max.messages"
 MAX_BYTES: Final = "odradek.share.max.bytes"
+ORDERED: Final = "odradek.share.ordered"
 
 
 def is_queue(own: Mapping[str, str]) -> bool:
@@ -23,3 +24,25 @@ def is_queue(own: Mapping[str, str]) -> bool:
     return "share.isolation.level" in own and (
         "errors.deadletterqueue.copy.record.enable" in own or own.get(DEAD_LETTER_TOPIC) == ""
     )
+
+
+class RuleConfigs(NamedTuple):
+    """The changes of a queue's configs that its order and its length limits need."""
+
+    turned_on: dict[str, str]
+    turned_off: list[str]
+    """Configs to remove. Storing their defaults would need a data format that a queue without rules does not."""
+
+
+def rule_configs(*, ordered: bool | None, max_length: int | None, max_bytes: int | None) -> RuleConfigs:
+    """Translate the rules of a CreateQueue call. None leaves a rule as it is, and False or 0 turns it off."""
+    asked = {ORDERED: ordered, MAX_MESSAGES: max_length, MAX_BYTES: max_bytes}
+    return RuleConfigs(
+        turned_on={name: str(value).lower() for name, value in asked.items() if value},
+        turned_off=[name for name, value in asked.items() if value is not None and not value],
+    )
+
+
+def is_ordered(own: Mapping[str, str]) -> bool:
+    """Whether a queue with the configs `own` delivers in order by key."""
+    return own.get(ORDERED, "").strip().lower() == "true"

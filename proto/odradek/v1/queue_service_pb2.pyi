@@ -168,7 +168,7 @@ class Settled(_message.Message):
     def __init__(self, ids: _Optional[_Iterable[int]] = ..., outcome: _Optional[_Union[Outcome, str]] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class CreateQueueRequest(_message.Message):
-    __slots__ = ("queue", "topic", "partition_count", "replication_factor", "bindings", "max_deliveries", "backoff_ms", "backoff_max_ms", "lock_duration_ms", "dead_letter_topic", "start", "configs", "topic_configs", "start_offsets")
+    __slots__ = ("queue", "topic", "partition_count", "replication_factor", "bindings", "max_deliveries", "backoff_ms", "backoff_max_ms", "lock_duration_ms", "dead_letter_topic", "start", "configs", "topic_configs", "start_offsets", "ordered", "max_length", "max_bytes")
     class ConfigsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -204,6 +204,9 @@ class CreateQueueRequest(_message.Message):
     CONFIGS_FIELD_NUMBER: _ClassVar[int]
     TOPIC_CONFIGS_FIELD_NUMBER: _ClassVar[int]
     START_OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    ORDERED_FIELD_NUMBER: _ClassVar[int]
+    MAX_LENGTH_FIELD_NUMBER: _ClassVar[int]
+    MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
     queue: str
     topic: str
     partition_count: int
@@ -218,7 +221,10 @@ class CreateQueueRequest(_message.Message):
     configs: _containers.ScalarMap[str, str]
     topic_configs: _containers.ScalarMap[str, str]
     start_offsets: _containers.ScalarMap[int, int]
-    def __init__(self, queue: _Optional[str] = ..., topic: _Optional[str] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., bindings: _Optional[_Iterable[str]] = ..., max_deliveries: _Optional[int] = ..., backoff_ms: _Optional[int] = ..., backoff_max_ms: _Optional[int] = ..., lock_duration_ms: _Optional[int] = ..., dead_letter_topic: _Optional[str] = ..., start: _Optional[_Union[_record_pb2.Edge, str]] = ..., configs: _Optional[_Mapping[str, str]] = ..., topic_configs: _Optional[_Mapping[str, str]] = ..., start_offsets: _Optional[_Mapping[int, int]] = ...) -> None: ...
+    ordered: bool
+    max_length: int
+    max_bytes: int
+    def __init__(self, queue: _Optional[str] = ..., topic: _Optional[str] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., bindings: _Optional[_Iterable[str]] = ..., max_deliveries: _Optional[int] = ..., backoff_ms: _Optional[int] = ..., backoff_max_ms: _Optional[int] = ..., lock_duration_ms: _Optional[int] = ..., dead_letter_topic: _Optional[str] = ..., start: _Optional[_Union[_record_pb2.Edge, str]] = ..., configs: _Optional[_Mapping[str, str]] = ..., topic_configs: _Optional[_Mapping[str, str]] = ..., start_offsets: _Optional[_Mapping[int, int]] = ..., ordered: _Optional[bool] = ..., max_length: _Optional[int] = ..., max_bytes: _Optional[int] = ...) -> None: ...
 
 class CreateQueueResponse(_message.Message):
     __slots__ = ("created", "topic", "dead_letter_topic", "skipped", "dropped", "included", "added")
@@ -269,7 +275,7 @@ class BindQueueResponse(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., bindings: _Optional[_Iterable[str]] = ..., dropped: _Optional[int] = ..., added: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Queue(_message.Message):
-    __slots__ = ("name", "topics", "counts", "partitions", "workers", "max_deliveries", "backoff_ms", "backoff_max_ms", "lock_duration_ms", "dead_letter_topic", "configs", "amqp")
+    __slots__ = ("name", "topics", "counts", "partitions", "workers", "max_deliveries", "backoff_ms", "backoff_max_ms", "lock_duration_ms", "dead_letter_topic", "configs", "amqp", "ordered", "max_length", "max_bytes", "overflow")
     class ConfigsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -289,6 +295,10 @@ class Queue(_message.Message):
     DEAD_LETTER_TOPIC_FIELD_NUMBER: _ClassVar[int]
     CONFIGS_FIELD_NUMBER: _ClassVar[int]
     AMQP_FIELD_NUMBER: _ClassVar[int]
+    ORDERED_FIELD_NUMBER: _ClassVar[int]
+    MAX_LENGTH_FIELD_NUMBER: _ClassVar[int]
+    MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
+    OVERFLOW_FIELD_NUMBER: _ClassVar[int]
     name: str
     topics: _containers.RepeatedCompositeFieldContainer[QueueTopic]
     counts: QueueCounts
@@ -301,7 +311,11 @@ class Queue(_message.Message):
     dead_letter_topic: str
     configs: _containers.ScalarMap[str, str]
     amqp: AmqpQueue
-    def __init__(self, name: _Optional[str] = ..., topics: _Optional[_Iterable[_Union[QueueTopic, _Mapping]]] = ..., counts: _Optional[_Union[QueueCounts, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[QueuePartition, _Mapping]]] = ..., workers: _Optional[_Iterable[_Union[QueueWorker, _Mapping]]] = ..., max_deliveries: _Optional[int] = ..., backoff_ms: _Optional[int] = ..., backoff_max_ms: _Optional[int] = ..., lock_duration_ms: _Optional[int] = ..., dead_letter_topic: _Optional[str] = ..., configs: _Optional[_Mapping[str, str]] = ..., amqp: _Optional[_Union[AmqpQueue, _Mapping]] = ...) -> None: ...
+    ordered: bool
+    max_length: int
+    max_bytes: int
+    overflow: str
+    def __init__(self, name: _Optional[str] = ..., topics: _Optional[_Iterable[_Union[QueueTopic, _Mapping]]] = ..., counts: _Optional[_Union[QueueCounts, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[QueuePartition, _Mapping]]] = ..., workers: _Optional[_Iterable[_Union[QueueWorker, _Mapping]]] = ..., max_deliveries: _Optional[int] = ..., backoff_ms: _Optional[int] = ..., backoff_max_ms: _Optional[int] = ..., lock_duration_ms: _Optional[int] = ..., dead_letter_topic: _Optional[str] = ..., configs: _Optional[_Mapping[str, str]] = ..., amqp: _Optional[_Union[AmqpQueue, _Mapping]] = ..., ordered: _Optional[bool] = ..., max_length: _Optional[int] = ..., max_bytes: _Optional[int] = ..., overflow: _Optional[str] = ...) -> None: ...
 
 class AmqpQueue(_message.Message):
     __slots__ = ("virtual_host", "name", "durable", "auto_delete", "exclusive", "arguments", "bindings")

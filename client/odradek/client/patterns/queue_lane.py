@@ -71,6 +71,9 @@ class QueuePlan:
     old_group: str | None
     retry: RetryPolicy | None
     concurrency: int
+    ordered: bool = False
+    max_length: int | None = None
+    max_bytes: int | None = None
 
 
 class QueueLane:
@@ -135,6 +138,7 @@ class QueueLane:
                 if (joined := await consumer.joined()) is None:
                     return
                 await self._check_start(joined)
+                await self._check_order()
                 self._adopt(joined)
                 self._ready.set()
                 async with asyncio.TaskGroup() as group:
@@ -190,6 +194,16 @@ class QueueLane:
                 "and this worker creates it there"
             )
 
+    async def _check_order(self) -> None:
+        """Refuse a queue without the order that the handler relies on."""
+        if not self._plan.ordered:
+            return
+        name = self._plan.queue
+        async with self._cluster.admin() as admin:
+            queue = await admin.describe_queue(name)
+        if not queue.ordered:
+            raise ValueError(f"queue {name} is not ordered: run `odradek queue create {name} --ordered`")
+
     async def _tell_when_drained(self) -> None:
         topic, group_id = self._plan.topic, self._plan.old_group
         if topic is None or group_id is None:
@@ -240,6 +254,10 @@ class QueueLane:
             "backoff_max_ms": retry.max_delay_ms,
             # Unlike `start`, this gives way to the end of a deleted queue.
             "configs": {"share.auto.offset.reset": "earliest"},
+            # Never False, which would undo the order that a concurrent call has set.
+            "ordered": plan.ordered or None,
+            "max_length": plan.max_length,
+            "max_bytes": plan.max_bytes,
         }
         if plan.retry is not None:
             settings["max_deliveries"] = min(retry.max_attempts + _SPARE_DELIVERIES, _DELIVERIES_MAX)

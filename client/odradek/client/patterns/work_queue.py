@@ -1,7 +1,7 @@
 """A work queue: many workers, one worker for each record, retries, and dead letters.
 
 When: independent tasks (emails, thumbnails, webhooks) that may fail now and succeed later. If the records of a key must
-be handled in order, use a `Consumer` instead, and stop at a failure.
+be handled in order, pass `queue=` and `ordered=True`.
 
 How, with `queue=`: the cluster keeps the state of each record in a share group, which the first worker creates. Any
 number of workers each take up to `concurrency` records, whose locks are renewed while their handlers run. If the
@@ -22,11 +22,11 @@ Guaranteed: every record is handled at least once, or is a dead letter. It is ac
 after its retry or dead letter was written. `stop` waits for the handlers that run.
 
 Not guaranteed: exactly once (a record is handled again if its worker dies or is cut off, and with a consumer group also
-if a node dies or a rebalance exceeds `rebalance_timeout_ms`; see `IdempotentHandler`). Order. Dead letters are deleted
-after the retention of their topic (a week by default). A queue counts an attempt that ends with the death of the
-worker, and a consumer group does not. With a consumer group, delays compare the clocks of different machines, and `run`
-raises for a record that is too large with the headers of a failure. The handler always sees the original topic,
-partition, offset and timestamp.
+if a node dies or a rebalance exceeds `rebalance_timeout_ms`; see `IdempotentHandler`). Order, unless the queue is
+ordered. Dead letters are deleted after the retention of their topic (a week by default). A queue counts an attempt that
+ends with the death of the worker, and a consumer group does not. With a consumer group, delays compare the clocks of
+different machines, and `run` raises for a record that is too large with the headers of a failure. The handler always
+sees the original topic, partition, offset and timestamp.
 
     async def send_email(record: ConsumerRecord) -> None:
         if not record.value:
@@ -67,6 +67,7 @@ from odradek.client.patterns.queue_lane import Failure, QueueLane, QueuePlan, Wo
 from odradek.client.patterns.retry_policy import RetryPolicy, policy_of
 from odradek.client.patterns.service import Service, running
 from odradek.client.patterns.worker_lane import WorkerLane
+from odradek.client.queue_rules import checked_rules
 from odradek.client.records import ConsumerRecord, TopicPartition, check_settings
 from odradek.client.serializers import decoder_of
 
@@ -78,6 +79,7 @@ log = logging.getLogger(__name__)
 Handler: TypeAlias = Callable[[ConsumerRecord[Any, Any]], Awaitable[None] | None]
 Handle: TypeAlias = Callable[[ConsumerRecord], Awaitable[Exception | None]]
 """Decodes and handles a record. It returns the error of a deserializer, and raises that of the handler."""
+_DEFAULT_CONCURRENCY: Final = 10
 _DEFAULT_WAITING: Final = 1_000
 _WAITING_BYTES: Final = 50_000_000
 _ABANDONED_MAX: Final = 100
@@ -89,6 +91,9 @@ class WorkQueueSettings(TypedDict, total=False):
 
     retry: RetryPolicy
     concurrency: int
+    ordered: bool
+    max_length: int | None
+    max_bytes: int | None
     waiting: int
     attempt_timeout_ms: int | None
     key_deserializer: Callable[[bytes], Any] | None
@@ -100,7 +105,7 @@ class WorkQueueSettings(TypedDict, total=False):
 class WorkQueue:
     """A worker that calls a handler for each message of a queue, with retries and a dead-letter queue.
 
-    Each message is handled at least once, in any order, or becomes a dead letter. The arguments are:
+    Each message is handled at least once, or becomes a dead letter. The arguments are:
 
     * `servers`: gRPC addresses or a `Cluster`. If `odradek worker` runs your code, the default is the cluster that this
       command connects to.
@@ -112,6 +117,9 @@ class WorkQueue:
     * `retry`: a `RetryPolicy`. By default the worker uses the number of attempts and the retry delays that are set for
       the queue. A queue that the worker creates allows 5 attempts, with delays that start at 1 second.
     * `concurrency` (10): how many handlers run at the same time.
+    * `ordered` (False): handle the messages with one key one after the other, across all workers. The worker creates an
+      ordered queue, and `run` raises ValueError if the queue exists and is not ordered.
+    * `max_length`, `max_bytes` (None): the limits of a queue that the worker creates, as in `Admin.create_queue`.
     * `attempt_timeout_ms` (None): the time after which an attempt counts as failed. An `async` handler is cancelled.
     * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object, such as `json_as(Mail)`. A
       message that cannot be decoded becomes a dead letter without a retry.
@@ -169,6 +177,7 @@ class WorkQueue:
                 raise
             log.warning("%s", error)
         _check(topic, group_id, settings)
+        _check_rules(queue, group_id, settings)
         check_function("the handler", handler, "the record")
         self._log = Cluster() if servers is None else log_of(servers)
         self._topic = topic or ""
@@ -182,7 +191,7 @@ class WorkQueue:
         self._handle: Handle = self._handle_here
         self._clock = clock_of(settings.get("clock"))
         self._random = settings.get("random") or Random()
-        concurrency = settings.get("concurrency", 10)
+        concurrency = settings.get("concurrency", _DEFAULT_CONCURRENCY)
         self.retry_topic = dead_letters.retry_topic(self._topic, self._group_id) if group_id else ""
         self.dead_letter_topic = dead_letters.dead_letter_topic(self._topic) if group_id else ""
         """The topics of a consumer group's failures. Both are empty without a `group_id`."""
@@ -198,9 +207,7 @@ class WorkQueue:
         self._fatal: BaseException | None = None
         """What `run` raises when the handlers that run have finished."""
         self._writer: Writer | None = None
-        self._plan = (
-            None if queue is None else QueuePlan(queue, topic, group_id, settings.get("retry"), concurrency)
-        )
+        self._plan = None if queue is None else _plan_of(queue, topic, group_id, settings)
         self._lanes = [self._main_lane(concurrency)]
         if group_id is not None:
             self._lanes.append(self._retry_lane(settings.get("waiting", _DEFAULT_WAITING)))
@@ -391,6 +398,33 @@ class SplitWorkQueue:
         """Decode and handle a record, as `Handle` says. The parent applies the time limit."""
         self.service.counts = counts
         return await self.service._decode_and_call((self.service._once or self.service)._handler, record)
+
+
+def _plan_of(queue: str, topic: str | None, group_id: str | None, settings: WorkQueueSettings) -> QueuePlan:
+    return QueuePlan(
+        queue=queue,
+        topic=topic,
+        old_group=group_id,
+        retry=settings.get("retry"),
+        concurrency=settings.get("concurrency", _DEFAULT_CONCURRENCY),
+        ordered=settings.get("ordered", False),
+        max_length=settings.get("max_length"),
+        max_bytes=settings.get("max_bytes"),
+    )
+
+
+def _check_rules(queue: str | None, group_id: str | None, settings: WorkQueueSettings) -> None:
+    rules = checked_rules(
+        ordered=settings.get("ordered"),
+        max_length=settings.get("max_length"),
+        max_bytes=settings.get("max_bytes"),
+    )
+    if rules.turned_on and queue is None:
+        raise ValueError("ordered, max_length and max_bytes are rules of a queue: pass queue=")
+    if settings.get("ordered") and group_id is not None:
+        raise ValueError(
+            f"the retries of group {group_id} have no order: drain them before you pass ordered=True"
+        )
 
 
 def _check(topic: str | None, group_id: str | None, settings: WorkQueueSettings) -> None:

@@ -25,7 +25,7 @@ from odradek.client.cli.main import (
 )
 from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
 from odradek.client.cli.output.rendering import Table
-from odradek.client.quantities import format_duration_ms, parse_duration_with_unit_ms
+from odradek.client.quantities import format_duration_ms, parse_duration_with_unit_ms, parse_size_bytes
 from odradek.client.wording import counted, printable
 
 if TYPE_CHECKING:
@@ -35,6 +35,8 @@ if TYPE_CHECKING:
 _REDRIVE_MS_PER_LETTER: Final = 20
 _REDRIVE_MS_MAX: Final = 3_600_000
 _INT32_MAX: Final = 2**31 - 1
+_INT64_MAX: Final = 2**63 - 1
+_NO_LIMIT: Final = "none"
 _DESCRIBED_AT_ONCE: Final = 16
 _PEEKED_STATES: Final = {
     "in_progress": "that workers have received but not finished",
@@ -154,6 +156,7 @@ def _fill_create(verbs: Verbs) -> None:
         _create,
         "create queues with their topics, or change the given settings of queues that exist",
         examples="  odradek queue create mails --max-deliveries 10 --backoff 30s\n"
+        "  odradek queue create payments --ordered --max-length 100000 --max-bytes 500MB\n"
         "  odradek queue create audit --topic events --bind 'order.#' --bind '*.failed'",
     )
     _queues(create)
@@ -178,13 +181,14 @@ def _fill_create(verbs: Verbs) -> None:
     ):
         starts.add_argument(flag, dest="start", action="store_const", const=edge, help=text)
     _add_retry_flags(create)
+    _add_rule_flags(create)
     count = _up_to(_INT32_MAX)
     add(
         "-p",
         "--partitions",
         type=count,
         metavar="N",
-        help="partitions of a new topic; default: num.partitions",
+        help="partitions of a new topic; default: num.partitions, or 1 with --ordered",
     )
     add(
         "-r",
@@ -239,6 +243,31 @@ def _add_retry_flags(create: CommandParser) -> None:
     )
     letters.add_argument(
         "--no-dead-letters", action="store_true", help="discard dead messages instead of storing them"
+    )
+
+
+def _add_rule_flags(create: CommandParser) -> None:
+    create.add_argument(
+        "--ordered",
+        action="store_const",
+        const=True,
+        help="deliver the messages with one key one after the other; different keys run in parallel",
+    )
+    create.add_argument(
+        "--unordered", dest="ordered", action="store_const", const=False, help="turn --ordered off again"
+    )
+    create.add_argument(
+        "--max-length",
+        type=argument(_length_limit),
+        metavar="N",
+        help=f"refuse publishers while N messages are ready; default: {_NO_LIMIT}, which removes a limit",
+    )
+    create.add_argument(
+        "--max-bytes",
+        type=argument(_size_limit),
+        metavar="SIZE",
+        help="refuse publishers while the values of the ready messages have this size, such as 500MB or 2GiB;"
+        f" default: {_NO_LIMIT}, which removes a limit",
     )
 
 
@@ -303,6 +332,30 @@ def _duration_ms(text: str) -> int:
     return duration_ms
 
 
+def _length_limit(text: str) -> int:
+    """Parse a number of messages. Returns 0 for no limit."""
+    if text.lower() == _NO_LIMIT:
+        return 0
+    if not text.isdecimal():
+        raise ValueError(f"{text!r} is not a number of messages, nor {_NO_LIMIT}")
+    return _checked_limit(text, int(text))
+
+
+def _size_limit(text: str) -> int:
+    """Parse a size into bytes. Returns 0 for no limit."""
+    if text.lower() == _NO_LIMIT:
+        return 0
+    return _checked_limit(text, parse_size_bytes(text))
+
+
+def _checked_limit(text: str, limit: int) -> int:
+    if limit == 0:  # RabbitMQ's 0 lets no message wait, and the API's 0 lets all
+        raise ValueError(f"{text!r} is ambiguous: write at least 1, or {_NO_LIMIT} to remove the limit")
+    if limit > _INT64_MAX:
+        raise ValueError(f"{text!r} is too large: write {_NO_LIMIT} for no limit")
+    return limit
+
+
 async def _create(options: argparse.Namespace) -> int:
     from odradek.client.queue_descriptions import skipped_text
     from odradek.client.queue_replicas import warning_of_one_replica
@@ -333,6 +386,9 @@ async def _create(options: argparse.Namespace) -> int:
                 start=options.start,
                 configs=configs,
                 topic_configs=topic_configs,
+                ordered=options.ordered,
+                max_length=options.max_length,
+                max_bytes=options.max_bytes,
             )
             if options.bind and not queue.created and queue.dropped != 0:
                 complain(printable(f"{name}: the new bindings drop {_messages(queue.dropped, 'waiting')}"))

@@ -41,6 +41,9 @@ def queue_data(queue: Queue) -> dict[str, Any]:
         "backoff_max_ms": queue.backoff_max_ms,
         "lock_duration_ms": queue.lock_duration_ms,
         "dead_letter_topic": queue.dead_letter_topic or None,
+        "max_length": queue.max_length,
+        "max_bytes": queue.max_bytes,
+        "overflow": queue.overflow or None,
         "configs": dict(sorted(queue.configs.items())),
     }
     is_shown = queue.max_deliveries > 0
@@ -51,6 +54,7 @@ def queue_data(queue: Queue) -> dict[str, Any]:
             {"topic": topic, "bindings": list(bindings) if is_shown else None}
             for topic, bindings in queue.topics.items()
         ],
+        "ordered": queue.ordered,
         **(settings if is_shown else dict.fromkeys(settings)),
         **({"amqp": amqp_data(queue.amqp)} if queue.amqp else {}),
         "partitions": list(map(_partition_data, queue.partitions)),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from odradek.node.controller.configs import ConfigOperation
 from odradek.node.gateway.call import ClientCall, check
@@ -19,11 +19,13 @@ async def change_configs(
     defaults: Mapping[str, str],
     bound_topic: str = "",
     *,
+    removed: Collection[str] = (),
     validate_only: bool,
 ) -> None:
     """Set `configs`, and those `defaults` that the controller finds missing: a concurrent call may have set them.
 
-    With `bound_topic`, the controller keeps the bindings of all other topics."""
+    The configs `removed` go back to their defaults. With `bound_topic`, the controller keeps the bindings of all other
+    topics."""
     asked = IncrementalAlterConfigsRequest(validate_only=validate_only)
     own = call.ports.image().config(kind, name)
     changes = [
@@ -36,6 +38,11 @@ async def change_configs(
         )
         for config, value in sorted({**defaults, **own, **configs}.items())
         if own.get(config) != value
+    ]
+    changes += [
+        asked.AlterableConfig(name=config, config_operation=ConfigOperation.DELETE)
+        for config in removed
+        if config in own
     ]
     if changes:
         asked.resources = [

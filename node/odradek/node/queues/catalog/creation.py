@@ -7,6 +7,7 @@ comes last, in one entry with its offsets: a worker that finds the queue finds a
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -26,7 +27,15 @@ from odradek.node.queues.letters.topic_names import default_dead_letter_topic
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.share import AlterShareGroupOffsetsRequest
-from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, QUEUE_MARK
+from odradek.proto.queue_configs import (
+    BINDINGS,
+    DEAD_LETTER_TOPIC,
+    ORDERED,
+    QUEUE_MARK,
+    RuleConfigs,
+    is_ordered,
+    rule_configs,
+)
 
 _BACKOFF_MAX: Final = "odradek.share.backoff.max.ms"
 _COPIES_RECORDS: Final = "errors.deadletterqueue.copy.record.enable"
@@ -41,7 +50,10 @@ class _GroupConfigs(NamedTuple):
     """Those that the client has asked for."""
     defaults: dict[str, str]
     """Those that are set only if the group lacks them."""
+    removed: list[str]
+    """Those of the rules that the client turns off."""
     dead_letter_topic: str
+    is_ordered: bool
 
 
 async def create_queue(call: ClientCall, spec: QueueSpec) -> QueueCreation:
@@ -58,7 +70,7 @@ async def create_queue(call: ClientCall, spec: QueueSpec) -> QueueCreation:
     if topic not in had:
         start = await find_start(call, spec, topic, is_first=not had)
         configs.defaults.update(start.configs)
-    source = await _topic_spec(call, spec, topic)
+    source = await _topic_spec(call, spec, topic, configs)
     await _apply(call, spec, configs, source, validate_only=True)
     effect = await _apply_and_count(call, spec, configs, source, has_topic=topic in had)
     created = QueueCreation(topic, configs.dead_letter_topic, effect)
@@ -106,7 +118,10 @@ async def _free_name(call: ClientCall, name: str) -> None:
 
 
 def _plan_configs(call: ClientCall, spec: QueueSpec, topic: str, *, is_new: bool) -> _GroupConfigs:
-    named = _named_configs(call, spec, topic)
+    rules = _rules(spec)
+    named = _named_configs(call, spec, topic, rules.turned_on)
+    if both := sorted(named.keys() & rules.turned_off):
+        raise _invalid(f"configs has {both[0]}, which another field of the request removes", field="configs")
     own = call.ports.image().config(ResourceType.GROUP, spec.name)
     defaults = {}
     if is_new:
@@ -122,10 +137,18 @@ def _plan_configs(call: ClientCall, spec: QueueSpec, topic: str, *, is_new: bool
         topics.check_dead_letter_topic(call, dead_letter_topic, topic)
         if is_new or DEAD_LETTER_TOPIC in named:
             defaults[_COPIES_RECORDS] = "true"
-    return _GroupConfigs(named, defaults, dead_letter_topic)
+    stays_ordered = is_ordered(configs) and ORDERED not in rules.turned_off
+    return _GroupConfigs(named, defaults, rules.turned_off, dead_letter_topic, stays_ordered)
 
 
-def _named_configs(call: ClientCall, spec: QueueSpec, topic: str) -> dict[str, str]:
+def _rules(spec: QueueSpec) -> RuleConfigs:
+    for field, limit in (("max_length", spec.max_length), ("max_bytes", spec.max_bytes)):
+        if limit is not None and limit < 0:
+            raise _invalid(f"{field} {limit}: must be positive, or 0 for no limit", field=field)
+    return rule_configs(ordered=spec.ordered, max_length=spec.max_length, max_bytes=spec.max_bytes)
+
+
+def _named_configs(call: ClientCall, spec: QueueSpec, topic: str, rules: Mapping[str, str]) -> dict[str, str]:
     """Return the group configs that the client sets. Its `bindings` are only those of `topic`."""
     if spec.max_deliveries is not None and spec.max_deliveries < 1:
         raise _invalid(f"max_deliveries {spec.max_deliveries}: must be at least 1", field="max_deliveries")
@@ -137,6 +160,7 @@ def _named_configs(call: ClientCall, spec: QueueSpec, topic: str) -> dict[str, s
         DEAD_LETTER_TOPIC: spec.dead_letter_topic,
     }
     named = {config: str(value) for config, value in fields.items() if value is not None}
+    named.update({config: value for config, value in rules.items() if spec.configs.get(config) != value})
     if patterns := bindings.patterns_in(spec.bindings):
         named[BINDINGS] = bindings.entries_of(topic, patterns)
     if twice := sorted(named.keys() & spec.configs.keys()):
@@ -152,11 +176,14 @@ def _named_configs(call: ClientCall, spec: QueueSpec, topic: str) -> dict[str, s
     return named
 
 
-async def _topic_spec(call: ClientCall, spec: QueueSpec, topic: str) -> TopicSpec:
+async def _topic_spec(call: ClientCall, spec: QueueSpec, topic: str, group: _GroupConfigs) -> TopicSpec:
+    partition_count = spec.partition_count
+    if partition_count is None and group.is_ordered:
+        partition_count = 1  # clients hash keys differently, and the order holds only within a partition
     configs = spec.topic_configs
     if call.ports.image().topic(topic) is None:
         configs = {**await topics.timestamp_configs(call), **configs}
-    return TopicSpec(topic, spec.partition_count, spec.replication_factor, configs)
+    return TopicSpec(topic, partition_count, spec.replication_factor, configs)
 
 
 # -- the changes
@@ -191,6 +218,7 @@ async def _apply(
         configs.named,
         configs.defaults,
         bound_topic=source.name if spec.bindings else "",
+        removed=configs.removed,
         validate_only=validate_only,
     )
     await topics.provide_topics(

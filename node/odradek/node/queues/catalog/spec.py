@@ -36,6 +36,10 @@ class QueueSpec(NamedTuple):
     start_offsets: Mapping[int, int]
     configs: Mapping[str, str]
     topic_configs: Mapping[str, str]
+    ordered: bool | None = None
+    max_length: int | None = None
+    """0 removes the limit, as it does for `max_bytes`."""
+    max_bytes: int | None = None
 
 
 class BindingEffect(NamedTuple):

@@ -71,6 +71,18 @@ def test_create_sets_and_changes_settings(odradek, described):
     assert odradek("completion", "words", "--", "queue", "peek", "aud").out == "audit\n"
 
 
+def test_create_sets_changes_and_removes_limits(odradek, described):
+    odradek("queue", "create", "bounded", "--max-length", "100", "--max-bytes", "1.5MiB")
+    queue = described("bounded")
+    assert (queue["max_length"], queue["max_bytes"], queue["overflow"]) == (100, 1_572_864, "reject-publish")
+    odradek("queue", "create", "bounded", "--max-length", "none")
+    queue = described("bounded")
+    assert (queue["max_length"], queue["max_bytes"]) == (None, 1_572_864)
+    assert "odradek.share.max.messages" not in queue["configs"]
+    assert "ambiguous" in odradek("queue", "create", "bounded", "--max-length", "0").err
+    assert "is not a size" in odradek("queue", "create", "bounded", "--max-bytes", "much").err
+
+
 def test_a_long_backoff_raises_the_longest_one(odradek, described):
     assert "every pause is 30 min" in odradek("queue", "create", "slow", "--backoff", "30m").err
     assert described("slow")["backoff_ms"] == 1_800_000

@@ -75,6 +75,9 @@ async def create_queue(call: GrpcCall, request: pb.CreateQueueRequest) -> pb.Cre
         start_offsets=request.start_offsets,
         configs=request.configs,
         topic_configs=request.topic_configs,
+        ordered=optional(request, "ordered"),
+        max_length=optional(request, "max_length"),
+        max_bytes=optional(request, "max_bytes"),
     )
     created = await _catalog(call).create(spec)
     return pb.CreateQueueResponse(
