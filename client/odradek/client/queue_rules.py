@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from odradek.client.errors import OdradekError
 from odradek.client.records import check_int
 from odradek.proto.kafka.config_types import INT64_MAX
-from odradek.proto.queue_configs import MAX_BYTES, MAX_MESSAGES, ORDERED, RuleConfigs, rule_configs
+from odradek.proto.queue_configs import RULES, RuleConfigs, rule_configs
 
 
 def checked_rules(*, ordered: bool | None, max_length: int | None, max_bytes: int | None) -> RuleConfigs:
@@ -28,8 +28,6 @@ def explaining_old_nodes() -> Iterator[None]:
     try:
         yield
     except OdradekError as error:
-        if any(
-            f"{name} is not a group setting" in error.message for name in (ORDERED, MAX_MESSAGES, MAX_BYTES)
-        ):
+        if any(f"{name} is not a group setting" in error.message for name in RULES):
             error.message += ": order and length limits need release 0.5.0 on all nodes"
         raise

@@ -13,6 +13,8 @@ BINDINGS: Final = "odradek.share.bindings"
 MAX_MESSAGES: Final = "odradek.share.max.messages"
 MAX_BYTES: Final = "odradek.share.max.bytes"
 ORDERED: Final = "odradek.share.ordered"
+RULES: Final = (ORDERED, MAX_MESSAGES, MAX_BYTES)
+"""The configs that release 0.4.0 does not know."""
 
 
 def is_queue(own: Mapping[str, str]) -> bool:

@@ -1,6 +1,7 @@
 """Backups of a cluster, behind `odradek backup`. It is no public API of the client.
 
 `create` copies a cluster into an `archive`, whose files are in a `store`. `plan` reads a backup and decides which
-batches a restore writes, and `restore` sends them. `amqp` has its queues and exchanges. `calls` reaches the nodes.
-A store is a folder or a `bucket`. Commands that change it hold its `lock`.
+batches a restore writes, and `restore` sends them. `amqp` has its queues and exchanges, and `rules` finds what an
+earlier release would ignore. `calls` reaches the nodes. A store is a folder or a `bucket`. Commands that change it hold
+its `lock`.
 """

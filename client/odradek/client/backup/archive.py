@@ -6,8 +6,7 @@
 A chunk is named by its content, so backups share it. A manifest names all chunks that its backup needs, and is written
 twice: empty when the backup begins, and whole when the chunks are durable. So a backup that was cut off shows as such.
 
-A backup that leaves out a topic has manifest format 2, because release 0.3.0 would take it for complete and prune the
-topic's last copy. Other backups keep format 1, so that they remain usable after a rollback.
+A manifest has the lowest format that its content allows, so that backups remain usable after a rollback.
 """
 
 from __future__ import annotations
@@ -21,15 +20,18 @@ from typing import Final, NamedTuple
 
 from google.protobuf import json_format
 
+from odradek.client.backup.rules import rules_in
 from odradek.client.backup.store import BackupStore
 from odradek.proto.kafka.record_batch import iter_headers
-from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest
+from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest, ClusterSnapshot
 
 FORMAT: Final = 1
 PARTIAL_FORMAT: Final = 2
 """Of a backup with `offline_topics`. Release 0.3.0 would take it for whole, and prune those that have the topics."""
 AMQP_FORMAT: Final = 3
 """Of a backup with AMQP queues, exchanges or bindings. Release 0.3.0 would restore their topics without them."""
+RULES_FORMAT: Final = 4
+"""Of a backup with one of the queue `rules`. Release 0.4.0 would restore the queues without them."""
 CUT_OFF: Final = "it was cut off, or is still running"
 _FIRST_LINE: Final = re.compile(rb"odradek-backup (\d{1,9}) ([0-9a-f]{64})")
 _MANIFEST: Final = re.compile(r"backups/(\d{8}-\d{6})\.backup")
@@ -77,6 +79,15 @@ def with_previous_ends(chunks: Iterable[BackupChunk]) -> Iterator[tuple[BackupCh
         ends[chunk.topic, chunk.partition] = chunk.end_offset
 
 
+def _format_of(snapshot: ClusterSnapshot) -> int:
+    """Return the lowest format that keeps each release from misreading the backup."""
+    if any(rules_in(snapshot)):
+        return RULES_FORMAT
+    if snapshot.amqp.ByteSize():
+        return AMQP_FORMAT
+    return PARTIAL_FORMAT if snapshot.offline_topics else FORMAT
+
+
 class Archive:
     """Reads and writes the backups of a store. A failure of the store is raised as an OSError."""
 
@@ -94,11 +105,11 @@ class Archive:
         found = _FIRST_LINE.fullmatch(line)
         if found is None or sha256(body).hexdigest().encode() != found[2]:
             return Backup(backup_id, manifest, f"{name} is damaged: its checksum is wrong")
-        if int(found[1]) not in (FORMAT, PARTIAL_FORMAT, AMQP_FORMAT):
+        if int(found[1]) not in (FORMAT, PARTIAL_FORMAT, AMQP_FORMAT, RULES_FORMAT):
             return Backup(
                 backup_id,
                 manifest,
-                f"it has format {int(found[1])}, and this release reads up to {AMQP_FORMAT}",
+                f"it has format {int(found[1])}, and this release reads up to {RULES_FORMAT}",
             )
         json_format.Parse(body, manifest, ignore_unknown_fields=True)
         return Backup(backup_id, manifest, "" if manifest.HasField("snapshot") else CUT_OFF)
@@ -118,8 +129,7 @@ class Archive:
 
     async def write(self, backup_id: str, manifest: BackupManifest) -> None:
         body = json_format.MessageToJson(manifest, preserving_proto_field_name=True, indent=1).encode()
-        version = PARTIAL_FORMAT if manifest.snapshot.offline_topics else FORMAT
-        version = AMQP_FORMAT if manifest.snapshot.amqp.ByteSize() else version
+        version = _format_of(manifest.snapshot)
         line = f"odradek-backup {version} {sha256(body).hexdigest()}\n".encode()
         await asyncio.to_thread(self._store.write, f"backups/{backup_id}.backup", line + body)
 

@@ -15,7 +15,7 @@ from odradek.client.backup.calls import Calls, for_each
 from odradek.client.backup.plan import RestorePlan
 from odradek.client.backup.settings import bindings_of, group_settings
 from odradek.client.errors import OdradekError
-from odradek.proto.queue_configs import BINDINGS, is_queue
+from odradek.proto.queue_configs import BINDINGS, RULES, is_queue
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import config_service_pb2 as config_pb
 
@@ -43,6 +43,19 @@ class RestoredGroups:
                 running.append(name)
         if running:
             raise _in_use(*sorted(running))
+
+    def notes_on_rules(self) -> Iterator[str]:
+        """Name the order and the limits that a queue does not get back, because it exists and keeps its settings."""
+        of_source = group_settings(self._plan.snapshot)
+        of_target = group_settings(self._target)
+        for group in self._plan.groups:
+            name = group.group_id
+            saved = of_source.get(name, {})
+            own = of_target.get(name, {})
+            lacking = [f"{rule}={saved[rule]}" for rule in RULES if rule in saved and rule not in own]
+            if lacking and name in self._present and is_queue(own):
+                command = shlex.join(["odradek", "config", "set", f"group:{name}", *lacking])
+                yield f"queue {name} exists, and keeps its settings: for the backup's rules, first run `{command}`"
 
     async def restore_settings(self, *, validate_only: bool = False) -> None:
         await for_each(self._updates(validate_only), lambda one: self._send(one.resource.name, one))

@@ -19,6 +19,7 @@ from odradek.client.backup.create import is_continued
 from odradek.client.backup.expiry import TopicExpiry, expiries_of
 from odradek.client.backup.groups import RestoredGroups
 from odradek.client.backup.plan import PartitionPlan, RestorePlan
+from odradek.client.backup.rules import amqp_rules, native_rules
 from odradek.client.backup.selection import TopicSelection
 from odradek.client.backup.settings import (
     MIGRATION,
@@ -27,6 +28,7 @@ from odradek.client.backup.settings import (
     TOPIC,
     UNLIMITED,
     filling_settings,
+    group_settings,
     has_policy,
     restored_settings,
 )
@@ -44,6 +46,7 @@ _USERS_AT_ONCE: Final = 1_000
 _PARTITIONS_AT_ONCE: Final = 10_000
 _OLD_RELEASES: Final = ("", "0.3.0")
 """They assign a topic to members while it is being restored, and take no `QueueNotes`."""
+_RELEASES_WITHOUT_RULES: Final = (*_OLD_RELEASES, "0.4.0")
 
 
 class RestoreOptions(NamedTuple):
@@ -182,13 +185,24 @@ class Restore:
             raise BackupError(
                 "the backup has schemas, or AMQP queues or exchanges, which need release 0.4.0 on all nodes"
             )
+        if any(one.reachable and one.version in _RELEASES_WITHOUT_RULES for one in nodes):
+            self._refuse_rules()
         self.notes += self.amqp.check()
+        if self._options.topics:
+            self.notes += self._groups.notes_on_rules()
         await self._groups.check(allows_members=bool(self._options.topics) and not self._has_old_nodes)
         if self._options.topics:
             await self._groups.restore_settings(validate_only=True)
         self._host_count = await host_count(self._calls)
         present = {topic.name for topic in (*self._target.topics, *self._target.offline_topics)}
         await for_each((topic for topic in self.plan.topics if topic.name not in present), self._validate)
+
+    def _refuse_rules(self) -> None:
+        rules = [*native_rules(group_settings(self._source)), *amqp_rules(self.amqp.rows)]
+        if rules:
+            raise BackupError(
+                f"the backup has queue rules that need release 0.5.0 on all nodes: {few(rules)}"
+            )
 
     async def _validate(self, topic: pb.TopicSnapshot) -> None:
         request = self._creation(topic, self._settings(topic) | {RESTORE_ID: self._identity})

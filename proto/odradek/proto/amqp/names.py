@@ -8,6 +8,8 @@ from typing import Final
 
 DEFAULT_VHOST: Final = "/"
 PREFIXES: Final = ("amqp.", "amqp-")
+CONSISTENT_HASH_TYPE: Final = "x-consistent-hash"
+"""The type of exchange whose bindings have a weight in place of a routing key."""
 EXPIRY_ARGUMENTS: Final = frozenset({"x-expires", "x-message-ttl"})
 """A queue with one of them often has no consumer on purpose: it delays messages, or keeps results."""
 PLANNED_EXPIRY_ARGUMENTS: Final = EXPIRY_ARGUMENTS | {"x-dead-letter-exchange"}

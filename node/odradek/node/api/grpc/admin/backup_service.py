@@ -18,7 +18,7 @@ from odradek.node.api.grpc.arguments import required, short_id
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.refusal import check, invalid, refused
 from odradek.node.controller.configs import ConfigOperation
-from odradek.node.controller.features import AMQP_LEVEL, SCHEMAS_LEVEL
+from odradek.node.controller.features import AMQP_LEVEL, RULES_LEVEL, SCHEMAS_LEVEL
 from odradek.node.controller.operations import ControllerError
 from odradek.node.gateway.admin.leader_offsets import Listed, list_offsets
 from odradek.node.gateway.consume.subscription import LATEST
@@ -26,9 +26,11 @@ from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRec
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.tables import ScramRecord
 from odradek.node.queues.management.restoring import restored_state
+from odradek.node.queues.options import queue_options
 from odradek.node.queues.state.settings import share_settings
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authentication.scram import ITERATIONS_MAX, ITERATIONS_MIN, MECHANISMS
+from odradek.proto.amqp.names import CONSISTENT_HASH_TYPE
 from odradek.proto.kafka.codec import DecodeError, decode_exactly, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -177,10 +179,27 @@ async def restore_amqp(call: GrpcCall, request: pb.RestoreAmqpRequest) -> pb.Res
         amqp_queues=await run(collect(encoded_rows(AmqpQueueRecord, rows.queues))),
         amqp_bindings=await run(collect(encoded_rows(AmqpBindingRecord, rows.bindings))),
     )
-    await _require_level(call, AMQP_LEVEL)  # an earlier controller would drop the rows without an error
+    await _require_level(call, await run(_level_of(rows)))
     response = await own.send(asked)
     check(response.error_code, response.error_message)
     return pb.RestoreAmqpResponse()
+
+
+def _level_of(rows: pb.AmqpSnapshot) -> Steps[int]:
+    """Return the data format that the rows need. An earlier release would drop them, or ignore their rules."""
+    for exchange in rows.exchanges:
+        if exchange.kind == CONSISTENT_HASH_TYPE:
+            return RULES_LEVEL
+        yield
+    for queue in rows.queues:
+        try:
+            options = queue_options(queue.arguments)
+        except ValueError as error:
+            raise invalid(f"arguments: {error}") from None
+        if options.needs_rules_level:
+            return RULES_LEVEL
+        yield
+    return AMQP_LEVEL
 
 
 async def restore_settings(call: GrpcCall, request: pb.RestoreSettingsRequest) -> pb.RestoreSettingsResponse:
