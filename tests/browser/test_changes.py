@@ -118,6 +118,15 @@ def test_a_partition_without_a_committed_offset_is_shown_and_reset_too(page, nod
     assert [one.offset for one in admin.list_group_offsets("audit")] == [1, 2, 0]
 
 
+def test_a_queue_is_created_with_order_and_limits(page, admin, change):
+    page.goto("#/queues")
+    fields = {"Name": "payouts", "Most messages": "1000", "Most bytes": "2 MiB", "Deliver in order": True}
+    change("Create queue", fields, effect="reach 1,000 messages or 2 MiB")
+    queue = admin.describe_queue("payouts")
+    assert (queue.ordered, queue.max_length, queue.max_bytes) == (True, 1000, 2 * 1024 * 1024)
+    page.goto("about:blank")  # before the queue is deleted
+
+
 def test_a_dead_letter_is_redriven_and_a_queue_is_purged_and_deleted(
     page, nodes, admin, producer, change, faults
 ):

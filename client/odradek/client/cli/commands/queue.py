@@ -25,8 +25,10 @@ from odradek.client.cli.main import (
 )
 from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
 from odradek.client.cli.output.rendering import Table
-from odradek.client.quantities import format_duration_ms, parse_duration_with_unit_ms, parse_size_bytes
+from odradek.client.quantities import format_duration_ms, parse_duration_with_unit_ms
 from odradek.client.wording import counted, printable
+from odradek.common.setting_rules import without_unit
+from odradek.proto.queue_configs import MAX_BYTES
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -345,7 +347,10 @@ def _size_limit(text: str) -> int:
     """Parse a size into bytes. Returns 0 for no limit."""
     if text.lower() == _NO_LIMIT:
         return 0
-    return _checked_limit(text, parse_size_bytes(text))
+    plain = without_unit(MAX_BYTES, text).strip()
+    if not plain.isdecimal():
+        raise ValueError(f"{text!r} is not a size: write a whole number of bytes, or a unit as in 500MB")
+    return _checked_limit(text, int(plain))
 
 
 def _checked_limit(text: str, limit: int) -> int:

@@ -1,13 +1,60 @@
-// Redrives, purges and deletes queues. `queue` is a Queue of the API.
+// Creates, redrives, purges and deletes queues. `queue` is a Queue of the API.
 
 import { call } from "../lib/api.js";
 import { command } from "../lib/command.js";
-import { count, plural, sum, visible } from "../lib/format.js";
+import { count, plural, size, sum, visible } from "../lib/format.js";
 import { html } from "../lib/preact.js";
 import { go } from "../lib/route.js";
 import { useSession } from "../lib/session.js";
 import { Change, Check, Field, useForm } from "../ui/change.js";
 import { Name } from "../ui/parts.js";
+import { useTypedSettings } from "./settings.js";
+
+const MAX_BYTES = "odradek.share.max.bytes";
+
+export function CreateQueue() {
+  const [form, bind] = useForm({ name: "", topic: "", isOrdered: false, maxLength: "", maxBytes: "" });
+  const name = form.name.trim();
+  const topic = form.topic.trim();
+  const typedBytes = form.maxBytes.trim();
+  const typed = useTypedSettings(typedBytes ? [{ name: MAX_BYTES, value: typedBytes }] : []);
+  const maxLength = form.maxLength || undefined;
+  const maxBytes = typedBytes ? typed.values[MAX_BYTES] : undefined;
+  const problem =
+    typed.problem ||
+    (!name && "Enter a name.") ||
+    ([maxLength, maxBytes].some((limit) => limit < 1) && "Enter a limit of at least 1, or none.");
+  const run = async () => {
+    const request = { queue: name, topic, ordered: form.isOrdered || undefined, maxLength, maxBytes };
+    const { created } = await call("QueueService/CreateQueue", request);
+    go(["queues", name]);
+    return `The queue ${visible(name)} ${created ? "is created" : "existed, and has these settings now"}.`;
+  };
+  const limits = [maxLength && plural(maxLength, "message"), maxBytes && size(maxBytes)].filter(Boolean);
+  const effect = html`
+    Creates the queue <${Name} text=${name} /> on the topic <${Name} text=${topic || name} />.
+    ${form.isOrdered && " Messages with one key run one after the other."}
+    ${limits.length > 0 && ` It refuses publishers when its ready messages reach ${limits.join(" or ")}.`}
+  `;
+  const options = { "-t": topic, "--ordered": form.isOrdered, "--max-length": maxLength, "--max-bytes": typedBytes };
+  return html`
+    <${Change}
+      title="Create a queue"
+      verb="Create"
+      isChecking=${typed.isChecking}
+      command=${command(useSession(), "queue create", [name], options)}
+      ...${{ effect, problem, run }}
+    >
+      <${Field} label="Name" ...${bind("name")} />
+      <${Field} label="Topic" hint="optional" placeholder="the queue's name" ...${bind("topic")} />
+      <div class="fields">
+        <${Field} label="Most messages" type="number" min="1" placeholder="no limit" ...${bind("maxLength")} />
+        <${Field} label="Most bytes" hint="such as 500MB" placeholder="no limit" ...${bind("maxBytes")} />
+      </div>
+      <${Check} label="Deliver in order by key" ...${bind("isOrdered")} />
+    <//>
+  `;
+}
 
 export function Redrive({ queue: { name, counts } }) {
   const [form, bind] = useForm({ limit: "", copy: false });

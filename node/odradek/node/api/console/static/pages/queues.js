@@ -1,5 +1,6 @@
 // The list of all queues, or of those of a topic.
 
+import { CreateQueue } from "../changes/queues.js";
 import { call, callEach, list } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { count, duration } from "../lib/format.js";
@@ -7,6 +8,7 @@ import { useLoad } from "../lib/load.js";
 import { html } from "../lib/preact.js";
 import { link } from "../lib/route.js";
 import { useSession } from "../lib/session.js";
+import { ChangeButton } from "../ui/change.js";
 import { Badge, Empty, Loaded, Name, Page, Section } from "../ui/parts.js";
 import { Table } from "../ui/table.js";
 
@@ -45,8 +47,12 @@ export function Queues() {
     A queue gives each message to one worker, with retries, delays and dead letters. It is listed for users who may
     describe its group.
   <//>`;
+  const actions = html`
+    <a class="button" href=${link(["exchanges"])}>AMQP exchanges</a>
+    <${ChangeButton} label="Create queue" kind="primary" icon="plus" dialog=${CreateQueue} />
+  `;
   return html`
-    <${Page} title="Queues" actions=${html`<a class="button" href=${link(["exchanges"])}>AMQP exchanges</a>`}>
+    <${Page} title="Queues" actions=${actions}>
       <${Loaded} state=${state}>
         ${(rows) =>
           html`<${Table}
