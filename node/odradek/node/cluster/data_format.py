@@ -60,9 +60,9 @@ class DataFormatUpgrade:
         """Raise the data format if it cannot store ACLs, users, tokens and quotas yet. Raises ControllerError."""
         await self.require_level(TABLES_LEVEL)
 
-    async def require_level(self, level: int) -> None:
-        """Raise the data format if it is below this level. Raises ControllerError."""
-        if self._level < level and (refusal := await self._ask(level)) is not None:
+    async def require_level(self, level: int, *, validate_only: bool = False) -> None:
+        """Raise the data format if it is below this level, or only check that it could be. Raises ControllerError."""
+        if self._level < level and (refusal := await self._ask(level, validate_only)) is not None:
             message = f"this change needs data format {level}, which all nodes must support: {refusal}"
             raise ControllerError(ErrorCode.UNSUPPORTED_VERSION, message)
 
@@ -100,12 +100,12 @@ class DataFormatUpgrade:
         finally:
             self._raising, self._next_attempt_at = None, after(_RETRY_S)
 
-    async def _ask(self, level: int) -> str | None:
+    async def _ask(self, level: int, validate_only: bool = False) -> str | None:
         """Send UpdateFeatures for this level. Return the controller's reason if it refuses, otherwise None."""
         levels = {DATA_VERSION: level}
         if level == TABLES_LEVEL and not self._image().features.get(TRANSACTION_VERSION):
             levels[TRANSACTION_VERSION] = BOOTSTRAP_LEVELS[TRANSACTION_VERSION]
-        request = UpdateFeaturesRequest(timeout_ms=TIMEOUT_MS)
+        request = UpdateFeaturesRequest(timeout_ms=TIMEOUT_MS, validate_only=validate_only)
         request.feature_updates = [
             request.FeatureUpdateKey(feature=name, max_version_level=to, upgrade_type=UpgradeType.UPGRADE)
             for name, to in levels.items()

@@ -32,6 +32,7 @@ from odradek.proto.queue_configs import (
     DELETING,
     MAX_BYTES,
     MAX_MESSAGES,
+    ORDERED,
     is_queue,
 )
 from odradek.proto.routes import parse_bindings
@@ -90,6 +91,9 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
     ("odradek.share.max.open.records", "INT", "20000", "100..100000",
      "Maximum number of records per partition that are in progress or waiting for a retry. At the limit, delivery of"
      " new records pauses."),
+    (ORDERED, "BOOLEAN", "false", "",
+     "Whether the records with one key are delivered one after the other, each when the one before it is finished."
+     " Records with different keys are still delivered in parallel. The order holds within a partition."),
     ("share.auto.offset.reset", "STRING", "latest", "",
      "Where a new share group starts reading: at the oldest record (`earliest`), after the newest record (`latest`),"
      " or at a time in the past such as `by_duration:PT1H` (one hour ago)."),

@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 
 from odradek.node.metadata.image import ConfigResource, MetadataImage, ResourceType
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, DELETING, is_queue
+from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, DELETING, ORDERED, is_queue
 from odradek.proto.schemas import SCHEMAS_TOPIC
 
 
@@ -48,6 +48,9 @@ _FIXED_FOR_AMQP: Final[Mapping[tuple[int, str], _FixedConfig]] = {
     (ResourceType.GROUP, BINDINGS): _FixedConfig(None, "bind it to an exchange with an AMQP client"),
     (ResourceType.GROUP, DEAD_LETTER_TOPIC): _FixedConfig(None, "declare it with x-dead-letter-exchange"),
     (ResourceType.GROUP, DELETING): _FixedConfig(None, "use `odradek queue delete`"),
+    (ResourceType.GROUP, ORDERED): _FixedConfig(
+        None, "its messages have no keys, so declare an alias of an ordered queue"
+    ),
     (ResourceType.GROUP, "share.delivery.count.limit"): _FixedConfig(
         None, "declare it with x-delivery-limit, or use `odradek queue create --max-deliveries`"
     ),

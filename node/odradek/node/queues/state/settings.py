@@ -13,7 +13,7 @@ from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.queues.options import options_of
-from odradek.proto.queue_configs import is_queue
+from odradek.proto.queue_configs import ORDERED, is_queue
 from odradek.proto.routes import Bindings, parse_bindings
 
 COUNTED_DELIVERIES_MAX: Final = 32_767
@@ -40,6 +40,7 @@ class ShareSettings(NamedTuple):
     copies_records: bool
     bindings: Mapping[str, Bindings]
     is_queue: bool
+    is_ordered: bool = False
     # The rest is how RabbitMQ's queues behave. No config sets it.
     splits_bursts: bool = False
     """Whether a burst is dealt out to all waiting consumers, instead of filling the credit of the first."""
@@ -100,6 +101,7 @@ def _of_configs(
         copies_records=value("errors.deadletterqueue.copy.record.enable"),
         bindings=bindings,
         is_queue=is_queue(own),
+        is_ordered=value(ORDERED),
     )
 
 

@@ -28,6 +28,7 @@ from odradek.node.config.describe import (
 from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.config.node_config import OFFSETS_PARTITIONS, SHARDS, ConfigSource, NodeConfig
 from odradek.node.controller.configs import AlterConfigOp, ConfigAlteration, ConfigOperation, ConfigOutcome
+from odradek.node.controller.features import RULES_LEVEL
 from odradek.node.controller.resource_definitions import client_metrics_definitions
 from odradek.node.metadata.image import Configs, ResourceType
 from odradek.node.metadata.topic_names import name_error
@@ -47,6 +48,7 @@ from odradek.proto.kafka.messages.configs import (
     ListConfigResourcesResponse,
 )
 from odradek.proto.kafka.schema import Message
+from odradek.proto.queue_configs import RULES
 
 SHARED_ENTRIES_MAX: Final = 256
 _WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
@@ -200,6 +202,8 @@ async def alter_configs(
     replaces = isinstance(request, AlterConfigsRequest)
     response = AlterConfigsResponse() if replaces else IncrementalAlterConfigsResponse()
     alterations, results = await slices.run(_alterations(asked_node, context, request, response))
+    if await slices.run(_sets_queue_rule(alterations)):
+        await node.data_format.require_level(RULES_LEVEL, validate_only=request.validate_only)
     alter = node.controller.alter_configs if replaces else node.controller.incremental_alter_configs
     outcomes = await alter(alterations, validate_only=request.validate_only)
     await slices.run(_fill_in(results, outcomes))
@@ -239,6 +243,16 @@ def _alterations(
         )
         results.append(result)
     return alterations, results
+
+
+def _sets_queue_rule(alterations: list[ConfigAlteration]) -> Steps[bool]:
+    """Whether a group gets a config that a leader of release 0.4.0 would ignore."""
+    for one in alterations:
+        for change in one.changes if one.resource_type == ResourceType.GROUP else ():
+            if change.name in RULES and change.operation != ConfigOperation.DELETE:
+                return True
+        yield
+    return False
 
 
 def _fill_in(results: list[Any], outcomes: list[ConfigOutcome]) -> Steps[None]:
