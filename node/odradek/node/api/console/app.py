@@ -27,7 +27,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from odradek.common.slices import Limiter, run
-from odradek.node.api.console import files, openapi, policy, protocol, registry
+from odradek.node.api.console import files, management, openapi, policy, protocol, registry
 from odradek.node.api.console.calls import ELEMENTS_MAX, ApiCalls, ApiMethod, reserve_for_lists, respond
 from odradek.node.api.console.decoding import decode
 from odradek.node.api.console.findings import Findings
@@ -41,7 +41,7 @@ from odradek.node.api.console.typed_settings import preview_settings
 from odradek.node.api.grpc.methods import LATE_REQUEST_S, GrpcCall, MethodType
 from odradek.node.api.grpc.refusal import FAULT, StatusError, refused
 from odradek.node.api.grpc.serving.message_memory import parse_request
-from odradek.node.api.http.connection import is_for_registry
+from odradek.node.api.http.connection import is_for_management, is_for_registry
 from odradek.node.api.http.security import challenges
 from odradek.node.node import Node
 from odradek.proto.kafka.errors import ErrorCode
@@ -108,6 +108,8 @@ class ConsoleApp:
         path = request.scope["path"]
         if is_for_registry(request.scope):
             return await registry.serve(self._node, self._logins, request, until_sent)
+        if is_for_management(request.scope):
+            return await management.serve(self._node, self._logins, request, until_sent)
         if action := self._actions.get(path):
             protocol.check_form(request)
             return protocol.json_response(await action(request))
@@ -191,12 +193,14 @@ class ConsoleApp:
 
     def _refusal(self, request: Request, refusal: StatusError) -> Response:
         is_for_person = request.method == "GET" and "text/html" in request.headers.get("accept", "")
-        if is_for_person and refusal.status is StatusCode.PERMISSION_DENIED:
+        if is_for_management(request.scope):
+            response = management.error_response(refusal)
+        elif is_for_person and refusal.status is StatusCode.PERMISSION_DENIED:
             return files.refusal_page(refusal.message)
-        is_registry = is_for_registry(request.scope)
-        response = (
-            registry.error_response(request, refusal) if is_registry else protocol.error_response(refusal)
-        )
+        elif is_for_registry(request.scope):
+            response = registry.error_response(request, refusal)
+        else:
+            response = protocol.error_response(refusal)
         if refusal.status is StatusCode.UNAUTHENTICATED:
             # For Basic a browser would open a dialog of its own over the page.
             is_browser = "origin" in request.headers or request.headers.get("sec-fetch-site") == "same-origin"

@@ -47,10 +47,15 @@ def check_offered(access: HttpAccess) -> None:
 def check_method(node: Node, name: str, request: Any = None) -> None:
     """Raise StatusError if the API is read-only and the method, or this request of it, is not known to only read."""
     creates = getattr(request, "create_topics", False)
-    if node.http_access.is_read_only and (name not in READING or creates):
+    if name not in READING or creates:
+        check_writable(node, name.partition("/")[2] + " with createTopics" * creates)
+
+
+def check_writable(node: Node, what: str) -> None:
+    """Raise StatusError if the API is read-only. `what` names the change for the client."""
+    if node.http_access.is_read_only:
         why = (
             ", because its listener has no logins and is open to the network"
             * node.http_access.is_automatic_and_open
         )
-        what = name.partition("/")[2] + " with createTopics" * creates
         raise denied(f"the HTTP API of this node is read-only{why}: {what} needs odradek.http.api=read-write")

@@ -6,15 +6,20 @@ node (DNS rebinding), and so become the same origin; but then `Host` has that na
 
 from __future__ import annotations
 
+import logging
 import socket
 from contextlib import suppress
 from ipaddress import ip_address
 
 from starlette.requests import Request
 
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.api.console.policy import denied
+from odradek.node.api.http.connection import is_for_management
 from odradek.node.config.listeners import host_and_port
 from odradek.node.node import Node
+
+log = logging.getLogger(__name__)
 
 
 class OwnSite:
@@ -30,21 +35,27 @@ class OwnSite:
         self._names = {
             name.lower() for name in (*names, *config.http_hosts, "localhost", socket.gethostname())
         }
+        self._warnings = RateLimitedLog(log)
 
     def check(self, request: Request) -> None:
         """Raise StatusError if the request is for another host, or comes from a page of another origin."""
         headers = request.headers
         host, port = host_and_port(headers.get("host", ""))
+        is_for_tool = is_for_management(request.scope)
         if not self._is_own(host):
+            if is_for_tool:  # Flower and others show an empty table, and not the refusal
+                text = "refused a request to the management API for the host %.100r: it is not in odradek.http.hosts"
+                self._warnings.warn("", text, host)
             raise denied(
                 f"this node does not know itself as {host or headers.get('host', '')!r}: use its IP address, or add"
                 " the name to odradek.http.hosts in the node's settings and restart the node"
             )
-        is_link = request.method == "GET" and headers.get("sec-fetch-dest") == "document"
+        may_be_page = request.method == "GET" and not is_for_tool
+        is_link = may_be_page and headers.get("sec-fetch-dest") == "document"
         if headers.get("sec-fetch-site", "none") not in ("same-origin", "none") and not is_link:
             raise denied("pages of other sites may not use the console and the HTTP API")
         # GET gives only the page's own files. With them, the page can show this refusal behind an unknown proxy.
-        if (origin := headers.get("origin")) is None or request.method == "GET":
+        if (origin := headers.get("origin")) is None or may_be_page:
             return
         # The schemes are not compared, because a proxy may have ended TLS. It may also replace Host, or drop its port.
         name, origin_port = host_and_port(origin)

@@ -57,6 +57,7 @@ _REGISTRY_ROOTS: Final = (
 )
 """Serializers ask for associations first, and go on after a 404 in the registry's JSON."""
 _UNAVAILABLE: Final = '{"code":"unavailable","message":"%s","reason":"BROKER_NOT_AVAILABLE"}'
+_MANAGEMENT_UNAVAILABLE: Final = '{"error":"service_unavailable","reason":"%s"}'
 _BUSY: Final = _UNAVAILABLE % "this node has too many HTTP requests"
 
 log = logging.getLogger(__name__)
@@ -76,12 +77,13 @@ def plain(status: int, text: str, *headers: tuple[str, str]) -> Response:
     return response
 
 
-def _not_joined(path: str) -> Response:
+def _not_joined(scope: Scope) -> Response:
     status = HTTPStatus.SERVICE_UNAVAILABLE
-    if path == "/":
+    if scope["path"] == "/":
         text = "This node has not joined its cluster yet. Its log says what it waits for. This page tries again.\n"
         return plain(status, text, ("refresh", "3"))
-    text = _UNAVAILABLE % "this node has not joined its cluster yet"
+    form = _MANAGEMENT_UNAVAILABLE if is_for_management(scope) else _UNAVAILABLE
+    text = form % "this node has not joined its cluster yet"
     return Response(text, status, response_headers("application/json", len(text)))
 
 
@@ -91,11 +93,17 @@ def is_for_registry(scope: Mapping[str, Any]) -> bool:
     return scope["path"].lstrip("/").partition("/")[0] in _REGISTRY_ROOTS
 
 
+def is_for_management(scope: Mapping[str, Any]) -> bool:
+    """Whether a request is for RabbitMQ's management API."""
+    path: str = scope["path"]
+    return path.lstrip("/").partition("/")[0] == "api"
+
+
 def is_for_console(scope: Mapping[str, Any]) -> bool:
     path: str = scope["path"]
     if path in ("/", "/openapi.json"):
         return scope["method"] in ("GET", "HEAD")
-    return path.startswith(("/console/", "/odradek."))
+    return path.startswith(("/console/", "/odradek.")) or is_for_management(scope)
 
 
 class HttpConnections(ServerState):
@@ -259,6 +267,11 @@ class HttpConnection(H11Protocol):
         async def receive_again() -> Message:
             return unread.pop() if unread else await receive()
 
+        if is_for_management(scope):  # it is off, and the client should learn that whatever its body
+            self._abort_in(RESPONSE_S)
+            await self._skip_body(receive)
+            await self.config.loaded_app(scope, receive, send)
+            return
         message = await receive()
         body = message.get("body", b"")
         while message.get("more_body") and len(body) <= BODY_BYTES_MAX:
@@ -310,7 +323,7 @@ class HttpConnection(H11Protocol):
             if self in self.connections:
                 shared.yielding[self] = None
             self._watch_client()
-            app = await shared.console() if access.is_known else _not_joined(scope["path"])
+            app = await shared.console() if access.is_known else _not_joined(scope)
             await app(scope, receive_in_time, send_in_time)
         finally:
             shared.console_requests -= has_place

@@ -18,7 +18,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from odradek.common.slices import run
-from odradek.node.api.http.connection import is_for_registry, plain
+from odradek.node.api.http.connection import is_for_management, is_for_registry, plain
 from odradek.node.api.http.scrapes import Content, Scrapes
 from odradek.node.api.http.security import refusal
 from odradek.node.api.http.sources import Sources
@@ -72,6 +72,9 @@ async def _no_route(node: Node, request: Request, error: Exception) -> Response:
         message = f"This node has no schema registry ({node.registry_access.why_off})"
         return JSONResponse({"error_code": 404, "message": message}, HTTPStatus.NOT_FOUND)
     why_off = node.http_access.why_off
+    if is_for_management(request.scope):
+        reason = f"this node has no HTTP API, and so no management API ({why_off})"
+        return JSONResponse({"error": "Object Not Found", "reason": reason}, HTTPStatus.NOT_FOUND)
     if request.method not in ("GET", "HEAD"):
         headers = [("allow", "GET, HEAD")]
         if request.method == "OPTIONS":

@@ -1,0 +1,87 @@
+"""Serves the management API's routes with the console's logins and limits, and writes errors as RabbitMQ does."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from http import HTTPStatus
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from odradek.node.amqp.errors import AmqpError, translated
+from odradek.node.amqp.json_forms import FormError
+from odradek.node.api.console import policy, protocol
+from odradek.node.api.console.logins import HttpLogins
+from odradek.node.api.grpc.methods import LATE_REQUEST_S, GrpcCall
+from odradek.node.api.grpc.refusal import StatusError
+from odradek.node.api.grpc.serving.throttle import CallThrottle
+from odradek.node.api.management import errors
+from odradek.node.api.management.answer import Answer, LongAnswer
+from odradek.node.api.management.call import ManagementCall
+from odradek.node.api.management.errors import ManagementError
+from odradek.node.api.management.routes import find_route
+from odradek.node.node import Node
+from odradek.node.queues.errors import QueueError
+from odradek.proto.kafka.errors import ErrorCode
+
+
+async def serve(node: Node, logins: HttpLogins, request: Request, until_sent: ExitStack) -> Response:
+    """Answer a request for a path under `/api/`. Raises StatusError and ClientDisconnect."""
+    transfer = GrpcCall(node, await logins.admit(request))
+    until_sent.callback(transfer.claim.release)
+    throttle = CallThrottle(transfer, "ManagementApi")
+    try:
+        answer = await throttle.timed(_answer(logins, request, transfer, throttle))
+    except ManagementError as error:
+        return _error_response(error)
+    except FormError as error:
+        return _error_response(errors.bad_request(str(error)))
+    except AmqpError as error:
+        return _error_response(errors.of_amqp(error))
+    except QueueError as error:
+        return _error_response(errors.of_amqp(translated(error)))
+    if isinstance(answer, LongAnswer):
+        return protocol.MessageResponse(transfer, answer.parts)
+    if answer.value is not None:
+        return protocol.json_response(answer.value, answer.status)
+    return Response(
+        status_code=answer.status, headers={"location": answer.location} if answer.location else {}
+    )
+
+
+async def _answer(
+    logins: HttpLogins, request: Request, transfer: GrpcCall, throttle: CallThrottle
+) -> Answer | LongAnswer:
+    admitted_s = transfer.now_s()
+    route, parts = find_route(request.method, request.scope["raw_path"])
+    if route.method != "GET":
+        policy.check_writable(transfer.node, f"{route.method} /api/{route.path}")
+    if route.method == "POST":
+        _check_media_type(request)
+    await throttle.before_request()
+    body = await protocol.read_body(request, transfer, route.body_bytes_max)
+    if transfer.now_s() - admitted_s > LATE_REQUEST_S:
+        await logins.admit(request)
+    return await route.handler(ManagementCall(transfer, parts, request.query_params, bytes(body)))
+
+
+def _check_media_type(request: Request) -> None:
+    """Refuse what a form of another site can send. A browser sends PUT and DELETE only if this node agrees."""
+    if request.headers.get("content-type", "").partition(";")[0].strip().lower() != protocol.JSON:
+        reason = f"send the header Content-Type: {protocol.JSON}"
+        raise ManagementError(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, reason)
+
+
+def error_response(refusal: StatusError) -> Response:
+    """Build the response for a refusal by the console's guards, logins or limits."""
+    if refusal.reason == ErrorCode.MESSAGE_TOO_LARGE.name:  # clients would retry after a 429
+        return _error_response(errors.bad_request(refusal.message))
+    status = protocol.HTTP_STATUS.get(refusal.status, HTTPStatus.INTERNAL_SERVER_ERROR)
+    return _error_response(ManagementError(status, refusal.message))
+
+
+def _error_response(error: ManagementError) -> Response:
+    response = protocol.json_response({"error": error.name, "reason": error.reason}, error.status)
+    if error.allowed_methods:
+        response.headers["allow"] = error.allowed_methods
+    return response

@@ -1,0 +1,55 @@
+"""Gets the numbers of messages and consumers of the queues that a client may count."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from odradek.common.slices import Steps, run
+from odradek.node.api.management.call import ManagementCall
+from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+from odradek.node.queues.catalog.census import QueueNumbers
+from odradek.node.requests.api import Operation, Resource
+
+Census = Mapping[str, QueueNumbers | None]
+"""Numbers by the key of their queue. None if a node was silent, and no entry if the client may not count the queue."""
+
+
+def resources_to_count(queue: AmqpQueueRecord) -> dict[Resource, str]:
+    """Return what a client must be allowed to describe to count a queue, as for the gRPC method DescribeQueue."""
+    if not queue.group:
+        return {Resource.TOPIC: queue.topic}
+    return {Resource.TOPIC: queue.topic, Resource.GROUP: queue.group}
+
+
+async def count(call: ManagementCall, queues: Iterable[AmqpQueueRecord]) -> Census:
+    return await call.node.queues.catalog.census(await run(_countable(call, queues)))
+
+
+def _countable(call: ManagementCall, queues: Iterable[AmqpQueueRecord]) -> Steps[list[AmqpQueueRecord]]:
+    found = []
+    for queue in queues:
+        needed = resources_to_count(queue).items()
+        if all(call.allows(Operation.DESCRIBE, name, resource) for resource, name in needed):
+            found.append(queue)
+        yield
+    return found
+
+
+def total(census: Census) -> Steps[QueueNumbers]:
+    """Add up the numbers that are known."""
+    sums = QueueNumbers(ready=0, unacknowledged=0, delayed=0, consumers=0)
+    for numbers in census.values():
+        if numbers is not None:
+            sums = QueueNumbers._make(map(sum, zip(sums, numbers, strict=True)))
+        yield
+    return sums
+
+
+def message_fields(numbers: QueueNumbers) -> dict[str, int]:
+    """Delayed messages are not among `messages`, so that workers can scale to zero until one is due."""
+    return {
+        "messages": numbers.ready + numbers.unacknowledged,
+        "messages_ready": numbers.ready,
+        "messages_unacknowledged": numbers.unacknowledged,
+        "messages_delayed": numbers.delayed,
+    }

@@ -1,0 +1,52 @@
+"""Handles the health checks. They only read the node's state, and their reasons name no path and no other node."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+
+from odradek.node.api.management.answer import Answer
+from odradek.node.api.management.call import ManagementCall
+from odradek.node.api.management.vhosts import require_vhost
+from odradek.node.node import Node
+
+
+async def check_alarms(call: ManagementCall) -> Answer:
+    """Fail if this node has an alarm, or if a disk of any live broker takes no writes."""
+    if any(broker.unwritable for broker in call.node.image.live_brokers):
+        return _verdict("a disk of a broker is full or hangs")
+    return await check_local_alarms(call)
+
+
+async def check_local_alarms(call: ManagementCall) -> Answer:
+    return _verdict(_why_not_serving(call.node) or _alarm(call.node))
+
+
+async def check_serving(call: ManagementCall) -> Answer:
+    return _verdict(_why_not_serving(call.node))
+
+
+async def check_aliveness(call: ManagementCall) -> Answer:
+    """Like RabbitMQ since 4.1, this declares no queue and sends no message."""
+    await require_vhost(call)
+    return await check_serving(call)
+
+
+def _why_not_serving(node: Node) -> str:
+    if node.config.is_broker:
+        return "" if node.lease.is_held() else "no active controller has confirmed this node's heartbeat"
+    return "the quorum has no active controller" if node.controller.active_controller_id is None else ""
+
+
+def _alarm(node: Node) -> str:
+    if node.memory.used_bytes > node.memory.limit_bytes:
+        return "the node has reached its memory limit, and blocks publishers"
+    now_ms = node.monotonic_ms()
+    if any(one.error is not None or one.unwritable_reason(now_ms) for one in node.log_dirs.dirs):
+        return "a disk of this node is full, hangs or has failed"
+    return ""
+
+
+def _verdict(problem: str) -> Answer:
+    if problem:
+        return Answer({"status": "failed", "reason": problem}, HTTPStatus.SERVICE_UNAVAILABLE)
+    return Answer({"status": "ok"})

@@ -1,0 +1,59 @@
+"""Handles the routes that say what the cluster is and who the client is."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from odradek.common.slices import run
+from odradek.common.version import VERSION
+from odradek.node.api.management import counting, inventory
+from odradek.node.api.management.answer import Answer
+from odradek.node.api.management.call import ManagementCall
+from odradek.node.api.management.listing import one_item
+
+RABBITMQ_VERSION: Final = "4.2.5"
+"""The release whose API this one follows. Clients choose their requests by it, and some refuse an older one."""
+_FEATURE_FLAGS: Final = {
+    "quorum_queue": "Queues of the type quorum",
+    "stream_queue": "Only for clients that take this flag as a sign of a recent release. Odradek has no streams",
+}
+
+
+def node_name(node_id: int) -> str:
+    return f"odradek@{node_id}"
+
+
+async def get_overview(call: ManagementCall) -> Answer:
+    """The totals are those of the objects that the client may describe."""
+    queues = await run(inventory.queues(call, None))
+    exchanges = await run(inventory.exchanges(call, None))
+    totals = await run(counting.total(await counting.count(call, queues)))
+    fields = {
+        "product_name": "Odradek",
+        "product_version": VERSION,
+        "rabbitmq_version": RABBITMQ_VERSION,
+        "management_version": RABBITMQ_VERSION,
+        "cluster_name": call.node.image.cluster_id,
+        "node": node_name(call.node.node_id),
+        "default_queue_type": "classic",
+        "disable_stats": False,
+        "enable_queue_totals": False,
+        "rates_mode": "none",
+        "object_totals": {"queues": len(queues), "exchanges": len(exchanges), "consumers": totals.consumers},
+        "queue_totals": counting.message_fields(totals),
+    }
+    return one_item(call, fields)
+
+
+async def get_cluster_name(call: ManagementCall) -> Answer:
+    return Answer({"name": call.node.image.cluster_id})
+
+
+async def list_feature_flags(call: ManagementCall) -> Answer:
+    shared = {"state": "enabled", "stability": "required", "provided_by": "odradek", "doc_url": ""}
+    return Answer([{"name": name, "desc": text, **shared} for name, text in _FEATURE_FLAGS.items()])
+
+
+async def who_am_i(call: ManagementCall) -> Answer:
+    """Every user may call the API, which is what RabbitMQ's tag `management` says. ACLs decide the rest."""
+    return Answer({"name": call.context.principal.removeprefix("User:"), "tags": ["management"]})

@@ -1,0 +1,148 @@
+"""Handles the routes under `vhosts`.
+
+Every virtual host exists, and none is stored. So PUT has nothing to create, GET finds any name, the list has those that
+are in use, and DELETE removes what is in one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final, TypeVar
+
+from odradek.common.slices import Steps, run
+from odradek.node.amqp.json_forms import flag_of
+from odradek.node.amqp.routing import _PREDECLARED as PREDECLARED
+from odradek.node.api.management import inventory
+from odradek.node.api.management.answer import CREATED, DONE, Answer, LongAnswer
+from odradek.node.api.management.bindings import unbind
+from odradek.node.api.management.call import ManagementCall
+from odradek.node.api.management.errors import bad_request, not_permitted
+from odradek.node.api.management.inventory import NamedBinding
+from odradek.node.api.management.listing import Fields, listed, one_item, plain_kind
+from odradek.node.metadata.amqp_tables import (
+    TO_EXCHANGE,
+    AmqpExchangeRecord,
+    AmqpQueueRecord,
+    bindings_at,
+)
+from odradek.node.requests.api import Operation
+from odradek.proto.amqp.names import resource_name
+
+_NOT_SERVED: Final = ("tracing", "protected_from_deletion")
+_DELETIONS_AT_ONCE: Final = 16
+
+T = TypeVar("T")
+
+
+async def require_vhost(call: ManagementCall) -> None:
+    """Refuse a client that has no permission in the virtual host of the path. Raises ManagementError."""
+    if not await run(inventory.may_use_vhost(call, call.vhost)):
+        call.require(Operation.DESCRIBE, resource_name(call.vhost, ""))
+
+
+async def list_vhosts(call: ManagementCall) -> LongAnswer:
+    names = await run(inventory.vhosts(call))
+    return await listed(call, names, plain_kind(lambda name: (name, name), _fields))
+
+
+async def get_vhost(call: ManagementCall) -> Answer:
+    await require_vhost(call)
+    return one_item(call, _fields(call.vhost))
+
+
+async def list_limits(call: ManagementCall) -> Answer:
+    """A virtual host has no limits of its own. Terraform asks for them whenever it reads one."""
+    return Answer([])
+
+
+async def put_vhost(call: ManagementCall) -> Answer:
+    await require_vhost(call)
+    settings = call.json_body()
+    for name in _NOT_SERVED:
+        if flag_of(settings, name, False):
+            raise bad_request(f"Odradek does not serve the setting '{name}' of a virtual host")
+    return DONE if call.vhost in await run(inventory.vhosts(call)) else CREATED
+
+
+def _fields(name: str) -> Fields:
+    metadata = {"description": "", "tags": [], "default_queue_type": "classic"}
+    return {"name": name, **metadata, "metadata": metadata, "tracing": False}
+
+
+# -- deletion
+
+
+@dataclass(slots=True)
+class _Contents:
+    """What must go for a virtual host to be empty. An exclusive queue stays, and ends with its connection."""
+
+    queues: list[AmqpQueueRecord] = field(default_factory=list)
+    exchanges: list[AmqpExchangeRecord] = field(default_factory=list)
+    bindings: list[NamedBinding] = field(default_factory=list)
+    """Those between exchanges that cannot be deleted. All others go with one of their ends."""
+
+
+async def delete_vhost(call: ManagementCall) -> Answer:
+    """Delete nothing unless the client may delete everything. After a failure, a repeated request does the rest."""
+    await require_vhost(call)
+    contents = await run(_contents_of(call))
+    await run(_check_deletion(call, contents))
+    topology = call.topology()
+    await _each(contents.bindings, partial(unbind, call))
+    await _each(contents.queues, lambda one: topology.delete_queue(one.name, if_unused=False, if_empty=False))
+    await _each(contents.exchanges, lambda one: topology.delete_exchange(one.name, if_unused=False))
+    return DONE
+
+
+def _contents_of(call: ManagementCall) -> Steps[_Contents]:
+    image = call.node.image
+    contents = _Contents()
+    for queue in image.amqp_queues.values():
+        if queue.vhost == call.vhost and not queue.owner:
+            contents.queues.append(queue)
+        yield
+    for exchange in image.amqp_exchanges.values():
+        if exchange.vhost == call.vhost:
+            contents.exchanges.append(exchange)
+        yield
+    for name in PREDECLARED:
+        for binding in bindings_at(image.amqp_binding_index, TO_EXCHANGE, resource_name(call.vhost, name)):
+            if binding.source not in image.amqp_exchanges:
+                contents.bindings.append(inventory.named_binding(image, binding, call.vhost))
+            yield
+    return contents
+
+
+def _check_deletion(call: ManagementCall, contents: _Contents) -> Steps[None]:
+    for row in (*contents.queues, *contents.exchanges):
+        _require_unnamed(call, Operation.DELETE, row.key)
+        yield
+    for binding in contents.bindings:
+        _require_unnamed(call, Operation.READ, binding.record.source)
+        _require_unnamed(call, Operation.WRITE, binding.record.destination)
+        yield
+
+
+def _require_unnamed(call: ManagementCall, operation: Operation, key: str) -> None:
+    """Check an ACL for an object that the client has not named, and whose name it may not be allowed to learn."""
+    if denial := call.denial(operation, key):
+        raise not_permitted(f"vhost '{call.vhost}' has more than this user may delete. {denial}")
+
+
+async def _each(items: Iterable[T], change: Callable[[T], Awaitable[object]]) -> None:
+    """Make some changes at a time, so that they share the controller's writes. The first failure ends all."""
+    waiting = iter(items)
+
+    async def work() -> None:
+        for item in waiting:
+            await change(item)
+
+    workers = [asyncio.create_task(work()) for _ in range(_DELETIONS_AT_ONCE)]
+    try:
+        await asyncio.gather(*workers)
+    finally:
+        for worker in workers:
+            worker.cancel()
