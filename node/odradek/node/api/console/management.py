@@ -16,7 +16,7 @@ from odradek.node.api.grpc.methods import LATE_REQUEST_S, GrpcCall
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.api.grpc.serving.throttle import CallThrottle
 from odradek.node.api.management import errors
-from odradek.node.api.management.answer import Answer, LongAnswer
+from odradek.node.api.management.answer import LongAnswer, ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.errors import ManagementError
 from odradek.node.api.management.routes import find_route
@@ -51,7 +51,7 @@ async def serve(node: Node, logins: HttpLogins, request: Request, until_sent: Ex
 
 async def _answer(
     logins: HttpLogins, request: Request, transfer: GrpcCall, throttle: CallThrottle
-) -> Answer | LongAnswer:
+) -> ShortAnswer | LongAnswer:
     admitted_s = transfer.now_s()
     route, parts = find_route(request.method, request.scope["raw_path"])
     if route.method != "GET":

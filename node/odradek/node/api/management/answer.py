@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 
-class Answer(NamedTuple):
+class ShortAnswer(NamedTuple):
     """A small response. Without a `value` it has no body."""
 
     value: object = None
@@ -24,8 +24,8 @@ class LongAnswer(NamedTuple):
     parts: Iterator[str]
 
 
-CREATED: Final = Answer(status=HTTPStatus.CREATED)
-DONE: Final = Answer(status=HTTPStatus.NO_CONTENT)
+CREATED: Final = ShortAnswer(status=HTTPStatus.CREATED)
+DONE: Final = ShortAnswer(status=HTTPStatus.NO_CONTENT)
 
 
 def array_parts(items: Iterable[object]) -> Iterator[str]:

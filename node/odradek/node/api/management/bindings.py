@@ -14,7 +14,7 @@ from urllib.parse import quote, quote_plus
 from odradek.common.slices import Steps, collect, run
 from odradek.node.amqp.json_forms import binding_from_json, binding_to_json
 from odradek.node.api.management import inventory
-from odradek.node.api.management.answer import DONE, Answer, LongAnswer
+from odradek.node.api.management.answer import DONE, LongAnswer, ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.errors import missing
 from odradek.node.api.management.exchanges import exchange_name
@@ -109,21 +109,21 @@ def _between(call: ManagementCall) -> Steps[list[NamedBinding]]:
 # -- one binding
 
 
-async def get_binding(call: ManagementCall) -> Answer:
+async def get_binding(call: ManagementCall) -> ShortAnswer:
     return one_item(call, _fields(await run(_existing(call))))
 
 
-async def post_binding(call: ManagementCall) -> Answer:
+async def post_binding(call: ManagementCall) -> ShortAnswer:
     is_to_exchange = "EXCHANGE" in call.parts
     source = exchange_name(call, "SOURCE")
     destination = exchange_name(call, "EXCHANGE") if is_to_exchange else call.parts["QUEUE"]
     asked = binding_from_json(source, destination, call.json_body(), is_to_exchange=is_to_exchange)
     await call.topology().bind(asked, read_table(asked.arguments))
     location = "/".join(quote(part, safe="") for part in (destination, properties_key(asked)))
-    return Answer(status=HTTPStatus.CREATED, location=location)
+    return ShortAnswer(status=HTTPStatus.CREATED, location=location)
 
 
-async def delete_binding(call: ManagementCall) -> Answer:
+async def delete_binding(call: ManagementCall) -> ShortAnswer:
     await unbind(call, await run(_existing(call)))
     return DONE
 

@@ -9,7 +9,7 @@ from odradek.common.slices import run
 from odradek.node.amqp.json_forms import exchange_from_json, exchange_to_json
 from odradek.node.amqp.routing import find_exchange
 from odradek.node.api.management import inventory
-from odradek.node.api.management.answer import CREATED, DONE, Answer, LongAnswer
+from odradek.node.api.management.answer import CREATED, DONE, LongAnswer, ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.errors import missing
 from odradek.node.api.management.listing import listed, one_item, plain_kind
@@ -33,18 +33,18 @@ async def list_exchanges(call: ManagementCall) -> LongAnswer:
     return await listed(call, exchanges, plain_kind(attrgetter("vhost", "name"), exchange_to_json))
 
 
-async def get_exchange(call: ManagementCall) -> Answer:
+async def get_exchange(call: ManagementCall) -> ShortAnswer:
     return one_item(call, exchange_to_json(_existing(call, Operation.DESCRIBE)))
 
 
-async def put_exchange(call: ManagementCall) -> Answer:
+async def put_exchange(call: ManagementCall) -> ShortAnswer:
     asked = exchange_from_json(call.vhost, exchange_name(call, "NAME"), call.json_body(), is_durable=False)
     is_new = find_exchange(call.node.image, call.vhost, asked.name) is None
     await call.topology().declare_exchange(asked, read_table(asked.arguments), passive=False)
     return CREATED if is_new else DONE
 
 
-async def delete_exchange(call: ManagementCall) -> Answer:
+async def delete_exchange(call: ManagementCall) -> ShortAnswer:
     exchange = _existing(call, Operation.DELETE)
     await call.topology().delete_exchange(exchange.name, if_unused=call.flag("if-unused"))
     return DONE

@@ -4,28 +4,28 @@ from __future__ import annotations
 
 from http import HTTPStatus
 
-from odradek.node.api.management.answer import Answer
+from odradek.node.api.management.answer import ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.vhosts import require_vhost
 from odradek.node.node import Node
 
 
-async def check_alarms(call: ManagementCall) -> Answer:
+async def check_alarms(call: ManagementCall) -> ShortAnswer:
     """Fail if this node has an alarm, or if a disk of any live broker takes no writes."""
     if any(broker.unwritable for broker in call.node.image.live_brokers):
         return _verdict("a disk of a broker is full or hangs")
     return await check_local_alarms(call)
 
 
-async def check_local_alarms(call: ManagementCall) -> Answer:
+async def check_local_alarms(call: ManagementCall) -> ShortAnswer:
     return _verdict(_why_not_serving(call.node) or _alarm(call.node))
 
 
-async def check_serving(call: ManagementCall) -> Answer:
+async def check_serving(call: ManagementCall) -> ShortAnswer:
     return _verdict(_why_not_serving(call.node))
 
 
-async def check_aliveness(call: ManagementCall) -> Answer:
+async def check_aliveness(call: ManagementCall) -> ShortAnswer:
     """Like RabbitMQ since 4.1, this declares no queue and sends no message."""
     await require_vhost(call)
     return await check_serving(call)
@@ -46,7 +46,7 @@ def _alarm(node: Node) -> str:
     return ""
 
 
-def _verdict(problem: str) -> Answer:
+def _verdict(problem: str) -> ShortAnswer:
     if problem:
-        return Answer({"status": "failed", "reason": problem}, HTTPStatus.SERVICE_UNAVAILABLE)
-    return Answer({"status": "ok"})
+        return ShortAnswer({"status": "failed", "reason": problem}, HTTPStatus.SERVICE_UNAVAILABLE)
+    return ShortAnswer({"status": "ok"})

@@ -18,7 +18,7 @@ from operator import itemgetter
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from odradek.common.slices import Steps, in_order, run
-from odradek.node.api.management.answer import Answer, LongAnswer, array_parts, encode
+from odradek.node.api.management.answer import LongAnswer, ShortAnswer, array_parts, encode
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.errors import ManagementError, bad_request
 
@@ -58,8 +58,8 @@ def plain_kind(place: Callable[[T], tuple[Any, ...]], describe: Describe[T]) -> 
     return ItemKind(place, prepare)
 
 
-def one_item(call: ManagementCall, fields: Fields) -> Answer:
-    return Answer(_chosen(fields, _columns_of(call)))
+def one_item(call: ManagementCall, fields: Fields) -> ShortAnswer:
+    return ShortAnswer(_chosen(fields, _columns_of(call)))
 
 
 async def listed(call: ManagementCall, items: list[T], kind: ItemKind[T]) -> LongAnswer:

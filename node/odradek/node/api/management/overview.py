@@ -7,7 +7,7 @@ from typing import Final
 from odradek.common.slices import run
 from odradek.common.version import VERSION
 from odradek.node.api.management import counting, inventory
-from odradek.node.api.management.answer import Answer
+from odradek.node.api.management.answer import ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.listing import one_item
 
@@ -23,7 +23,7 @@ def node_name(node_id: int) -> str:
     return f"odradek@{node_id}"
 
 
-async def get_overview(call: ManagementCall) -> Answer:
+async def get_overview(call: ManagementCall) -> ShortAnswer:
     """The totals are those of the objects that the client may describe."""
     queues = await run(inventory.queues(call, None))
     exchanges = await run(inventory.exchanges(call, None))
@@ -45,15 +45,15 @@ async def get_overview(call: ManagementCall) -> Answer:
     return one_item(call, fields)
 
 
-async def get_cluster_name(call: ManagementCall) -> Answer:
-    return Answer({"name": call.node.image.cluster_id})
+async def get_cluster_name(call: ManagementCall) -> ShortAnswer:
+    return ShortAnswer({"name": call.node.image.cluster_id})
 
 
-async def list_feature_flags(call: ManagementCall) -> Answer:
+async def list_feature_flags(call: ManagementCall) -> ShortAnswer:
     shared = {"state": "enabled", "stability": "required", "provided_by": "odradek", "doc_url": ""}
-    return Answer([{"name": name, "desc": text, **shared} for name, text in _FEATURE_FLAGS.items()])
+    return ShortAnswer([{"name": name, "desc": text, **shared} for name, text in _FEATURE_FLAGS.items()])
 
 
-async def who_am_i(call: ManagementCall) -> Answer:
+async def who_am_i(call: ManagementCall) -> ShortAnswer:
     """Every user may call the API, which is what RabbitMQ's tag `management` says. ACLs decide the rest."""
-    return Answer({"name": call.context.principal.removeprefix("User:"), "tags": ["management"]})
+    return ShortAnswer({"name": call.context.principal.removeprefix("User:"), "tags": ["management"]})

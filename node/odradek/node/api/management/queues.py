@@ -10,7 +10,7 @@ from odradek.common.slices import run
 from odradek.node.amqp.errors import named
 from odradek.node.amqp.json_forms import queue_from_json, queue_to_json
 from odradek.node.api.management import counting, inventory
-from odradek.node.api.management.answer import CREATED, DONE, Answer, LongAnswer
+from odradek.node.api.management.answer import CREATED, DONE, LongAnswer, ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.counting import Census
 from odradek.node.api.management.errors import missing, unavailable
@@ -33,7 +33,7 @@ async def list_queues(call: ManagementCall) -> LongAnswer:
     return await listed(call, queues, ItemKind(attrgetter("vhost", "name"), prepare))
 
 
-async def get_queue(call: ManagementCall) -> Answer:
+async def get_queue(call: ManagementCall) -> ShortAnswer:
     """Fail if the queue cannot be counted, because an autoscaler takes a missing number for 0."""
     queue = _existing(call, Operation.DESCRIBE)
     if not _wants_counts(call):
@@ -48,7 +48,7 @@ async def get_queue(call: ManagementCall) -> Answer:
     return one_item(call, _fields(call, census, queue))
 
 
-async def put_queue(call: ManagementCall) -> Answer:
+async def put_queue(call: ManagementCall) -> ShortAnswer:
     asked = queue_from_json(call.vhost, call.parts["NAME"], call.json_body(), is_durable=False)
     is_new = find_queue(call, asked.name) is None
     await call.topology().declare_queue(
@@ -61,7 +61,7 @@ async def put_queue(call: ManagementCall) -> Answer:
     return CREATED if is_new else DONE
 
 
-async def delete_queue(call: ManagementCall) -> Answer:
+async def delete_queue(call: ManagementCall) -> ShortAnswer:
     queue = _existing(call, Operation.DELETE)
     await call.topology().delete_queue(
         queue.name, if_unused=call.flag("if-unused"), if_empty=call.flag("if-empty")
@@ -69,7 +69,7 @@ async def delete_queue(call: ManagementCall) -> Answer:
     return DONE
 
 
-async def purge_queue(call: ManagementCall) -> Answer:
+async def purge_queue(call: ManagementCall) -> ShortAnswer:
     queue = _existing(call, Operation.READ)
     await call.topology().purge_queue(queue.name)
     return DONE

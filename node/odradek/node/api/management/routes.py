@@ -9,64 +9,64 @@ from urllib.parse import unquote
 
 from odradek.node.amqp.json_forms import NAME_BYTES_MAX
 from odradek.node.api.management import bindings, exchanges, health, overview, queues, vhosts
-from odradek.node.api.management.answer import Answer, LongAnswer
+from odradek.node.api.management.answer import LongAnswer, ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.errors import ManagementError, bad_request, missing
 
 BODY_BYTES_MAX: Final = 64 * 1024
 
 
-class Route(NamedTuple):
+class ApiRoute(NamedTuple):
     """A method and a path below `/api/`. A part of the path in capitals is variable."""
 
     method: str
     path: str
-    handler: Callable[[ManagementCall], Awaitable[Answer | LongAnswer]]
+    handler: Callable[[ManagementCall], Awaitable[ShortAnswer | LongAnswer]]
     body_bytes_max: int = BODY_BYTES_MAX
 
 
 ROUTES: Final = (
-    Route("GET", "overview", overview.get_overview),
-    Route("GET", "cluster-name", overview.get_cluster_name),
-    Route("GET", "feature-flags", overview.list_feature_flags),
-    Route("GET", "whoami", overview.who_am_i),
-    Route("GET", "aliveness-test/VHOST", health.check_aliveness),
-    Route("GET", "health/checks/alarms", health.check_alarms),
-    Route("GET", "health/checks/local-alarms", health.check_local_alarms),
-    Route("GET", "health/checks/is-in-service", health.check_serving),
-    Route("GET", "health/checks/ready-to-serve-clients", health.check_serving),
-    Route("GET", "health/checks/virtual-hosts", health.check_serving),
-    Route("GET", "vhosts", vhosts.list_vhosts),
-    Route("GET", "vhosts/VHOST", vhosts.get_vhost),
-    Route("PUT", "vhosts/VHOST", vhosts.put_vhost),
-    Route("DELETE", "vhosts/VHOST", vhosts.delete_vhost),
-    Route("GET", "vhost-limits", vhosts.list_limits),
-    Route("GET", "vhost-limits/VHOST", vhosts.list_limits),
-    Route("GET", "queues", queues.list_queues),
-    Route("GET", "queues/detailed", queues.list_queues),
-    Route("GET", "queues/VHOST", queues.list_queues),
-    Route("GET", "queues/VHOST/NAME", queues.get_queue),
-    Route("PUT", "queues/VHOST/NAME", queues.put_queue),
-    Route("DELETE", "queues/VHOST/NAME", queues.delete_queue),
-    Route("DELETE", "queues/VHOST/NAME/contents", queues.purge_queue),
-    Route("GET", "queues/VHOST/NAME/bindings", bindings.list_to_queue),
-    Route("GET", "exchanges", exchanges.list_exchanges),
-    Route("GET", "exchanges/VHOST", exchanges.list_exchanges),
-    Route("GET", "exchanges/VHOST/NAME", exchanges.get_exchange),
-    Route("PUT", "exchanges/VHOST/NAME", exchanges.put_exchange),
-    Route("DELETE", "exchanges/VHOST/NAME", exchanges.delete_exchange),
-    Route("GET", "exchanges/VHOST/NAME/bindings/source", bindings.list_from_exchange),
-    Route("GET", "exchanges/VHOST/NAME/bindings/destination", bindings.list_to_exchange),
-    Route("GET", "bindings", bindings.list_bindings),
-    Route("GET", "bindings/VHOST", bindings.list_bindings),
-    Route("GET", "bindings/VHOST/e/SOURCE/q/QUEUE", bindings.list_between),
-    Route("POST", "bindings/VHOST/e/SOURCE/q/QUEUE", bindings.post_binding),
-    Route("GET", "bindings/VHOST/e/SOURCE/q/QUEUE/KEY", bindings.get_binding),
-    Route("DELETE", "bindings/VHOST/e/SOURCE/q/QUEUE/KEY", bindings.delete_binding),
-    Route("GET", "bindings/VHOST/e/SOURCE/e/EXCHANGE", bindings.list_between),
-    Route("POST", "bindings/VHOST/e/SOURCE/e/EXCHANGE", bindings.post_binding),
-    Route("GET", "bindings/VHOST/e/SOURCE/e/EXCHANGE/KEY", bindings.get_binding),
-    Route("DELETE", "bindings/VHOST/e/SOURCE/e/EXCHANGE/KEY", bindings.delete_binding),
+    ApiRoute("GET", "overview", overview.get_overview),
+    ApiRoute("GET", "cluster-name", overview.get_cluster_name),
+    ApiRoute("GET", "feature-flags", overview.list_feature_flags),
+    ApiRoute("GET", "whoami", overview.who_am_i),
+    ApiRoute("GET", "aliveness-test/VHOST", health.check_aliveness),
+    ApiRoute("GET", "health/checks/alarms", health.check_alarms),
+    ApiRoute("GET", "health/checks/local-alarms", health.check_local_alarms),
+    ApiRoute("GET", "health/checks/is-in-service", health.check_serving),
+    ApiRoute("GET", "health/checks/ready-to-serve-clients", health.check_serving),
+    ApiRoute("GET", "health/checks/virtual-hosts", health.check_serving),
+    ApiRoute("GET", "vhosts", vhosts.list_vhosts),
+    ApiRoute("GET", "vhosts/VHOST", vhosts.get_vhost),
+    ApiRoute("PUT", "vhosts/VHOST", vhosts.put_vhost),
+    ApiRoute("DELETE", "vhosts/VHOST", vhosts.delete_vhost),
+    ApiRoute("GET", "vhost-limits", vhosts.list_limits),
+    ApiRoute("GET", "vhost-limits/VHOST", vhosts.list_limits),
+    ApiRoute("GET", "queues", queues.list_queues),
+    ApiRoute("GET", "queues/detailed", queues.list_queues),
+    ApiRoute("GET", "queues/VHOST", queues.list_queues),
+    ApiRoute("GET", "queues/VHOST/NAME", queues.get_queue),
+    ApiRoute("PUT", "queues/VHOST/NAME", queues.put_queue),
+    ApiRoute("DELETE", "queues/VHOST/NAME", queues.delete_queue),
+    ApiRoute("DELETE", "queues/VHOST/NAME/contents", queues.purge_queue),
+    ApiRoute("GET", "queues/VHOST/NAME/bindings", bindings.list_to_queue),
+    ApiRoute("GET", "exchanges", exchanges.list_exchanges),
+    ApiRoute("GET", "exchanges/VHOST", exchanges.list_exchanges),
+    ApiRoute("GET", "exchanges/VHOST/NAME", exchanges.get_exchange),
+    ApiRoute("PUT", "exchanges/VHOST/NAME", exchanges.put_exchange),
+    ApiRoute("DELETE", "exchanges/VHOST/NAME", exchanges.delete_exchange),
+    ApiRoute("GET", "exchanges/VHOST/NAME/bindings/source", bindings.list_from_exchange),
+    ApiRoute("GET", "exchanges/VHOST/NAME/bindings/destination", bindings.list_to_exchange),
+    ApiRoute("GET", "bindings", bindings.list_bindings),
+    ApiRoute("GET", "bindings/VHOST", bindings.list_bindings),
+    ApiRoute("GET", "bindings/VHOST/e/SOURCE/q/QUEUE", bindings.list_between),
+    ApiRoute("POST", "bindings/VHOST/e/SOURCE/q/QUEUE", bindings.post_binding),
+    ApiRoute("GET", "bindings/VHOST/e/SOURCE/q/QUEUE/KEY", bindings.get_binding),
+    ApiRoute("DELETE", "bindings/VHOST/e/SOURCE/q/QUEUE/KEY", bindings.delete_binding),
+    ApiRoute("GET", "bindings/VHOST/e/SOURCE/e/EXCHANGE", bindings.list_between),
+    ApiRoute("POST", "bindings/VHOST/e/SOURCE/e/EXCHANGE", bindings.post_binding),
+    ApiRoute("GET", "bindings/VHOST/e/SOURCE/e/EXCHANGE/KEY", bindings.get_binding),
+    ApiRoute("DELETE", "bindings/VHOST/e/SOURCE/e/EXCHANGE/KEY", bindings.delete_binding),
 )
 _INSTEAD: Final = {
     "users": "`odradek user`",
@@ -83,7 +83,7 @@ _INSTEAD: Final = {
 class FoundRoute(NamedTuple):
     """The route of a request, with the values of its variable parts."""
 
-    route: Route
+    route: ApiRoute
     parts: dict[str, str]
 
 
@@ -117,7 +117,7 @@ def _split(raw_path: bytes) -> list[str]:
         raise bad_request("the path is not in UTF-8") from None
 
 
-def _variable_parts(route: Route, values: list[str]) -> dict[str, str] | None:
+def _variable_parts(route: ApiRoute, values: list[str]) -> dict[str, str] | None:
     """Return the values of a route's variable parts, or None if the path is not that of the route."""
     names = route.path.split("/")
     if len(names) != len(values):

@@ -16,7 +16,7 @@ from odradek.common.slices import Steps, run
 from odradek.node.amqp.json_forms import flag_of
 from odradek.node.amqp.routing import _PREDECLARED as PREDECLARED
 from odradek.node.api.management import inventory
-from odradek.node.api.management.answer import CREATED, DONE, Answer, LongAnswer
+from odradek.node.api.management.answer import CREATED, DONE, LongAnswer, ShortAnswer
 from odradek.node.api.management.bindings import unbind
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.errors import bad_request, not_permitted
@@ -48,17 +48,17 @@ async def list_vhosts(call: ManagementCall) -> LongAnswer:
     return await listed(call, names, plain_kind(lambda name: (name, name), _fields))
 
 
-async def get_vhost(call: ManagementCall) -> Answer:
+async def get_vhost(call: ManagementCall) -> ShortAnswer:
     await require_vhost(call)
     return one_item(call, _fields(call.vhost))
 
 
-async def list_limits(call: ManagementCall) -> Answer:
+async def list_limits(call: ManagementCall) -> ShortAnswer:
     """A virtual host has no limits of its own. Terraform asks for them whenever it reads one."""
-    return Answer([])
+    return ShortAnswer([])
 
 
-async def put_vhost(call: ManagementCall) -> Answer:
+async def put_vhost(call: ManagementCall) -> ShortAnswer:
     await require_vhost(call)
     settings = call.json_body()
     for name in _NOT_SERVED:
@@ -85,7 +85,7 @@ class _Contents:
     """Those between exchanges that cannot be deleted. All others go with one of their ends."""
 
 
-async def delete_vhost(call: ManagementCall) -> Answer:
+async def delete_vhost(call: ManagementCall) -> ShortAnswer:
     """Delete nothing unless the client may delete everything. After a failure, a repeated request does the rest."""
     await require_vhost(call)
     contents = await run(_contents_of(call))
