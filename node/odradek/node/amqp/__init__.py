@@ -7,6 +7,7 @@ Start at `service`, which holds the parts. A queue is a topic of one partition w
 * Publishing: `routing` finds the queues, `permissions` checks them, and `copies` makes a record for each, in the
   format of `messages`. `queues/publishing` stores the records.
 * Consuming: each `consumer` of a node gets its messages from that node's one `subscription` of the queue.
+* Arguments for many queues at once, which can change: `policies`.
 * Direct reply-to, which needs no queue: `replies`.
 * Celery's delayed tasks: `messages` holds them, and `revocations` ends that for a revoked one.
 * Without a client: `dead_lettering`, and `queues/upkeep`.

@@ -16,6 +16,7 @@ from odradek.node.controller.amqp_authorization import (
     has_acls_and_routes,
 )
 from odradek.node.gateway.call import CallPorts
+from odradek.node.metadata.amqp_policies import names_letter_exchange
 from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.errors import QueueError
@@ -53,7 +54,7 @@ async def note_declarers(ports: CallPorts, queues: QueueCatalog) -> None:
     earlier = [
         queue
         for queue in ports.image().amqp_queues.values()
-        if queue.has_dead_letters and not queue.declarer_allowed
+        if names_letter_exchange(queue.arguments) and not queue.declarer_allowed
     ]
     by_declarer: dict[tuple[str, str], WriteGrants] = {}
     for queue in earlier:

@@ -11,7 +11,11 @@ could otherwise get around their ACLs:
   own routing key, or if the publisher may consume the queue, and so reject it. The publisher's permission alone would
   not do, because a Kafka producer can write any name into a record.
 
-A declarer has the permissions of today, and those that it had at the declaration (but see `earlier_rule`).
+If a policy has chosen the dead-letter exchange, its author takes the place of the declarer, except where the publisher
+names the queue. If it has chosen only the routing key, both count. So neither can use the permissions of the other.
+
+A declarer has the permissions of today, and those that it had at the declaration (but see `earlier_rule`). The same
+goes for an author.
 
 A subscriber must not stop a publisher, so a refused copy is left out if it is optional (`routing.ReachedQueue`).
 
@@ -31,8 +35,9 @@ from odradek.node.amqp.errors import AmqpError, ReplyCode, named
 from odradek.node.amqp.routing import ReachedQueue
 from odradek.node.controller.amqp_authorization import AT_EXCHANGE
 from odradek.node.gateway.call import CallPorts
+from odradek.node.metadata.amqp_policies import AmqpPolicyRecord
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord, AmqpQueueRecord
-from odradek.node.queues.options import options_of
+from odradek.node.queues.options import options_of, queue_options
 from odradek.node.queues.publishing.writer import log_left_out
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
@@ -45,6 +50,14 @@ class RefusedQueue(NamedTuple):
 
     reached: ReachedQueue
     reason: str
+
+
+class _RouteSetter(NamedTuple):
+    """A client that has chosen where the dead letters of a queue go: its declarer, or the author of its policy."""
+
+    client: RequestContext
+    grants: WriteGrants
+    """What it could write when it did so."""
 
 
 def checks_each_queue(ports: CallPorts) -> bool:
@@ -93,6 +106,23 @@ class LetterPermissions:
         self._exchange = exchange
         has_own_key = options_of(source).dead_letter_routing_key is not None
         self._publisher_names_queue = not exchange.name and not has_own_key
+        self._setters = self._find_setters()
+
+    def _find_setters(self) -> list[_RouteSetter]:
+        source = self._source
+        declared = queue_options(source.arguments)
+        effective = options_of(source)
+        setters = []
+        if declared.dead_letter_exchange is not None or self._publisher_names_queue:
+            grants = WriteGrants(source.declarer_allowed, source.declarer_denied)
+            setters.append(_RouteSetter(self.declarer, grants))
+        has_other_key = effective.dead_letter_routing_key != declared.dead_letter_routing_key
+        if declared.dead_letter_exchange is None or has_other_key:
+            # A queue that was just deleted may have outlived its policy. That leaves an author without permissions.
+            policy = self._ports.image().amqp_policies.get((source.vhost, source.policy), AmqpPolicyRecord())
+            author = replace(self.declarer, principal=policy.principal, client_host=policy.client_host)
+            setters.append(_RouteSetter(author, WriteGrants(policy.author_allowed, policy.author_denied)))
+        return setters
 
     def decide(
         self, reached: Iterable[ReachedQueue], publisher: RequestContext, has_expired: bool
@@ -139,7 +169,8 @@ class LetterPermissions:
             self._check_by_earlier_rule(queue)
             return
         if queue.target_topic or self._publisher_names_queue:
-            self._require(self.declarer, queue)
+            for setter in self._setters:
+                self._require(setter.client, queue)
         if queue.target_topic and (has_expired or self._publisher_names_queue or self._may_reject(publisher)):
             self._require(publisher, queue)
 
@@ -149,17 +180,18 @@ class LetterPermissions:
         return all(allows(client, Operation.READ, resource, self._source.key) for resource in needed)
 
     def _check_by_earlier_rule(self, queue: AmqpQueueRecord) -> None:
-        if self._exchange.name:
-            _require_exchange(self._ports, self.declarer, self._exchange)
-        if not (self._exchange.name and _is_generated(queue)):
-            _require_queue(self._ports, self.declarer, queue)
+        for setter in self._setters:
+            if self._exchange.name:
+                _require_exchange(self._ports, setter.client, self._exchange)
+            if not (self._exchange.name and _is_generated(queue)):
+                _require_queue(self._ports, setter.client, queue)
 
     def _require(self, client: RequestContext, queue: AmqpQueueRecord) -> None:
-        source = self._source
-        is_declarer = (client.principal, client.client_host) == (source.principal, source.client_host)
-        at_declaration = WriteGrants(source.declarer_allowed, source.declarer_denied)
-        if not (is_declarer and at_declaration.covers(queue.topic)):
-            _require_queue(self._ports, client, queue)
+        for setter, grants in self._setters:
+            is_setter = (client.principal, client.client_host) == (setter.principal, setter.client_host)
+            if is_setter and grants.covers(queue.topic):
+                return
+        _require_queue(self._ports, client, queue)
 
 
 def declarer_of(ports: CallPorts, queue: AmqpQueueRecord) -> RequestContext:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from odradek.node.amqp.arguments import DELAYED_TYPE, EXCHANGE_TYPES, exchange_options
+from odradek.node.amqp.policies.matching import alternate_by_policy
 from odradek.node.metadata.amqp_tables import (
     FROM_EXCHANGE,
     AmqpBindingRecord,
@@ -175,7 +176,7 @@ class ExchangeRouter:
                     # Subscribers' ways come last, so that an owner's way to the same exchange counts.
                     add = left.appendleft if leads_to_optional else left.append
                     add((further, is_delayed, leads_to_optional))
-            alternate = None if bindings else exchange_options(exchange.arguments).alternate
+            alternate = None if bindings else _alternate_of(image, exchange)
             if alternate and (further := find_exchange(image, first.vhost, alternate)):
                 left.append((further, is_delayed, is_optional))
         return routed
@@ -188,6 +189,11 @@ class ExchangeRouter:
         if (known := self._matchers.get(key)) is None or known[0] is not bindings:
             known = self._matchers[key] = bindings, _Matcher(kind, bindings.values())
         return known[1].matching(routing_keys, headers)
+
+
+def _alternate_of(image: MetadataImage, exchange: AmqpExchangeRecord) -> str | None:
+    declared = exchange_options(exchange.arguments).alternate
+    return alternate_by_policy(image, exchange) if declared is None else declared
 
 
 def _add_queue(image: MetadataImage, routed: Routed, key: str, is_delayed: bool, is_optional: bool) -> None:

@@ -23,7 +23,7 @@ from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage, ResourceType
 from odradek.node.metadata.node_bound import has_ended_with_node
-from odradek.node.queues.letters.dead_messages import DeadMessage, LetterRound
+from odradek.node.queues.letters.dead_messages import NO_EXCHANGE, DeadMessage, LetterRound
 from odradek.node.queues.service import QueueService
 from odradek.node.quotas.buckets import Quotas
 
@@ -70,7 +70,11 @@ class AmqpService:
         self, queue: AmqpQueueRecord, dead: list[DeadMessage], this_round: LetterRound
     ) -> None:
         if (now := self.ports.image().amqp_queue_of(queue.key)) and now.arguments == queue.arguments:
-            queue = now  # which may have another declarer
+            queue = now  # which may have another declarer or policy
+        if not queue.has_dead_letters:
+            for one in dead:
+                one.state.problem = NO_EXCHANGE
+            return
         await publish_dead(self.ports, self.router, self.replies, self.queues.writer, queue, dead, this_round)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:

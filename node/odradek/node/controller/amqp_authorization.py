@@ -13,16 +13,15 @@ from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.node.config import NodeConfig
-from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord, is_route
 from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.metadata.records import ConfigRecord, Record
-from odradek.node.metadata.tables import AclAction, AclsRecord
+from odradek.node.metadata.tables import AclAction, AclsRecord, AmqpRow, is_route
 
 AMQP_AUTHORIZATION: Final = "odradek.amqp.authorization"
 UNDECIDED: Final = "auto"
 AT_EXCHANGE: Final = "exchange"
 AT_EACH_QUEUE: Final = "queue"
-_DECIDING: Final = (AclsRecord, AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord)
+_DECIDING: Final = AclsRecord | AmqpRow
 
 
 def decision(

@@ -11,7 +11,6 @@ from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.node.metadata.persistent_map import PersistentMap
-from odradek.proto.amqp.tables import read_table, value_of
 from odradek.proto.kafka.schema import Message, array, boolean, octets, string
 
 FROM_EXCHANGE: Final = "from "
@@ -33,6 +32,7 @@ class AmqpQueueRecord(Message, versions="0", flexible="0+"):
     """The connection to which an exclusive queue belongs (`metadata/node_bound`)."""
     arguments: bytes = octets("0+")
     has_dead_letters: bool = boolean("0+")
+    """Whether its arguments or its policy name a dead-letter exchange."""
     principal: str = string("0+")
     client_host: str = string("0+")
     """With `principal`, the client that has declared it. Some dead letters need its permissions."""
@@ -45,7 +45,9 @@ class AmqpQueueRecord(Message, versions="0", flexible="0+"):
     declarer_denied: list[str] = array(string, "0+", tag=1)
     """The declarer's `WriteGrants` at the declaration. Release 0.4.0 drops them, and then only its ACLs count."""
     effective_arguments: bytes = octets("0+", tag=2)
-    """`arguments` merged with the definition of a policy. Empty if no policy applies."""
+    """`arguments` merged with the definition of a policy. Empty if no policy changes them."""
+    policy: str = string("0+", tag=3)
+    """The name of its policy, if one applies."""
 
     @property
     def topic(self) -> str:
@@ -86,15 +88,6 @@ class AmqpBindingRecord(Message, versions="0", flexible="0+"):
     @property
     def key(self) -> BindingKey:
         return self.source, self.is_to_exchange, self.destination, self.routing_key, self.arguments
-
-
-def is_route(row: object) -> bool:
-    """Whether a row leads messages on: a binding, an alternate exchange or a dead-letter exchange."""
-    if isinstance(row, AmqpQueueRecord):
-        return row.has_dead_letters
-    if isinstance(row, AmqpExchangeRecord):
-        return bool(value_of(read_table(row.arguments).get("alternate-exchange")))
-    return isinstance(row, AmqpBindingRecord) and not row.is_removed
 
 
 BindingIndex = PersistentMap[str, PersistentMap[BindingKey, AmqpBindingRecord]]

@@ -18,7 +18,8 @@ from typing import Any, Final
 from odradek.common.slices import Steps
 from odradek.node.config.definitions import is_password
 from odradek.node.metadata.acl_table import AclEdits
-from odradek.node.metadata.amqp_tables import is_route, updated_index
+from odradek.node.metadata.amqp_policies import AmqpPolicyUseRecord, ranked, under_policy
+from odradek.node.metadata.amqp_tables import updated_index
 from odradek.node.metadata.image import (
     NO_LEADER,
     PARTITIONS_PER_STEP,
@@ -51,7 +52,7 @@ from odradek.node.metadata.records import (
     TopicRecord,
     UnregisterBrokerRecord,
 )
-from odradek.node.metadata.tables import TABLES, AclsRecord, Row
+from odradek.node.metadata.tables import TABLES, AclsRecord, Row, is_route
 from odradek.proto.kafka.config_types import Secret
 
 INTERNED_PARTITIONS_MAX: Final = 4096
@@ -96,6 +97,8 @@ class MetadataDelta:
         self.changed_configs: dict[ConfigResource, Configs | None] = {}
         self.changed_brokers: dict[int, BrokerImage | None] = {}
         self.changed_features: dict[str, int] = {}
+        self.reconfigured_queues: list[str] = []
+        """The keys of the AMQP queues whose options a policy may have changed."""
         self.unclean_elections = 0
         self._changed_rows: dict[str, dict[Any, Any]] = {}
         """The changed rows of each table, None if removed. Listeners find these by comparing two images."""
@@ -155,6 +158,9 @@ class MetadataDelta:
         binding_index = before.amqp_binding_index
         if bindings := self._changed_rows.get("amqp_bindings"):
             binding_index = yield from updated_index(binding_index, bindings)
+        ranked_policies = before.amqp_ranked_policies
+        if "amqp_policies" in self._changed_rows:
+            ranked_policies = yield from ranked(tables["amqp_policies"].values())
         return MetadataImage(
             applied_index=index,
             cluster_id=self.cluster_id,
@@ -171,13 +177,14 @@ class MetadataDelta:
             acls=(yield from self._acls.build()),
             has_had_scram_users=before.has_had_scram_users or "scram" in self._changed_rows,
             amqp_binding_index=binding_index,
+            amqp_ranked_policies=ranked_policies,
             amqp_route_count=(yield from self._count_routes()),
             **tables,
         )
 
     def _count_routes(self) -> Steps[int]:
         count = self.before.amqp_route_count
-        for table in "amqp_queues", "amqp_exchanges", "amqp_bindings":
+        for table in "amqp_queues", "amqp_exchanges", "amqp_bindings", "amqp_policies":
             for key, row in self._changed_rows.get(table, {}).items():
                 count += is_route(row) - is_route(getattr(self.before, table).get(key))
                 yield
@@ -354,6 +361,16 @@ class MetadataDelta:
     def _replay_acls(self, record: AclsRecord, index: int) -> Steps[None]:
         return self._acls.replay(record)
 
+    def _replay_policy_use(self, record: AmqpPolicyUseRecord, index: int) -> Steps[None]:
+        rows = self._changed_rows.setdefault("amqp_queues", {})
+        for topic_id in record.each_topic_id():
+            key = self._find_topic(topic_id).name
+            queue = rows[key] if key in rows else self.before.amqp_queues.get(key)
+            assert queue is not None, f"a policy applies to the topic {key}, which is no AMQP queue"
+            rows[key] = under_policy(queue, record.policy, record.arguments)
+            self.reconfigured_queues.append(key)
+            yield
+
     def _replay_row(self, row: Row, index: int) -> None:
         self._changed_rows.setdefault(TABLES[type(row)], {})[row.key] = None if row.is_removed else row
 
@@ -372,6 +389,7 @@ _REPLAY: Final[dict[type[Record], Callable[[MetadataDelta, Any, int], Steps[None
     BrokerChangeRecord: MetadataDelta._replay_broker_change,
     PartitionChangesRecord: MetadataDelta._replay_partition_changes,
     AclsRecord: MetadataDelta._replay_acls,
+    AmqpPolicyUseRecord: MetadataDelta._replay_policy_use,
     **dict.fromkeys(TABLES, MetadataDelta._replay_row),
 }
 
@@ -409,7 +427,19 @@ def delta_between(before: MetadataImage, after: MetadataImage) -> Steps[Metadata
     delta.changed_brokers.update({broker: None for broker in before.brokers if broker not in after.brokers})
     delta.changed_features = {n: v for n, v in after.features.items() if before.features.get(n) != v}
     delta.changed_features.update({name: 0 for name in before.features if name not in after.features})
+    delta.reconfigured_queues = yield from _with_other_options(before, after)
     return delta
+
+
+def _with_other_options(before: MetadataImage, after: MetadataImage) -> Steps[list[str]]:
+    """Return the keys of the AMQP queues of both images whose effective arguments differ."""
+    keys = []
+    for earlier in before.amqp_queues.values():
+        queue = after.amqp_queues.get(earlier.key)
+        if queue is not None and queue.effective_arguments != earlier.effective_arguments:
+            keys.append(queue.key)
+        yield
+    return keys
 
 
 @lru_cache(16)

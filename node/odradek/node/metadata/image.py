@@ -18,6 +18,7 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 from odradek.node.metadata.acl_table import AclTable
+from odradek.node.metadata.amqp_policies import AmqpPolicyRecord, PolicyKey, RankedPolicies
 from odradek.node.metadata.amqp_tables import (
     AmqpBindingRecord,
     AmqpExchangeRecord,
@@ -212,8 +213,10 @@ class MetadataImage:
     amqp_exchanges: PersistentMap[str, AmqpExchangeRecord] = field(default_factory=PersistentMap)
     amqp_bindings: PersistentMap[BindingKey, AmqpBindingRecord] = field(default_factory=PersistentMap)
     amqp_binding_index: BindingIndex = field(default_factory=PersistentMap)
+    amqp_policies: PersistentMap[PolicyKey, AmqpPolicyRecord] = field(default_factory=PersistentMap)
+    amqp_ranked_policies: RankedPolicies = field(default_factory=dict)
     amqp_route_count: int = 0
-    """The number of rows that are routes (`amqp_tables.is_route`)."""
+    """The number of rows that are routes (`tables.is_route`)."""
 
     def topic(self, name: str) -> TopicImage | None:
         return self.topics_by_name.get(name)

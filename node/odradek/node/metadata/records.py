@@ -21,6 +21,7 @@ from itertools import groupby
 from typing import Final, Generic, Self, TypeVar
 
 from odradek.common.slices import Steps, collect
+from odradek.node.metadata.amqp_policies import AmqpPolicyRecord, AmqpPolicyUseRecord
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord
 from odradek.node.metadata.image import PARTITIONS_PER_STEP, BrokerImage, ListenerEndpoint, PartitionImage
 from odradek.node.metadata.tables import (
@@ -319,6 +320,7 @@ Record = (
     | BrokerChangeRecord
     | PartitionChangesRecord
     | AclsRecord
+    | AmqpPolicyUseRecord
     | Row
 )
 
@@ -343,6 +345,8 @@ _CLASSES: Final[dict[int, type[Record]]] = {
     18: AmqpQueueRecord,
     19: AmqpExchangeRecord,
     20: AmqpBindingRecord,
+    21: AmqpPolicyRecord,
+    22: AmqpPolicyUseRecord,
 }
 _TYPES: Final = {cls: number for number, cls in _CLASSES.items()}
 

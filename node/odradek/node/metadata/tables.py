@@ -10,7 +10,9 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final
 
+from odradek.node.metadata.amqp_policies import AmqpPolicyRecord, definition_of
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord
+from odradek.proto.amqp.tables import read_table, value_of
 from odradek.proto.kafka.schema import (
     Message,
     Struct,
@@ -147,7 +149,7 @@ class ControllerRecord(Message, versions="0", flexible="0+"):
         return {one.name: (one.host, one.port) for one in self.listeners}
 
 
-AmqpRow = AmqpQueueRecord | AmqpExchangeRecord | AmqpBindingRecord
+AmqpRow = AmqpQueueRecord | AmqpExchangeRecord | AmqpBindingRecord | AmqpPolicyRecord
 Row = ScramRecord | TokenRecord | QuotaRecord | ControllerRecord | AmqpRow
 
 TABLES: Final[dict[type[Row], str]] = {
@@ -158,5 +160,17 @@ TABLES: Final[dict[type[Row], str]] = {
     AmqpQueueRecord: "amqp_queues",
     AmqpExchangeRecord: "amqp_exchanges",
     AmqpBindingRecord: "amqp_bindings",
+    AmqpPolicyRecord: "amqp_policies",
 }
 """Maps each record class to the attribute of `MetadataImage` that holds its rows."""
+
+
+def is_route(row: object) -> bool:
+    """Whether a row leads AMQP's messages on: by a binding, an alternate exchange or a dead-letter exchange."""
+    if isinstance(row, AmqpQueueRecord):
+        return row.has_dead_letters
+    if isinstance(row, AmqpExchangeRecord):
+        return bool(value_of(read_table(row.arguments).get("alternate-exchange")))
+    if isinstance(row, AmqpPolicyRecord) and not row.is_removed:
+        return not definition_of(row).keys().isdisjoint({"alternate-exchange", "dead-letter-exchange"})
+    return isinstance(row, AmqpBindingRecord) and not row.is_removed

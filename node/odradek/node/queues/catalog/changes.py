@@ -1,4 +1,4 @@
-"""Has the controller change declared queues, exchanges and bindings, and waits until all nodes know of that.
+"""Has the controller change declared queues, exchanges, bindings and policies, and waits until all nodes know of that.
 
 A client may declare a queue at one node, and have the reply to its next request published at any other.
 """
@@ -52,7 +52,7 @@ class MetadataChanges:
         await self.spread()
 
     async def spread(self) -> None:
-        """Wait until all live brokers know the queues, exchanges and bindings that this node knows."""
+        """Wait until all live brokers know the queues, exchanges, bindings and policies that this node knows."""
         image = self._ports.image()
         tables = _weak_tables(image)
         if any(table() is not known() for table, known in zip(tables, self._spread, strict=True)):
@@ -76,4 +76,5 @@ class MetadataChanges:
 
 def _weak_tables(image: MetadataImage) -> list[weakref.ref[object]]:
     """Return references to the tables that do not keep an outdated table in memory."""
-    return [weakref.ref(table) for table in (image.amqp_queues, image.amqp_exchanges, image.amqp_bindings)]
+    tables = image.amqp_queues, image.amqp_exchanges, image.amqp_bindings, image.amqp_policies
+    return [weakref.ref(table) for table in tables]

@@ -6,13 +6,11 @@ from typing import Final
 
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.topic_names import AMQP_SEGMENT_BYTES
-from odradek.node.queues.options import options_of
-from odradek.node.queues.state.settings import COUNTED_DELIVERIES_MAX
+from odradek.node.queues.options import queue_options
+from odradek.node.queues.state.settings import max_deliveries_of
 from odradek.proto.queue_configs import QUEUE_MARK
 
 BODY_BYTES_MAX: Final = 16 * 1024 * 1024
-_QUORUM_DELIVERY_LIMIT: Final = 20
-"""RabbitMQ's default. Without a dead-letter exchange it would drop messages that nobody has acknowledged."""
 TOPIC_CONFIGS: Final = {
     "cleanup.policy": "delete",
     "file.delete.delay.ms": 1000,
@@ -31,10 +29,8 @@ _GROUP_CONFIGS: Final = QUEUE_MARK | {
 
 
 def group_configs(queue: AmqpQueueRecord) -> dict[str, str]:
-    options = options_of(queue)
-    limit = options.delivery_limit
-    if limit is None and options.is_quorum and queue.has_dead_letters:
-        limit = _QUORUM_DELIVERY_LIMIT
-    if limit is None or limit < 0:
+    """They follow the declared arguments. `state/settings` applies a policy."""
+    max_deliveries = max_deliveries_of(queue_options(queue.arguments))
+    if not max_deliveries:
         return _GROUP_CONFIGS
-    return _GROUP_CONFIGS | {"odradek.share.max.deliveries": str(min(limit + 1, COUNTED_DELIVERIES_MAX))}
+    return _GROUP_CONFIGS | {"odradek.share.max.deliveries": str(max_deliveries)}

@@ -43,20 +43,20 @@ class PendingVerdicts:
 
     __slots__ = (
         "_is_urgent",
-        "_keeps_order",
         "_ordered",
         "_ordered_sent",
         "_sending",
         "_settler",
         "_unordered",
         "_waits",
+        "keeps_order",
         "returning",
         "unsettled",
     )
 
     def __init__(self, settler: Settler, *, keeps_order: bool) -> None:
         self._settler = settler
-        self._keeps_order = keeps_order
+        self.keeps_order = keeps_order
         self._unordered: dict[Verdict, list[int]] = {}
         self._ordered: list[_Ordered] = []
         self._ordered_sent: set[int] = set()
@@ -69,7 +69,7 @@ class PendingVerdicts:
         """Those of `unsettled` that are not accepted."""
 
     def add(self, ids: list[int], verdict: Verdict) -> None:
-        if self._keeps_order and verdict.answer in MAKING_LETTERS:
+        if self.keeps_order and verdict.answer in MAKING_LETTERS:
             self._add_in_order(ids, verdict)
         else:
             self._unordered.setdefault(verdict, []).extend(ids)

@@ -123,6 +123,11 @@ class QueueSubscription:
         self.is_ended = False
         self.follow_leaders()
 
+    def follow_options(self, queue: AmqpQueueRecord) -> None:
+        """Take the queue's record after a policy has changed it."""
+        self.queue = queue
+        self.verdicts.keeps_order = queue.has_dead_letters
+
     # -- consumers
 
     def add(self, consumer: SubscribedConsumer) -> None:

@@ -159,7 +159,7 @@ class ShareService:
         """Return the groups whose settings may have changed. A topic's settings arrive through its log."""
         if self.ports.image().features != delta.before.features:
             return list(self.groups)
-        group_ids = []
+        group_ids = list(delta.reconfigured_queues)
         for kind, name in delta.changed_configs:
             if kind == ResourceType.GROUP:
                 group_ids.append(name)

@@ -138,7 +138,7 @@ class DeadLetters:
         return batch
 
     def _destination_of(self, queue: ShareQueue) -> LetterDestination:
-        if queue.settings.letter_exchange is None:
+        if not queue.settings.sends_letters_to_exchange:
             if not isinstance(self._destination, TopicLetters):
                 self._destination = TopicLetters(self._ports, self._group_id, self._partition, self._sending)
         elif not isinstance(self._destination, ExchangeLetters):
@@ -164,7 +164,7 @@ class DeadLetters:
         self._sending.stored()
 
     async def _write(self, queue: ShareQueue) -> None:
-        if queue.settings.letter_exchange or queue.settings.dead_letter_topic:
+        if queue.settings.sends_letters_to_exchange or queue.settings.dead_letter_topic:
             await self._destination_of(queue).write(queue)
             return
         for span in list(queue.open.archiving):  # the group has lost its destination since they died

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from odradek.node.metadata.image import MetadataImage
 from odradek.proto.kafka.record_batch import Record
+
+NO_EXCHANGE: Final = "the queue has lost the policy that named its dead-letter exchange"
 
 
 @dataclass(slots=True)

@@ -16,7 +16,7 @@ from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.reader import BatchReader
-from odradek.node.queues.letters.dead_messages import DeadMessage, LetterRound, LetterState
+from odradek.node.queues.letters.dead_messages import NO_EXCHANGE, DeadMessage, LetterRound, LetterState
 from odradek.node.queues.letters.letter_sending import LetterSending
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.open_records import ARCHIVING
@@ -44,7 +44,7 @@ _Dead = tuple[int, str]
 
 
 class ExchangeLetters:
-    """The `LetterDestination` of a queue with a `letter_exchange`."""
+    """The `LetterDestination` of a declared queue."""
 
     lets_letters_pass = True
 
@@ -67,7 +67,8 @@ class ExchangeLetters:
     async def write(self, queue: ShareQueue) -> None:
         """Run one round, for the records that are dead now. Raises ShareError if any is left."""
         declared = queue.settings.letter_exchange
-        assert declared is not None
+        if declared is None:
+            raise ShareError(ErrorCode.POLICY_VIOLATION, NO_EXCHANGE)
         unanswered = {key: why for queues in self._writes.values() for key, why in queues.items()}
         this_round = LetterRound(self._ports.image(), unanswered, self._writes)
         is_unchanged = this_round.image.applied_index == self._tried_at

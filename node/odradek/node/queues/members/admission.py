@@ -79,7 +79,7 @@ class QueueMembership:
         catalog = self._service.catalog
         await self._join_group()
         self._was_admitted = True
-        if queue.is_auto_delete or options_of(queue).expires_ms:
+        if queue.is_auto_delete or self._may_expire():
             # Its leader may have looked before the join, and be deleting it.
             await catalog.count(queue, is_use=True)
         if queue.is_auto_delete and not queue.was_consumed:
@@ -146,7 +146,7 @@ class QueueMembership:
         An auto-delete queue goes with its last consumer, but waits a while for one that its node has sent away."""
         self._member.withdraw()
         catalog = self._service.catalog
-        if self._was_admitted and options_of(self.queue).expires_ms and self._queue_exists():
+        if self._was_admitted and self._may_expire() and self._queue_exists():
             with suppress(QueueError):  # the queue then expires that much earlier
                 await catalog.count(self.queue, is_use=True)
         unfinished = await self._member.leave()
@@ -163,6 +163,11 @@ class QueueMembership:
         while not is_reported:
             await asyncio.sleep(RETRY_PAUSE_S)
             is_reported = await self._service.catalog.report_leave(self.queue, self._topic_id, is_sent_away)
+
+    def _may_expire(self) -> bool:
+        """Whether the queue has an expiry now. A policy may have set one since the consumer began."""
+        queue = self._service.ports.image().amqp_queues.get(self.queue.key)
+        return queue is not None and options_of(queue).expires_ms is not None
 
     def _queue_exists(self) -> bool:
         return self._service.catalog.exists(self.queue, self._topic_id)

@@ -12,12 +12,14 @@ from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.image import MetadataImage, ResourceType
-from odradek.node.queues.options import options_of
+from odradek.node.queues.options import QueueArguments, options_of, queue_options
 from odradek.proto.queue_configs import ORDERED, is_queue
 from odradek.proto.routes import Bindings, parse_bindings
 
 COUNTED_DELIVERIES_MAX: Final = 32_767
 """The highest delivery count that a response can name. Without a limit of deliveries, the count stays there."""
+_QUORUM_DELIVERY_LIMIT: Final = 20
+"""RabbitMQ's default. Without a dead-letter exchange it would drop messages that nobody has acknowledged."""
 
 
 DEAD_LETTERS_SHARE_VERSION: Final = 2
@@ -56,6 +58,8 @@ class ShareSettings(NamedTuple):
     """Whether other messages pass one that keeps failing: see `failing`."""
     letter_exchange: AmqpQueueRecord | None = None
     """The declaration that names an exchange for the dead letters, which then takes the place of a topic."""
+    sends_letters_to_exchange: bool = False
+    """Whether dead letters go to no topic. If a policy takes `letter_exchange` away, they wait for another."""
 
 
 def share_settings(config: NodeConfig, image: MetadataImage, group_id: str) -> ShareSettings:
@@ -105,8 +109,21 @@ def _of_configs(
     )
 
 
+def max_deliveries_of(options: QueueArguments) -> int:
+    """Return how often a declared queue delivers a message, or 0 for no limit."""
+    limit = options.delivery_limit
+    if limit is None and options.is_quorum and options.dead_letter_exchange is not None:
+        limit = _QUORUM_DELIVERY_LIMIT
+    if limit is None or limit < 0:
+        return 0
+    return min(limit + 1, COUNTED_DELIVERIES_MAX)
+
+
 def _as_in_rabbitmq(settings: ShareSettings, amqp: AmqpQueueRecord, delivery_limit: int) -> ShareSettings:
     """Give the group of a declared queue RabbitMQ's behaviours, so that the rules need not ask for the protocol."""
+    by_policy = max_deliveries_of(options_of(amqp))
+    if by_policy != max_deliveries_of(queue_options(amqp.arguments)):
+        delivery_limit = by_policy  # the group's config has the declared limit
     # A consumer may requeue a message without end, and hold as many as it likes.
     max_deliveries = delivery_limit or COUNTED_DELIVERIES_MAX + 1
     # As in RabbitMQ, a classic queue and one with a delivery limit keep their order while a message is retried.
@@ -120,5 +137,6 @@ def _as_in_rabbitmq(settings: ShareSettings, amqp: AmqpQueueRecord, delivery_lim
         keeps_due_order=True,
         flags_redeliveries=True,
         letter_exchange=amqp if amqp.has_dead_letters else None,
+        sends_letters_to_exchange=True,
         passes_failing=is_quorum and max_deliveries >= COUNTED_DELIVERIES_MAX,
     )

@@ -13,6 +13,7 @@ from typing import Final
 
 from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
+from odradek.common.slices import Steps
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import TopicImage
@@ -33,6 +34,7 @@ from odradek.storage.log.retention import NEVER
 from odradek.storage.log_config import LogConfig
 
 _RETRY_MS: Final = 1_000
+_UNPAUSED_STEPS: Final = 64
 
 log = logging.getLogger(__name__)
 _warnings = RateLimitedLog(log)
@@ -97,6 +99,25 @@ class DeclaredUpkeep:
                 self._follow(restored)
         if delta.changed_brokers:
             self._wait_for_consumers()
+        if delta.reconfigured_queues:
+            slices.begin(self._follow_options(delta.reconfigured_queues), _UNPAUSED_STEPS)
+
+    def _follow_options(self, names: list[str]) -> Steps[None]:
+        """Apply what a policy has changed. As in RabbitMQ, the time until a queue expires begins anew."""
+        for name in names:
+            yield
+            led = self._led.get(name)
+            image = self._ports.image()
+            if led is None or (queue := image.amqp_queue_of(name)) is None:
+                continue
+            if not may_become_unused(queue):
+                led.use = None
+            elif led.use is None:
+                led.use = UseWatch(self._ports, self._catalog, image.topics_by_name[name].topic_id)
+            else:
+                led.use.wait_for_consumers()
+            led.log.on_state_written()
+            self._visits.add(name, 0)
 
     def _follow(self, topic: TopicImage) -> None:
         queue = self._ports.image().amqp_queue_of(topic.name)
@@ -174,7 +195,7 @@ class DeclaredUpkeep:
         if led is None or led.use is None or (queue := self._ports.image().amqp_queue_of(name)) is None:
             return
         self.visit_in(name, await led.use.on_use(queue))
-        if has_left and self._led.get(name) is led:
+        if has_left and self._led.get(name) is led and led.use is not None:
             try:
                 self.visit_in(name, await led.use.delete_if_unused(queue, has_left=True))
             except QueueError as failure:  # the visit that the use has asked for repeats it

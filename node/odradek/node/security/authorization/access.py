@@ -93,6 +93,15 @@ class Access:
             return WriteGrants([WILDCARD], [])
         return (yield from self.authorizer.write_grants(context.principal, context.client_host))
 
+    def refused_name(
+        self, context: RequestContext, operation: Operation, resource: Resource, prefix: str
+    ) -> Steps[str | None]:
+        """Returns None if the client may do an operation on every name with a prefix, or else one that is refused."""
+        if not self.is_enabled or context.is_node:
+            return None
+        client = context.principal, context.client_host
+        return (yield from self.authorizer.refused_name(*client, operation, resource, prefix))
+
     def fast_path_allows(self, api: Api, context: RequestContext, name: str) -> bool:
         """Whether a fast path may serve the request. It leaves denials, and all that is audited, to the router."""
         assert api.operation is not None and api.resource is not None

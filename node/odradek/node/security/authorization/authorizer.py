@@ -117,6 +117,24 @@ class Authorizer:
         """Whether the principal may do anything to some topic, existing or not, whose name begins with `prefix`."""
         return self._permits_any(principal, host, prefix, EVERYTHING)
 
+    def refused_name(
+        self, principal: str, host: str, operation: Op, resource: Resource, prefix: str
+    ) -> Steps[str | None]:
+        """Return a name or a prefix that begins with `prefix`, and on which the operation is not permitted."""
+
+        def is_refused(name: str) -> bool:
+            return not self.operations(principal, host, resource, name) >> operation & 1
+
+        if is_refused(prefix + _UNNAMED):
+            return prefix
+        # Names that the same patterns match have the same permissions, so one name for each pattern is enough.
+        for resource_type, pattern_type, name in self._image().acls:
+            is_within = resource_type == resource and name.startswith(prefix)
+            if is_within and is_refused(name + _UNNAMED if pattern_type == PREFIXED else name):
+                return name
+            yield
+        return None
+
     def _permits_any(self, principal: str, host: str, prefix: str, wanted: int) -> Steps[bool]:
         """Whether one of the operations `wanted` is permitted on some topic whose name begins with `prefix`."""
 

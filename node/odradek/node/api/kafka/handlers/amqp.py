@@ -1,17 +1,20 @@
-"""Handles the requests that nodes send for AMQP's queues, exchanges, bindings, direct replies and revoked tasks."""
+"""Handles the requests that nodes send for AMQP's queues, exchanges, bindings, policies, replies and revoked tasks."""
 
 from __future__ import annotations
 
 from functools import partial
 
 from odradek.common.slices import Steps
+from odradek.node.amqp.policies.changes import POLICY_CHANGE, change_policy, with_policy
 from odradek.node.controller import amqp_topology
-from odradek.node.controller.features import AMQP_LEVEL
+from odradek.node.controller.features import AMQP_LEVEL, RULES_LEVEL
 from odradek.node.controller.item_error import ItemError
+from odradek.node.metadata.amqp_policies import AmqpPolicyRecord
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.records import ControllerResult, Record
 from odradek.node.node import Node
+from odradek.node.queues.options import options_of
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -38,7 +41,7 @@ async def change(
             return ControllerResult([], None)
 
     response = ChangeAmqpResponse()
-    await node.data_format.require_level(AMQP_LEVEL)
+    await node.data_format.require_level(RULES_LEVEL if request.change == POLICY_CHANGE else AMQP_LEVEL)
     await node.controller.run(operation)
     response.index = node.image.applied_index
     return response
@@ -49,6 +52,8 @@ def _records(node: Node, image: MetadataImage, request: ChangeAmqpRequest) -> St
         return (yield from amqp_topology.change_exchange(image, decode(AmqpExchangeRecord, 0, request.row)))
     if request.change == AmqpChange.BINDING:
         return (yield from amqp_topology.change_binding(image, decode(AmqpBindingRecord, 0, request.row)))
+    if request.change == POLICY_CHANGE:
+        return (yield from change_policy(image, decode(AmqpPolicyRecord, 0, request.row)))
     queue = decode(AmqpQueueRecord, 0, request.row)
     if request.change == AmqpChange.MARK_CONSUMED:
         return amqp_topology.mark_consumed(image, queue.key)
@@ -60,12 +65,10 @@ def _records(node: Node, image: MetadataImage, request: ChangeAmqpRequest) -> St
         dict(one.partition("=")[::2] for one in configs)
         for configs in (request.topic_configs, request.group_configs)
     )
+    queue = yield from with_policy(image, queue)
+    leader_id = -1 if options_of(queue).is_balanced else request.leader_id
     create_topics = partial(node.controller.topic_records, image)
-    return (
-        yield from amqp_topology.create_queue(
-            image, queue, of_topic, of_group, create_topics, request.leader_id
-        )
-    )
+    return (yield from amqp_topology.create_queue(image, queue, of_topic, of_group, create_topics, leader_id))
 
 
 async def await_metadata(

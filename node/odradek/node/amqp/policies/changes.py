@@ -1,0 +1,93 @@
+"""Turns a change of a policy into the controller's records, and gives a new queue its policy. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from odradek.common.slices import Steps
+from odradek.node.amqp.policies.keys import winning_arguments
+from odradek.node.amqp.policies.matching import first_match
+from odradek.node.controller.item_error import ItemError
+from odradek.node.metadata.amqp_policies import (
+    POLICIES_MAX,
+    AmqpPolicyRecord,
+    AmqpPolicyUseRecord,
+    definition_of,
+    rank_of,
+    under_policy,
+)
+from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+from odradek.node.metadata.image import MetadataImage
+from odradek.node.metadata.records import Record
+from odradek.proto.amqp.tables import read_table, write_table
+from odradek.proto.kafka.errors import ErrorCode
+
+POLICY_CHANGE: Any = 6
+"""The `AmqpChange` that sets or removes a policy."""
+
+
+class _Use(NamedTuple):
+    """What a policy does to a queue: the fields of an `AmqpPolicyUseRecord`."""
+
+    policy: str
+    arguments: bytes
+
+
+def with_policy(image: MetadataImage, queue: AmqpQueueRecord) -> Steps[AmqpQueueRecord]:
+    """Return the row to store for a queue that is declared or restored."""
+    policy = yield from first_match(image.amqp_ranked_policies.get(queue.vhost, ()), queue)
+    use = _use_of(policy, queue)
+    return under_policy(queue, use.policy, use.arguments)
+
+
+def change_policy(image: MetadataImage, changed: AmqpPolicyRecord) -> Steps[list[Record]]:
+    """Set or remove a policy, and apply that to the queues. It may be repeated. Raises ItemError."""
+    current = image.amqp_policies.get(changed.key)
+    if current == changed or (current is None and changed.is_removed):
+        return []
+    if current is None and len(image.amqp_policies) >= POLICIES_MAX:
+        raise ItemError(
+            ErrorCode.POLICY_VIOLATION, f"the cluster has {POLICIES_MAX} policies, which is the limit"
+        )
+    others = [one for one in image.amqp_ranked_policies.get(changed.vhost, ()) if one is not current]
+    ranked = others if changed.is_removed else sorted([*others, changed], key=rank_of)
+    topic_ids: dict[_Use, bytearray] = defaultdict(bytearray)
+    for queue in image.amqp_queues.values():
+        yield
+        if queue.vhost != changed.vhost:
+            continue
+        policy = yield from first_match(_candidates(image, queue, changed, ranked), queue)
+        if policy is None and queue.policy != changed.name:
+            continue
+        use = _use_of(policy, queue)
+        if under_policy(queue, use.policy, use.arguments) != queue:
+            topic_ids[use] += image.topics_by_name[queue.key].topic_id
+    uses = [
+        AmqpPolicyUseRecord(policy=use.policy, arguments=use.arguments, topic_ids=bytes(ids))
+        for use, ids in topic_ids.items()
+    ]
+    return [changed, *uses]
+
+
+def _candidates(
+    image: MetadataImage,
+    queue: AmqpQueueRecord,
+    changed: AmqpPolicyRecord,
+    ranked: Sequence[AmqpPolicyRecord],
+) -> Sequence[AmqpPolicyRecord]:
+    """Return the policies that the change may give a queue. Some programs set one for each of their queues."""
+    if queue.policy == changed.name:
+        return ranked
+    if changed.is_removed:
+        return []
+    is_outranked = queue.policy and rank_of(image.amqp_policies[queue.vhost, queue.policy]) < rank_of(changed)
+    return [] if is_outranked else [changed]
+
+
+def _use_of(policy: AmqpPolicyRecord | None, queue: AmqpQueueRecord) -> _Use:
+    if policy is None:
+        return _Use("", b"")
+    winners = winning_arguments(definition_of(policy), read_table(queue.arguments))
+    return _Use(policy.name, write_table(winners))
