@@ -48,6 +48,8 @@ OWN_APIS = {
     10021: "OpenLink",
     10022: "UpdateShareStates",
     10023: "CompactQueue",
+    10024: "CountQueues",
+    10028: "ReadShareGroups",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 

@@ -7,7 +7,6 @@ repeated while the cluster elects a leader, and raise QueueError in the end.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any, Final
 
@@ -17,7 +16,7 @@ from odradek.node.gateway.call import CallError, CallPorts, ClientCall
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.queues.catalog.asking import PAUSE_S, ask, check_answer, queue_error
-from odradek.node.queues.catalog.census import QueueNumbers, count_each
+from odradek.node.queues.catalog.census import Census
 from odradek.node.queues.catalog.changes import MetadataChanges
 from odradek.node.queues.catalog.declared_configs import TOPIC_CONFIGS, group_configs
 from odradek.node.queues.catalog.lookup import offsets_by_topic, queue_exists
@@ -41,7 +40,9 @@ _LETTERS_S: Final = 5.0
 
 
 class QueueCatalog:
-    """A node's calls on queues as a whole. `change` and `spread` are those of `MetadataChanges`."""
+    """A node's calls on queues as a whole.
+
+    `change` and `spread` are those of `MetadataChanges`, and `census` is `Census.count`."""
 
     def __init__(self, ports: CallPorts, node_id: int, data_format: DataFormatUpgrade) -> None:
         self._ports = ports
@@ -50,6 +51,7 @@ class QueueCatalog:
         self._changes = MetadataChanges(ports, node_id, data_format)
         self.change = self._changes.change
         self.spread = self._changes.spread
+        self.census = Census(ports, node_id, self.count, self.consumers).count
 
     def native(self, call: ClientCall) -> NativeCatalog:
         return NativeCatalog(call)
@@ -168,15 +170,6 @@ class QueueCatalog:
             total.archiving += one.counts.archiving
             total.problem = total.problem or one.counts.problem
         return total
-
-    async def census(self, queues: Iterable[AmqpQueueRecord]) -> dict[str, QueueNumbers | None]:
-        """Return the numbers of each queue by its key, or None where a node is silent. That is no use of a queue."""
-        return await count_each(queues, self._numbers_of)
-
-    async def _numbers_of(self, queue: AmqpQueueRecord) -> QueueNumbers:
-        counts = await self.count(queue)
-        consumers = await self.consumers(queue)
-        return QueueNumbers(counts.ready, counts.acquired, counts.delayed, len(consumers))
 
     async def report_leave(self, queue: AmqpQueueRecord, topic_id: bytes, is_sent_away: bool) -> bool:
         """Tell the leader of an auto-delete queue that a consumer has left. False if that must be repeated.

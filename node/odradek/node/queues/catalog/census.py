@@ -1,4 +1,10 @@
-"""Counts the messages and the consumers of many declared queues at once, for listings."""
+"""Counts the messages and the consumers of many declared queues at once, for listings.
+
+A listing is no use of a queue, and waits for no node that is down: it then has no numbers for that node's queues.
+
+`bulk_counts` asks for hundreds of queues with one request, and loads none. Aliases have no leader of their own, so they
+are counted one by one. So are all queues of a cluster below `RULES_LEVEL`, whose nodes may not know that request.
+"""
 
 from __future__ import annotations
 
@@ -7,10 +13,21 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from odradek.common import slices
+from odradek.common.slices import Steps
+from odradek.node.controller.features import DATA_VERSION, RULES_LEVEL
+from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+from odradek.node.queues.catalog.bulk_counts import ANSWER_S, LISTING_S, BulkCount, count_in_bulk
+from odradek.node.queues.catalog.publish_rates import PublishRates
 from odradek.node.queues.errors import QueueError
+from odradek.node.requests.router import after
+from odradek.proto.kafka.messages.between_nodes import ShareCounts
 
-_ANSWER_S: Final = 1.0
+FRESH_QUEUES_MAX: Final = 100
+"""A listing of up to so many queues is always counted anew."""
+KEPT_S: Final = 1.0
+"""How long the numbers of a larger one serve other large ones."""
 _QUEUES_AT_ONCE: Final = 32
 
 
@@ -22,21 +39,111 @@ class QueueNumbers(NamedTuple):
     delayed: int
     """Not due yet, such as Celery's countdown tasks."""
     consumers: int
+    published: int | None = None
+    """How many messages it has ever had. Unknown for a queue that is counted one by one."""
+    publish_rate: float | None = None
+    """In messages per second. Unknown until this node has counted it before (`publish_rates`)."""
 
 
-async def count_each(
-    queues: Iterable[AmqpQueueRecord], count_one: Callable[[AmqpQueueRecord], Awaitable[QueueNumbers]]
-) -> dict[str, QueueNumbers | None]:
-    """Return the numbers of each queue by its key, or None if its leader or coordinator is silent."""
-    numbers: dict[str, QueueNumbers | None] = {}
+Listing = dict[str, QueueNumbers | None]
+"""By the key of a queue. None stands for numbers that are not known."""
 
-    async def count(waiting: Iterator[AmqpQueueRecord]) -> None:
-        for queue in waiting:
-            numbers[queue.key] = None
-            with suppress(QueueError, TimeoutError):
-                async with asyncio.timeout(_ANSWER_S):
-                    numbers[queue.key] = await count_one(queue)
 
-    waiting = iter(queues)
-    await asyncio.gather(*(count(waiting) for _ in range(_QUEUES_AT_ONCE)))
-    return numbers
+class Census:
+    """The listings of one node. `count_messages` and `list_consumers` ask about one queue, and raise QueueError."""
+
+    def __init__(
+        self,
+        ports: CallPorts,
+        node_id: int,
+        count_messages: Callable[[AmqpQueueRecord], Awaitable[ShareCounts]],
+        list_consumers: Callable[[AmqpQueueRecord], Awaitable[list[str]]],
+    ) -> None:
+        self._ports = ports
+        self._node_id = node_id
+        self._count_messages = count_messages
+        self._list_consumers = list_consumers
+        self._rates = PublishRates()
+        self._large_listing = asyncio.Lock()
+        self._kept: Listing = {}
+        self._kept_until_s = 0.0
+
+    async def count(self, queues: Iterable[AmqpQueueRecord]) -> Listing:
+        """Return the numbers of each queue. The caller has checked the client's permissions."""
+        listed = await slices.run(slices.collect(queues))
+        if len(listed) <= FRESH_QUEUES_MAX:
+            return await self._count_anew(listed)
+        async with self._large_listing:
+            if after(0) >= self._kept_until_s:
+                self._kept = await self._count_anew(listed)
+                self._kept_until_s = after(KEPT_S)
+            else:
+                self._kept |= await self._count_anew([one for one in listed if one.key not in self._kept])
+            return {one.key: self._kept[one.key] for one in listed}
+
+    async def _count_anew(self, queues: list[AmqpQueueRecord]) -> Listing:
+        listing: Listing = dict.fromkeys(one.key for one in queues)
+        if not self._may_count_in_bulk():
+            await self._count_one_by_one(queues, listing)
+            return listing
+        aliases = [one for one in queues if one.target_topic]
+        keys = [one.key for one in queues if not one.target_topic]
+        counts, _ = await asyncio.gather(
+            count_in_bulk(self._ports, keys), self._count_one_by_one(aliases, listing)
+        )
+        await slices.run(self._fill_in(counts, listing))
+        return listing
+
+    def _may_count_in_bulk(self) -> bool:
+        image = self._ports.image()
+        if image.features.get(DATA_VERSION, 0) >= RULES_LEVEL:
+            return True
+        return {*image.brokers, *self._ports.coordinators.leaders()} == {self._node_id}
+
+    def _fill_in(self, counts: list[BulkCount], listing: Listing) -> Steps[None]:
+        now_s = after(0)
+        for topic, consumers, messages in counts:
+            listing[topic.name] = QueueNumbers(
+                ready=messages.ready,
+                unacknowledged=messages.acquired,
+                delayed=messages.delayed,
+                consumers=consumers,
+                published=messages.published,
+                publish_rate=self._rates.note(topic.topic_id, messages.published, now_s),
+            )
+            yield
+        yield from self._rates.forget_deleted(self._ports.image())
+
+    async def _count_one_by_one(self, queues: list[AmqpQueueRecord], listing: Listing) -> None:
+        deadline = after(LISTING_S)
+        silent: set[int | None] = set()
+
+        async def count_next(waiting: Iterator[AmqpQueueRecord]) -> None:
+            for queue in waiting:
+                if after(0) >= deadline:
+                    return
+                with suppress(QueueError, TimeoutError):
+                    listing[queue.key] = await self._count_one(queue, silent)
+                await asyncio.sleep(0)  # a queue of a silent node has needed no pause
+
+        waiting = iter(queues)
+        await asyncio.gather(*(count_next(waiting) for _ in queues[:_QUEUES_AT_ONCE]))
+
+    async def _count_one(self, queue: AmqpQueueRecord, silent: set[int | None]) -> QueueNumbers | None:
+        """Raises QueueError and TimeoutError. A node that fails to answer joins `silent`, and is not asked again."""
+        coordinator = self._ports.coordinators.leader_of(queue.group)
+        partition = self._ports.image().partition(queue.topic, 0)
+        leader = None if partition is None else partition.leader
+        if coordinator in silent or leader in silent:
+            return None
+        asked = coordinator
+        try:
+            async with asyncio.timeout(ANSWER_S):
+                consumers = await self._list_consumers(queue)
+                asked = leader
+                counts = await self._count_messages(queue)
+        except TimeoutError:
+            if asked != self._node_id:
+                silent.add(asked)
+            raise
+        return QueueNumbers(counts.ready, counts.acquired, counts.delayed, len(consumers))

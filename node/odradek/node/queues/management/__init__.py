@@ -3,6 +3,7 @@
 Start at `actions`, which hands each request to one of these:
 
 * `counting` counts the messages by state, and `peeking` shows the first ones.
+* `bulk_counting` counts many declared queues for a listing, without loading them.
 * `purging` finishes all messages of some states, and `cancelling` one that waits.
 * `redrive` makes dead messages ready again.
 * `unbinding` counts and drops what new bindings do not match.

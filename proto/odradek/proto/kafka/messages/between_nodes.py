@@ -757,6 +757,43 @@ class CompactQueueResponse(Message, key=10023, versions="0", flexible="0+"):
     error_code: int = int16("0+")
 
 
+class CountQueuesRequest(Message, key=10024, versions="0", flexible="0+"):
+    """Asks a broker for the numbers of messages in declared queues that it leads. It needs data format 19."""
+
+    topic_ids: list[bytes] = array(uuid, "0+")
+
+
+class CountQueuesResponse(Message, key=10024, versions="0", flexible="0+"):
+    class QueueCount(Struct):
+        is_known: bool = boolean("0+", default=True)
+        ready: int = int64("0+")
+        acquired: int = int64("0+")
+        delayed: int = int64("0+")
+        published: int = int64("0+")
+        """How many messages the queue has ever had."""
+
+    error_code: int = int16("0+")
+    counts: list[QueueCount] = array("QueueCount", "0+")
+    """In the order of the request. The list ends early if the broker has run out of time."""
+
+
+class ReadShareGroupsRequest(Message, key=10028, versions="0", flexible="0+"):
+    """Asks a coordinator shard about many share groups, and changes nothing. It needs data format 19."""
+
+    shard: int = int32("0+")
+    group_ids: list[str] = array(string, "0+")
+    topic_ids: list[bytes] = array(uuid, "0+")
+    """Empty, or for each group the topic in whose partition 0 its state is wanted."""
+
+
+class ReadShareGroupsResponse(Message, key=10028, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+    members: list[int] = array(int32, "0+")
+    """How many each group has. One that does not exist has none."""
+    states: list[SharePartitionUpdate] = array(SharePartitionUpdate, "0+")
+    """One for each of `topic_ids`. It has only defaults if nothing is stored."""
+
+
 class AppendRestoredRequest(Message, key=10016, versions="0", flexible="0+"):
     """Asks a partition's leader to append the batches of a backup. Not for a node before 0.5.0."""
 

@@ -124,6 +124,8 @@ class ApiKey(IntEnum):
     OPEN_LINK = 10021
     UPDATE_SHARE_STATES = 10022
     COMPACT_QUEUE = 10023
+    COUNT_QUEUES = 10024
+    READ_SHARE_GROUPS = 10028
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -243,4 +245,6 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10021: ("OpenLink", "between_nodes", 0, 0, 0, False),
     10022: ("UpdateShareStates", "between_nodes", 0, 0, 0, False),
     10023: ("CompactQueue", "between_nodes", 0, 0, 0, False),
+    10024: ("CountQueues", "between_nodes", 0, 0, 0, False),
+    10028: ("ReadShareGroups", "between_nodes", 0, 0, 0, False),
 }
