@@ -40,7 +40,12 @@ def total(census: Census) -> Steps[QueueNumbers]:
     sums = QueueNumbers(ready=0, unacknowledged=0, delayed=0, consumers=0)
     for numbers in census.values():
         if numbers is not None:
-            sums = QueueNumbers._make(map(sum, zip(sums, numbers, strict=True)))
+            sums = QueueNumbers(
+                ready=sums.ready + numbers.ready,
+                unacknowledged=sums.unacknowledged + numbers.unacknowledged,
+                delayed=sums.delayed + numbers.delayed,
+                consumers=sums.consumers + numbers.consumers,
+            )
         yield
     return sums
 
@@ -53,3 +58,11 @@ def message_fields(numbers: QueueNumbers) -> dict[str, int]:
         "messages_unacknowledged": numbers.unacknowledged,
         "messages_delayed": numbers.delayed,
     }
+
+
+def message_stats(numbers: QueueNumbers) -> dict[str, object]:
+    """Return how many messages a queue has had, and how fast they come if that is known."""
+    stats: dict[str, object] = {"publish": numbers.published}
+    if numbers.publish_rate is not None:
+        stats["publish_details"] = {"rate": round(numbers.publish_rate, 3)}
+    return stats

@@ -113,6 +113,8 @@ def _fields(call: ManagementCall, census: Census, queue: AmqpQueueRecord) -> Fie
     if numbers is not None:
         fields |= counting.message_fields(numbers)
         fields["consumers"] = numbers.consumers
+        if numbers.published:
+            fields["message_stats"] = counting.message_stats(numbers)
     return fields
 
 
