@@ -20,13 +20,13 @@ from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.proto.amqp.names import resource_name
 from odradek.proto.amqp.tables import Table, read_table, value_of
 
-_PREDECLARED: Final = {"": "direct", "amq.match": "headers"} | {f"amq.{one}": one for one in EXCHANGE_TYPES}
+PREDECLARED: Final = {"": "direct", "amq.match": "headers"} | {f"amq.{one}": one for one in EXCHANGE_TYPES}
 
 
 def find_exchange(image: MetadataImage, vhost: str, name: str) -> AmqpExchangeRecord | None:
     key = resource_name(vhost, name)
-    if name in _PREDECLARED:
-        return AmqpExchangeRecord(key=key, vhost=vhost, name=name, kind=_PREDECLARED[name], is_durable=True)
+    if name in PREDECLARED:
+        return AmqpExchangeRecord(key=key, vhost=vhost, name=name, kind=PREDECLARED[name], is_durable=True)
     return image.amqp_exchanges.get(key)
 
 

@@ -26,7 +26,6 @@ from odradek.node.metadata.amqp_tables import (
     TO_EXCHANGE,
     TO_QUEUE,
     AmqpBindingRecord,
-    bindings_at,
 )
 from odradek.node.requests.api import Operation
 from odradek.proto.amqp.names import resource_name
@@ -36,8 +35,7 @@ from odradek.proto.amqp.tables import read_table
 
 
 async def list_bindings(call: ManagementCall) -> LongAnswer:
-    image = call.node.image
-    stored = await run(inventory.bindings(call, image, image.amqp_bindings.values(), call.listed_vhost))
+    stored = await run(inventory.bindings(call, call.listed_vhost))
     return await _listed(call, await run(_of_default_exchange(call)) + stored)
 
 
@@ -77,9 +75,7 @@ def _at(call: ManagementCall, end: str, name: str) -> Steps[list[NamedBinding]]:
     """Return the stored bindings that have a queue or an exchange at one end."""
     key = resource_name(call.vhost, name)
     call.require(Operation.DESCRIBE, key)
-    image = call.node.image
-    records = bindings_at(image.amqp_binding_index, end, key)
-    return (yield from inventory.bindings(call, image, records, call.vhost))
+    return (yield from inventory.bindings_with_end(call, end, key))
 
 
 def _to_queue(call: ManagementCall, name: str) -> Steps[list[NamedBinding]]:

@@ -6,6 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
+from odradek.node.amqp.policies.client import ClientPolicies
 from odradek.node.amqp.topology import ClientTopology
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.management.errors import bad_request, not_permitted
@@ -54,6 +55,9 @@ class ManagementCall:
     def topology(self) -> ClientTopology:
         """Return the virtual host of the path, as a connection of this client that has no exclusive queue sees it."""
         return ClientTopology(self.node.amqp, self.context, self.vhost, self.context.connection_id)
+
+    def policies(self) -> ClientPolicies:
+        return ClientPolicies(self.node.amqp, self.context)
 
     def allows(self, operation: Operation, name: str, resource: Resource = Resource.TOPIC) -> bool:
         """Check an ACL for the entry of a list, without a line in the audit log."""

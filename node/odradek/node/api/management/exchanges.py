@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from functools import partial
 from operator import attrgetter
 from typing import Final
 
 from odradek.common.slices import run
 from odradek.node.amqp.json_forms import exchange_from_json, exchange_to_json
+from odradek.node.amqp.policies.matching import policy_of
 from odradek.node.amqp.routing import find_exchange
 from odradek.node.api.management import inventory
 from odradek.node.api.management.answer import CREATED, DONE, LongAnswer, ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.errors import missing
-from odradek.node.api.management.listing import listed, one_item, plain_kind
+from odradek.node.api.management.listing import Fields, listed, one_item, plain_kind
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord
 from odradek.node.requests.api import Operation
 from odradek.proto.amqp.names import resource_name
@@ -30,11 +32,11 @@ def exchange_name(call: ManagementCall, part: str) -> str:
 
 async def list_exchanges(call: ManagementCall) -> LongAnswer:
     exchanges = await run(inventory.exchanges(call, call.listed_vhost))
-    return await listed(call, exchanges, plain_kind(attrgetter("vhost", "name"), exchange_to_json))
+    return await listed(call, exchanges, plain_kind(attrgetter("vhost", "name"), partial(_fields, call)))
 
 
 async def get_exchange(call: ManagementCall) -> ShortAnswer:
-    return one_item(call, exchange_to_json(_existing(call, Operation.DESCRIBE)))
+    return one_item(call, _fields(call, _existing(call, Operation.DESCRIBE)))
 
 
 async def put_exchange(call: ManagementCall) -> ShortAnswer:
@@ -56,3 +58,11 @@ def _existing(call: ManagementCall, operation: Operation) -> AmqpExchangeRecord:
     if (exchange := find_exchange(call.node.image, call.vhost, name)) is None:
         raise missing()
     return exchange
+
+
+def _fields(call: ManagementCall, exchange: AmqpExchangeRecord) -> Fields:
+    fields = exchange_to_json(exchange)
+    policy = policy_of(call.node.image, exchange)
+    if policy and call.allows(Operation.DESCRIBE_CONFIGS, exchange.key):
+        fields["policy"] = policy.name
+    return fields

@@ -5,15 +5,18 @@ Each function reads one metadata image. A `vhost` of None stands for all virtual
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from itertools import chain
 from typing import NamedTuple
 
-from odradek.common.slices import Steps
-from odradek.node.amqp.routing import _PREDECLARED as PREDECLARED
-from odradek.node.amqp.routing import find_exchange
+from odradek.common.slices import Steps, collect
+from odradek.node.amqp.routing import PREDECLARED, find_exchange
 from odradek.node.api.management.call import ManagementCall
-from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord
+from odradek.node.metadata.amqp_tables import (
+    AmqpBindingRecord,
+    AmqpExchangeRecord,
+    AmqpQueueRecord,
+    bindings_at,
+)
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.requests.api import Operation
@@ -44,17 +47,19 @@ def may_use_vhost(call: ManagementCall, vhost: str) -> Steps[bool]:
     return (yield from access.authorizer.may_use_any_topic(client.principal, client.client_host, prefix))
 
 
+def used_vhosts(image: MetadataImage) -> Steps[list[str]]:
+    """Return the default virtual host, and those with a queue, an exchange or a policy, whoever may see them."""
+    used = dict.fromkeys([DEFAULT_VHOST, *image.amqp_ranked_policies])
+    for rows in image.amqp_queues, image.amqp_exchanges:
+        for row in rows.values():
+            used[row.vhost] = None
+            yield
+    return list(used)
+
+
 def vhosts(call: ManagementCall) -> Steps[list[str]]:
-    """Return the default virtual host, and those in which something is declared."""
-    image = call.node.image
-    used = {DEFAULT_VHOST: None}
-    for row in chain[AmqpQueueRecord | AmqpExchangeRecord](
-        image.amqp_queues.values(), image.amqp_exchanges.values()
-    ):
-        used[row.vhost] = None
-        yield
     found = []
-    for vhost in used:
+    for vhost in (yield from used_vhosts(call.node.image)):
         if (yield from may_use_vhost(call, vhost)):
             found.append(vhost)
         yield
@@ -88,35 +93,50 @@ def exchanges(call: ManagementCall, vhost: str | None) -> Steps[list[AmqpExchang
     return found
 
 
-def bindings(
-    call: ManagementCall, image: MetadataImage, records: Iterable[AmqpBindingRecord], vhost: str | None
-) -> Steps[list[NamedBinding]]:
-    """Return those of `records` that are in the virtual host, and whose two ends the client may describe."""
-    prefix = "" if vhost is None else resource_name(vhost, "")
+def bindings(call: ManagementCall, vhost: str | None) -> Steps[list[NamedBinding]]:
+    """Return the stored bindings, which those of the default exchange are not."""
+    image = call.node.image
+    names = (yield from used_vhosts(image)) if vhost is None else [vhost]
+    name_of_prefix = dict((yield from collect((resource_name(one, ""), one) for one in names)))
     found = []
-    for record in records:
-        ends = (record.source, record.destination)
-        if record.source.startswith(prefix) and all(call.allows(Operation.DESCRIBE, key) for key in ends):
-            found.append(named_binding(image, record, vhost))
+    for record in image.amqp_bindings.values():
+        yield
+        prefix = record.source[: record.source.index(".") + 1]
+        its_vhost = name_of_prefix.get(prefix)
+        if its_vhost is None and vhost is None:  # it has nothing but bindings between predeclared exchanges
+            its_vhost = prefix.removeprefix("amqp-").removesuffix(".")
+        if its_vhost is not None and _may_describe_ends(call, record):
+            found.append(named_binding(image, record, its_vhost))
+    return found
+
+
+def bindings_with_end(call: ManagementCall, end: str, key: str) -> Steps[list[NamedBinding]]:
+    """Return the stored bindings at a queue or an exchange of the path. `end` is as for `bindings_at`."""
+    image = call.node.image
+    found = []
+    for record in bindings_at(image.amqp_binding_index, end, key):
+        if _may_describe_ends(call, record):
+            found.append(named_binding(image, record, call.vhost))
         yield
     return found
 
 
-def named_binding(image: MetadataImage, record: AmqpBindingRecord, vhost: str | None) -> NamedBinding:
-    """Look up the ends of a binding. An exchange that every virtual host has is known only by its key."""
-    source = image.amqp_exchanges.get(record.source)
-    destination = (image.amqp_exchanges if record.is_to_exchange else image.amqp_queues).get(
-        record.destination
-    )
-    prefix, _, source_name = record.source.partition(".")
-    if declared := source or destination:
-        vhost = declared.vhost
-    return NamedBinding(
-        vhost=vhost or prefix.partition("-")[2] or DEFAULT_VHOST,
-        source=source.name if source else source_name,
-        destination=destination.name if destination else record.destination.partition(".")[2],
-        record=record,
-    )
+def _may_describe_ends(call: ManagementCall, binding: AmqpBindingRecord) -> bool:
+    return all(call.allows(Operation.DESCRIBE, key) for key in (binding.source, binding.destination))
+
+
+def named_binding(image: MetadataImage, record: AmqpBindingRecord, vhost: str) -> NamedBinding:
+    if record.is_to_exchange:
+        destination = _exchange_name(image, record.destination)
+    else:
+        destination = image.amqp_queues[record.destination].name
+    return NamedBinding(vhost, _exchange_name(image, record.source), destination, record)
+
+
+def _exchange_name(image: MetadataImage, key: str) -> str:
+    """A predeclared exchange has no row, but its key ends with its name."""
+    exchange = image.amqp_exchanges.get(key)
+    return key.partition(".")[2] if exchange is None else exchange.name
 
 
 def default_binding(queue: AmqpQueueRecord) -> NamedBinding:

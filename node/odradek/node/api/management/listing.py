@@ -13,11 +13,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
 from http import HTTPStatus
 from operator import itemgetter
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from odradek.common.slices import Steps, in_order, run
+from odradek.node.amqp.policies.patterns import NamePattern
 from odradek.node.api.management.answer import LongAnswer, ShortAnswer, array_parts, encode
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.errors import ManagementError, bad_request
@@ -131,13 +133,26 @@ def _page_parts(numbers: Fields, items: Iterator[str]) -> Iterator[str]:
 
 
 def _with_name(call: ManagementCall, items: list[T], kind: ItemKind[T]) -> Steps[list[T]]:
-    wanted = call.query["name"].lower()
+    is_wanted = _name_test(call)
     found = []
     for item in items:
-        if wanted in kind.place(item)[1].lower():
+        if is_wanted(kind.place(item)[1]):
             found.append(item)
         yield
     return found
+
+
+def _name_test(call: ManagementCall) -> Callable[[str], bool]:
+    text = call.query["name"]
+    if not call.flag("use_regex"):
+        lower_text = text.lower()
+        return lambda name: lower_text in name.lower()
+    with suppress(ValueError):  # a pattern with lookarounds takes no flags, and so tells the cases apart
+        return NamePattern(f"(?i){text}").is_in
+    try:
+        return NamePattern(text).is_in
+    except ValueError as error:
+        raise bad_request(f"name is no pattern that Odradek can use: {error}") from None
 
 
 # -- fields

@@ -9,6 +9,7 @@ from operator import attrgetter
 from odradek.common.slices import run
 from odradek.node.amqp.errors import named
 from odradek.node.amqp.json_forms import queue_from_json, queue_to_json
+from odradek.node.amqp.policies.matching import policy_of
 from odradek.node.api.management import counting, inventory
 from odradek.node.api.management.answer import CREATED, DONE, LongAnswer, ShortAnswer
 from odradek.node.api.management.call import ManagementCall
@@ -17,8 +18,8 @@ from odradek.node.api.management.errors import missing, unavailable
 from odradek.node.api.management.listing import Describe, Fields, ItemKind, listed, one_item
 from odradek.node.api.management.overview import node_name
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
-from odradek.node.queues.catalog.declared_configs import group_configs
 from odradek.node.queues.options import options_of
+from odradek.node.queues.state.settings import max_deliveries_of
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.amqp.names import resource_name
 from odradek.proto.amqp.tables import read_table
@@ -119,10 +120,15 @@ def _fields(call: ManagementCall, census: Census, queue: AmqpQueueRecord) -> Fie
 
 
 def _rule_fields(call: ManagementCall, queue: AmqpQueueRecord) -> Fields:
+    """A queue without a delivery limit has no such field. NServiceBus then sees no need for a policy that lifts it."""
     fields: Fields = {"policy": None, "effective_policy_definition": {}}
-    deliveries_max = group_configs(queue).get("odradek.share.max.deliveries")
-    if deliveries_max and options_of(queue).is_quorum:
-        fields["delivery_limit"] = int(deliveries_max) - 1
+    if policy := policy_of(call.node.image, queue):
+        fields["policy"] = policy.name
+        fields["effective_policy_definition"] = policy.definition
+    options = options_of(queue)
+    deliveries_max = max_deliveries_of(options)
+    if deliveries_max and options.is_quorum:
+        fields["delivery_limit"] = options.delivery_limit or deliveries_max - 1
     return fields
 
 

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from urllib.parse import unquote
 
 from odradek.node.amqp.json_forms import NAME_BYTES_MAX
-from odradek.node.api.management import bindings, exchanges, health, overview, queues, vhosts
+from odradek.node.api.management import bindings, exchanges, health, overview, policies, queues, vhosts
 from odradek.node.api.management.answer import LongAnswer, ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.errors import ManagementError, bad_request, missing
@@ -67,6 +67,11 @@ ROUTES: Final = (
     ApiRoute("POST", "bindings/VHOST/e/SOURCE/e/EXCHANGE", bindings.post_binding),
     ApiRoute("GET", "bindings/VHOST/e/SOURCE/e/EXCHANGE/KEY", bindings.get_binding),
     ApiRoute("DELETE", "bindings/VHOST/e/SOURCE/e/EXCHANGE/KEY", bindings.delete_binding),
+    ApiRoute("GET", "policies", policies.list_policies),
+    ApiRoute("GET", "policies/VHOST", policies.list_policies),
+    ApiRoute("GET", "policies/VHOST/NAME", policies.get_policy),
+    ApiRoute("PUT", "policies/VHOST/NAME", policies.put_policy),
+    ApiRoute("DELETE", "policies/VHOST/NAME", policies.delete_policy),
 )
 _INSTEAD: Final = {
     "users": "`odradek user`",

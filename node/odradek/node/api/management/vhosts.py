@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 
 from odradek.common.slices import Steps, run
 from odradek.node.amqp.json_forms import flag_of
-from odradek.node.amqp.routing import _PREDECLARED as PREDECLARED
+from odradek.node.amqp.routing import PREDECLARED
 from odradek.node.api.management import inventory
 from odradek.node.api.management.answer import CREATED, DONE, LongAnswer, ShortAnswer
 from odradek.node.api.management.bindings import unbind
@@ -64,7 +64,7 @@ async def put_vhost(call: ManagementCall) -> ShortAnswer:
     for name in _NOT_SERVED:
         if flag_of(settings, name, False):
             raise bad_request(f"Odradek does not serve the setting '{name}' of a virtual host")
-    return DONE if call.vhost in await run(inventory.vhosts(call)) else CREATED
+    return DONE if call.vhost in await run(inventory.used_vhosts(call.node.image)) else CREATED
 
 
 def _fields(name: str) -> Fields:
@@ -83,6 +83,7 @@ class _Contents:
     exchanges: list[AmqpExchangeRecord] = field(default_factory=list)
     bindings: list[NamedBinding] = field(default_factory=list)
     """Those between exchanges that cannot be deleted. All others go with one of their ends."""
+    policies: list[str] = field(default_factory=list)
 
 
 async def delete_vhost(call: ManagementCall) -> ShortAnswer:
@@ -90,16 +91,20 @@ async def delete_vhost(call: ManagementCall) -> ShortAnswer:
     await require_vhost(call)
     contents = await run(_contents_of(call))
     await run(_check_deletion(call, contents))
+    policies = call.policies()
+    if contents.policies:
+        await policies.check_permission(call.vhost)
     topology = call.topology()
     await _each(contents.bindings, partial(unbind, call))
     await _each(contents.queues, lambda one: topology.delete_queue(one.name, if_unused=False, if_empty=False))
     await _each(contents.exchanges, lambda one: topology.delete_exchange(one.name, if_unused=False))
+    await _each(contents.policies, partial(policies.delete, call.vhost))
     return DONE
 
 
 def _contents_of(call: ManagementCall) -> Steps[_Contents]:
     image = call.node.image
-    contents = _Contents()
+    contents = _Contents(policies=[one.name for one in image.amqp_ranked_policies.get(call.vhost, ())])
     for queue in image.amqp_queues.values():
         if queue.vhost == call.vhost and not queue.owner:
             contents.queues.append(queue)

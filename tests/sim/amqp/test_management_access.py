@@ -1,0 +1,171 @@
+"""What the management API shows and allows: ACLs, quotas, and the guards against other sites.
+
+`tests/unit/node/api/console/test_management.py` has the logins and `odradek.http.api`.
+"""
+
+import pytest
+from tests.sim.amqp.staged import listening
+from tests.sim.amqp.staged_management import WRITABLE, StagedManagementApi
+from tests.sim.settings.stage import Stage
+from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
+
+from odradek.node.api.console import logins
+from odradek.node.security.authentication.authenticator import Login
+
+ALICE = {"authorization": "alice"}
+
+
+async def _named_in_header(node, request, authorization):
+    return Login("User:alice" if authorization == "alice" else "User:ANONYMOUS")
+
+
+@pytest.fixture(scope="module")
+def stage():
+    settings = WRITABLE | AUTHORIZER | {"odradek.http.hosts": "rabbitmq"}
+    with pytest.MonkeyPatch.context() as patch, listening(Stage(settings)) as stage:
+        patch.setattr(logins, "identify", _named_in_header)
+        yield stage
+
+
+@pytest.fixture(scope="module")
+def shop(stage):
+    """The API, with two queues that one exchange reaches."""
+    api = StagedManagementApi(stage)
+    api.ok("PUT exchanges/shop/x")
+    for name in "open", "secret":
+        api.ok(f"PUT queues/shop/{name}", {"arguments": {"x-message-ttl": 5}})
+        api.ok(f"POST bindings/shop/e/x/q/{name}", {})
+    return api
+
+
+@pytest.fixture
+def api(shop):
+    yield shop
+    shop.run(revoke(shop.node, "alice"))
+
+
+def allow(api, *acls):
+    api.run(grant(api.node, "alice", *acls))
+
+
+def test_lists_and_totals_have_only_what_the_client_may_describe(api):
+    for path in "queues", "queues/shop", "exchanges", "exchanges/shop", "bindings", "vhosts", "policies":
+        assert api.ok(f"GET {path}", **ALICE) == [], path
+    allow(api, "DESCRIBE TOPIC amqp-shop.open", "DESCRIBE TOPIC amqp-shop.x")
+    for path in "queues", "exchanges", "bindings", "vhosts", "exchanges/shop/x/bindings/source":
+        answer = api.ask(f"GET {path}", **ALICE)
+        assert answer.json and b"secret" not in answer.body, path
+    assert api.ok("GET queues?page=1", **ALICE)["total_count"] == 1
+    assert api.ok("GET overview", **ALICE)["object_totals"] == {"queues": 1, "exchanges": 1, "consumers": 0}
+
+
+def test_counts_and_arguments_need_the_permissions_of_describe_queue(api):
+    def fields():
+        (queue,) = api.ok("GET queues", **ALICE)
+        return queue.keys() & {"messages", "consumers", "arguments", "policy"}
+
+    allow(api, "DESCRIBE TOPIC amqp-shop.open")
+    assert fields() == set()
+    assert "this group" in api.ask("GET queues/shop/open", **ALICE).json["reason"]
+    allow(api, "DESCRIBE GROUP amqp-shop.open")
+    assert fields() == {"messages", "consumers"}
+    allow(api, "DESCRIBE_CONFIGS GROUP amqp-shop.open")
+    assert fields() == {"messages", "consumers", "arguments", "policy"}
+
+
+def test_an_alias_is_counted_only_for_a_client_that_may_describe_its_target(stage, api):
+    stage.create("orders")
+    api.ok("PUT queues/aliases/a", {"arguments": {"x-odradek-topic": "orders"}})
+    allow(api, "ALL TOPIC amqp-aliases.*", "ALL GROUP amqp-aliases.*")
+    assert "messages" not in api.ok("GET queues/aliases", **ALICE)[0]
+    allow(api, "DESCRIBE TOPIC orders")
+    assert api.ok("GET queues/aliases/a", **ALICE)["messages"] == 0
+
+
+def test_a_refusal_does_not_tell_whether_an_object_exists(api):
+    for line in (
+        "GET queues/shop/NAME",
+        "DELETE queues/shop/NAME",
+        "DELETE queues/shop/NAME/contents",
+        "GET queues/shop/NAME/bindings",
+        "GET exchanges/shop/NAME",
+        "DELETE exchanges/shop/NAME",
+        "DELETE bindings/shop/e/x/q/NAME/~",
+        "GET policies/shop/NAME",
+        "GET vhosts/NAME",
+        "PUT vhosts/NAME",
+        "GET aliveness-test/NAME",
+    ):
+        for name in "secret", "x", "shop", "missing":
+            answer = api.ask(line.replace("NAME", name), **ALICE)
+            assert (answer.status, answer.json["error"]) == (401, "not_authorised"), line
+
+
+def test_a_change_needs_the_permissions_of_amqp(api):
+    allow(api, "DESCRIBE TOPIC amqp-own.*")
+    for line, needed in [
+        ("PUT queues/own/q", "CREATE TOPIC amqp-own.q"),
+        ("PUT exchanges/own/x", "CREATE TOPIC amqp-own.x"),
+        ("POST bindings/own/e/x/q/q", "READ TOPIC amqp-own.x, WRITE TOPIC amqp-own.q"),
+        ("DELETE queues/own/q/contents", "READ TOPIC amqp-own.q, READ GROUP amqp-own.q"),
+        ("DELETE queues/own/q", "DELETE TOPIC amqp-own.q"),
+        ("DELETE exchanges/own/x", "DELETE TOPIC amqp-own.x"),
+    ]:
+        for acl in needed.split(", "):
+            assert api.ask(line, **ALICE).status == 401, acl
+            allow(api, acl)
+        api.ok(line, **ALICE)
+
+
+def test_a_virtual_host_is_deleted_whole_or_not_at_all(api):
+    for name in "own", "secret":
+        api.ok(f"PUT queues/mixed/{name}")
+    api.ok("PUT policies/mixed/p", {"pattern": "", "definition": {"message-ttl": 1}})
+    for acl in "DELETE TOPIC amqp-mixed.own", "DELETE TOPIC amqp-mixed.*":
+        allow(api, acl)
+        answer = api.ask("DELETE vhosts/mixed", **ALICE)
+        assert answer.status == 401 and b"secret" not in answer.body
+        assert api.names("queues/mixed") == ["own", "secret"]
+    allow(api, "ALL TOPIC amqp-mixed.*", "READ GROUP amqp-mixed.*")
+    assert api.ok("DELETE vhosts/mixed", **ALICE) == 204
+    assert api.names("queues/mixed") == api.names("policies/mixed") == []
+
+
+def test_a_client_over_its_request_quota_waits(stage, api):
+    limit = {"key": "request_percentage", "value": 0.0001}
+    entry = {"entity": [{"entity_type": "client-id", "entity_name": "poller"}], "ops": [limit]}
+    stage.ask("ALTER_CLIENT_QUOTAS", entries=[entry])
+    began_ms = stage.now_ms()
+    for _ in range(20):
+        api.ok("GET whoami", client_id="poller")
+    assert stage.now_ms() - began_ms > 500
+
+
+@pytest.mark.parametrize(
+    "headers",
+    [
+        {"host": "other.test"},
+        {"host": "other.test", "accept": "text/html"},
+        {"origin": "http://other.test"},
+        {"origin": "null"},
+        {"sec_fetch_site": "same-site"},
+        {"sec_fetch_site": "cross-site", "sec_fetch_dest": "document"},
+    ],
+)
+def test_another_site_can_neither_read_nor_change(api, headers):
+    for line in "GET queues", "PUT queues/shop/new", "POST bindings/shop/e/x/q/open", "DELETE vhosts/shop":
+        answer = api.ask(line, **headers)
+        assert (answer.status, answer.json["error"]) == (403, "forbidden"), line
+
+
+def test_a_service_name_needs_the_setting_that_the_refusal_and_the_log_name(stage, caplog):
+    api = StagedManagementApi(stage)
+    assert api.ask("GET overview", host="rabbitmq:15672").status == 200
+    assert "odradek.http.hosts" in api.ask("GET overview", host="broker:15672").json["reason"]
+    assert "'broker'" in caplog.text and "odradek.http.hosts" in caplog.text
+
+
+def test_a_post_needs_a_type_that_no_form_can_send(api):
+    for media_type in None, "text/plain", "application/x-www-form-urlencoded", "multipart/form-data":
+        assert api.ask("POST bindings/shop/e/x/q/open", content_type=media_type).status == 415
+    assert api.ok("POST bindings/shop/e/x/q/open", content_type="application/json; charset=utf-8") == 201
