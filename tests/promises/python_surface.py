@@ -16,6 +16,7 @@ MODULES = [
     "odradek.client.descriptions",
     "odradek.client.errors",
     "odradek.client.patterns",
+    "odradek.client.policies",
     "odradek.client.producer",
     "odradek.client.queue_descriptions",
     "odradek.client.sync",

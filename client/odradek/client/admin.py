@@ -9,10 +9,11 @@ hold."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Final
 
+from odradek.client.admin_calls import AdminCalls, AdminTransport
 from odradek.client.admin_messages import (
     acl_message,
     acl_of,
@@ -21,7 +22,7 @@ from odradek.client.admin_messages import (
     partition_messages,
     resource_message,
 )
-from odradek.client.connection import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS, ClusterConnection, Rpc, rpc_of
+from odradek.client.connection import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS, ClusterConnection
 from odradek.client.descriptions import (
     Acl,
     Cluster,
@@ -61,6 +62,7 @@ from odradek.client.descriptions import (
 from odradek.client.errors import OdradekError, from_proto
 from odradek.client.lag import GroupLag, group_lag_of, lag_of_commits
 from odradek.client.offset_lookup import ask_leaders
+from odradek.client.policies import AmqpPolicy, policy_message, policy_of
 from odradek.client.queue_descriptions import (
     AmqpExchange,
     BoundQueue,
@@ -88,12 +90,8 @@ from odradek.v1 import transaction_service_pb2 as transaction_pb
 
 PAGE_SIZE: Final = 500
 
-AdminTransport = Callable[[Rpc[Any, Any], Any], Awaitable[Any]]
-"""Answers a request in place of a connection. A node's console gives one to `Admin` instead of addresses. It serves
-the calls that any node can answer and that may be repeated."""
 
-
-class Admin:
+class Admin(AdminCalls):
     """Manages topics, groups, queues, nodes and users: `async with Admin("localhost:50051") as admin`.
 
     `bootstrap` has the gRPC addresses of one or more nodes. `timeout_ms` limits each call, including its retries.
@@ -463,6 +461,20 @@ class Admin:
         pages = self._pages(queue_pb.ListExchangesRequest())
         return exchanges_of([one async for page in pages for one in page.exchanges])
 
+    async def list_policies(self, virtual_host: str = "") -> AsyncIterator[AmqpPolicy]:
+        """Yield the policies of one AMQP virtual host, or of all that you have permission to see. See `AmqpPolicy`."""
+        async for page in self._pages(queue_pb.ListPoliciesRequest(virtual_host=virtual_host)):
+            for message in page.policies:
+                yield policy_of(message)
+
+    async def set_policy(self, policy: AmqpPolicy) -> list[str]:
+        """Create or replace a policy, which acts at once. Returns a note for each part of it that has no effect."""
+        return list((await self._call(queue_pb.SetPolicyRequest(policy=policy_message(policy)))).notes)
+
+    async def delete_policy(self, name: str, *, virtual_host: str = "/") -> None:
+        """Delete a policy. Its queues and exchanges get the next policy that matches them, if there is one."""
+        await self._call_once(queue_pb.DeletePolicyRequest(virtual_host=virtual_host, name=name))
+
     async def peek_queue(self, name: str, state: str = "ready", *, limit: int = 10) -> list[PeekedMessage]:
         """Return up to `limit` (at most 1000) messages without taking them from the queue. `state` selects the
         messages: "ready" (waiting for a worker), "in_progress" (held by a worker), "backing_off" (waiting for a retry),
@@ -758,36 +770,6 @@ class Admin:
         await self._call(request)
 
     # -- calls
-
-    @property
-    def _connection(self) -> ClusterConnection:
-        if not isinstance(self._transport, ClusterConnection):
-            raise TypeError("this method needs an Admin that was given addresses")
-        return self._transport
-
-    async def _call(self, request: Any) -> Any:
-        method = rpc_of(type(request))
-        if callable(self._transport):
-            return await self._transport(method, request)
-        return await self._transport.call(method, request, timeout_ms=self._timeout_ms)
-
-    async def _call_at(self, address: str, request: Any) -> Any:
-        method = rpc_of(type(request))
-        return await self._connection.call_at(address, method, request, timeout_ms=self._timeout_ms)
-
-    async def _call_leader(self, node_id: int, address: str, request: Any) -> Any:
-        method = rpc_of(type(request))
-        return await self._connection.call_leader(
-            node_id, address, method, request, timeout_ms=self._timeout_ms
-        )
-
-    async def _call_once(self, request: Any) -> Any:
-        """Make a call that is not idempotent, such as CreateTopic, without a retry after a broken connection. If there
-        are several nodes, a GetCluster first finds one that answers."""
-        if len(self._connection.addresses) > 1:
-            await self._call(cluster_pb.GetClusterRequest())
-        method = rpc_of(type(request))
-        return await self._connection.call(method, request, timeout_ms=self._timeout_ms, is_repeatable=False)
 
     async def _pages(self, request: Any) -> AsyncIterator[Any]:
         request.page_size = PAGE_SIZE

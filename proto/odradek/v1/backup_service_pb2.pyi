@@ -176,14 +176,40 @@ class AwaitedTopicSnapshot(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., queue: _Optional[str] = ..., configs: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class AmqpSnapshot(_message.Message):
-    __slots__ = ("exchanges", "queues", "bindings")
+    __slots__ = ("exchanges", "queues", "bindings", "policies")
     EXCHANGES_FIELD_NUMBER: _ClassVar[int]
     QUEUES_FIELD_NUMBER: _ClassVar[int]
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
+    POLICIES_FIELD_NUMBER: _ClassVar[int]
     exchanges: _containers.RepeatedCompositeFieldContainer[AmqpExchangeSnapshot]
     queues: _containers.RepeatedCompositeFieldContainer[AmqpQueueSnapshot]
     bindings: _containers.RepeatedCompositeFieldContainer[AmqpBindingSnapshot]
-    def __init__(self, exchanges: _Optional[_Iterable[_Union[AmqpExchangeSnapshot, _Mapping]]] = ..., queues: _Optional[_Iterable[_Union[AmqpQueueSnapshot, _Mapping]]] = ..., bindings: _Optional[_Iterable[_Union[AmqpBindingSnapshot, _Mapping]]] = ...) -> None: ...
+    policies: _containers.RepeatedCompositeFieldContainer[AmqpPolicySnapshot]
+    def __init__(self, exchanges: _Optional[_Iterable[_Union[AmqpExchangeSnapshot, _Mapping]]] = ..., queues: _Optional[_Iterable[_Union[AmqpQueueSnapshot, _Mapping]]] = ..., bindings: _Optional[_Iterable[_Union[AmqpBindingSnapshot, _Mapping]]] = ..., policies: _Optional[_Iterable[_Union[AmqpPolicySnapshot, _Mapping]]] = ...) -> None: ...
+
+class AmqpPolicySnapshot(_message.Message):
+    __slots__ = ("vhost", "name", "pattern", "apply_to", "priority", "definition", "principal", "client_host", "author_allowed", "author_denied")
+    VHOST_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PATTERN_FIELD_NUMBER: _ClassVar[int]
+    APPLY_TO_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    DEFINITION_FIELD_NUMBER: _ClassVar[int]
+    PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
+    CLIENT_HOST_FIELD_NUMBER: _ClassVar[int]
+    AUTHOR_ALLOWED_FIELD_NUMBER: _ClassVar[int]
+    AUTHOR_DENIED_FIELD_NUMBER: _ClassVar[int]
+    vhost: str
+    name: str
+    pattern: str
+    apply_to: str
+    priority: int
+    definition: str
+    principal: str
+    client_host: str
+    author_allowed: _containers.RepeatedScalarFieldContainer[str]
+    author_denied: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, vhost: _Optional[str] = ..., name: _Optional[str] = ..., pattern: _Optional[str] = ..., apply_to: _Optional[str] = ..., priority: _Optional[int] = ..., definition: _Optional[str] = ..., principal: _Optional[str] = ..., client_host: _Optional[str] = ..., author_allowed: _Optional[_Iterable[str]] = ..., author_denied: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AmqpExchangeSnapshot(_message.Message):
     __slots__ = ("key", "vhost", "name", "kind", "is_durable", "is_auto_delete", "is_internal", "arguments")
@@ -206,7 +232,7 @@ class AmqpExchangeSnapshot(_message.Message):
     def __init__(self, key: _Optional[str] = ..., vhost: _Optional[str] = ..., name: _Optional[str] = ..., kind: _Optional[str] = ..., is_durable: _Optional[bool] = ..., is_auto_delete: _Optional[bool] = ..., is_internal: _Optional[bool] = ..., arguments: _Optional[bytes] = ...) -> None: ...
 
 class AmqpQueueSnapshot(_message.Message):
-    __slots__ = ("key", "vhost", "name", "is_durable", "is_auto_delete", "arguments", "has_dead_letters", "principal", "client_host", "target_topic", "target_group", "declarer_allowed", "declarer_denied")
+    __slots__ = ("key", "vhost", "name", "is_durable", "is_auto_delete", "arguments", "has_dead_letters", "principal", "client_host", "target_topic", "target_group", "declarer_allowed", "declarer_denied", "policy")
     KEY_FIELD_NUMBER: _ClassVar[int]
     VHOST_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -220,6 +246,7 @@ class AmqpQueueSnapshot(_message.Message):
     TARGET_GROUP_FIELD_NUMBER: _ClassVar[int]
     DECLARER_ALLOWED_FIELD_NUMBER: _ClassVar[int]
     DECLARER_DENIED_FIELD_NUMBER: _ClassVar[int]
+    POLICY_FIELD_NUMBER: _ClassVar[int]
     key: str
     vhost: str
     name: str
@@ -233,7 +260,8 @@ class AmqpQueueSnapshot(_message.Message):
     target_group: str
     declarer_allowed: _containers.RepeatedScalarFieldContainer[str]
     declarer_denied: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, key: _Optional[str] = ..., vhost: _Optional[str] = ..., name: _Optional[str] = ..., is_durable: _Optional[bool] = ..., is_auto_delete: _Optional[bool] = ..., arguments: _Optional[bytes] = ..., has_dead_letters: _Optional[bool] = ..., principal: _Optional[str] = ..., client_host: _Optional[str] = ..., target_topic: _Optional[str] = ..., target_group: _Optional[str] = ..., declarer_allowed: _Optional[_Iterable[str]] = ..., declarer_denied: _Optional[_Iterable[str]] = ...) -> None: ...
+    policy: str
+    def __init__(self, key: _Optional[str] = ..., vhost: _Optional[str] = ..., name: _Optional[str] = ..., is_durable: _Optional[bool] = ..., is_auto_delete: _Optional[bool] = ..., arguments: _Optional[bytes] = ..., has_dead_letters: _Optional[bool] = ..., principal: _Optional[str] = ..., client_host: _Optional[str] = ..., target_topic: _Optional[str] = ..., target_group: _Optional[str] = ..., declarer_allowed: _Optional[_Iterable[str]] = ..., declarer_denied: _Optional[_Iterable[str]] = ..., policy: _Optional[str] = ...) -> None: ...
 
 class AmqpBindingSnapshot(_message.Message):
     __slots__ = ("source", "destination", "is_to_exchange", "routing_key", "arguments", "is_of_subscriber")

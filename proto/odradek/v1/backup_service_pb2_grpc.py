@@ -135,14 +135,14 @@ class BackupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RestoreAmqp(self, request, context):
-        """Creates the AMQP exchanges, queues and bindings of a snapshot, except those that the cluster already has. The call
-        raises the feature level `odradek.data.version` to at least 14, after which you cannot go back to a release before
-        0.4.0.
+        """Creates the AMQP policies, exchanges, queues and bindings of a snapshot, except those that the cluster already has.
+        The call raises the feature level `odradek.data.version` to at least 14, after which you cannot go back to a
+        release before 0.4.0. For policies, it raises the level to 19.
 
         Each AMQP queue stores its messages in a topic, so make this call while that topic is being restored. The call
         fails with FAILED_PRECONDITION (POLICY_VIOLATION) if the topic of a queue that it would create is not being
         restored, or if that queue's name is already in use for another purpose. The call fails with NOT_FOUND if a binding
-        names an exchange or queue that does not exist. A call that fails with either error creates nothing.
+        names an exchange or queue that does not exist. After either error, only policies may have been created.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

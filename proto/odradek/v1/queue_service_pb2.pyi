@@ -389,6 +389,64 @@ class ListExchangesResponse(_message.Message):
     next_page_token: str
     def __init__(self, exchanges: _Optional[_Iterable[_Union[AmqpExchange, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
+class AmqpPolicy(_message.Message):
+    __slots__ = ("virtual_host", "name", "pattern", "definition", "apply_to", "priority")
+    VIRTUAL_HOST_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PATTERN_FIELD_NUMBER: _ClassVar[int]
+    DEFINITION_FIELD_NUMBER: _ClassVar[int]
+    APPLY_TO_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    virtual_host: str
+    name: str
+    pattern: str
+    definition: str
+    apply_to: str
+    priority: int
+    def __init__(self, virtual_host: _Optional[str] = ..., name: _Optional[str] = ..., pattern: _Optional[str] = ..., definition: _Optional[str] = ..., apply_to: _Optional[str] = ..., priority: _Optional[int] = ...) -> None: ...
+
+class ListPoliciesRequest(_message.Message):
+    __slots__ = ("virtual_host", "page_size", "page_token")
+    VIRTUAL_HOST_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    virtual_host: str
+    page_size: int
+    page_token: str
+    def __init__(self, virtual_host: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+
+class ListPoliciesResponse(_message.Message):
+    __slots__ = ("policies", "next_page_token")
+    POLICIES_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    policies: _containers.RepeatedCompositeFieldContainer[AmqpPolicy]
+    next_page_token: str
+    def __init__(self, policies: _Optional[_Iterable[_Union[AmqpPolicy, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class SetPolicyRequest(_message.Message):
+    __slots__ = ("policy",)
+    POLICY_FIELD_NUMBER: _ClassVar[int]
+    policy: AmqpPolicy
+    def __init__(self, policy: _Optional[_Union[AmqpPolicy, _Mapping]] = ...) -> None: ...
+
+class SetPolicyResponse(_message.Message):
+    __slots__ = ("notes",)
+    NOTES_FIELD_NUMBER: _ClassVar[int]
+    notes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, notes: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class DeletePolicyRequest(_message.Message):
+    __slots__ = ("virtual_host", "name")
+    VIRTUAL_HOST_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    virtual_host: str
+    name: str
+    def __init__(self, virtual_host: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class DeletePolicyResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class QueueTopic(_message.Message):
     __slots__ = ("topic", "bindings")
     TOPIC_FIELD_NUMBER: _ClassVar[int]

@@ -56,6 +56,21 @@ class QueueServiceStub:
                 request_serializer=odradek_dot_v1_dot_queue__service__pb2.ListExchangesRequest.SerializeToString,
                 response_deserializer=odradek_dot_v1_dot_queue__service__pb2.ListExchangesResponse.FromString,
                 _registered_method=True)
+        self.ListPolicies = channel.unary_unary(
+                '/odradek.v1.QueueService/ListPolicies',
+                request_serializer=odradek_dot_v1_dot_queue__service__pb2.ListPoliciesRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_queue__service__pb2.ListPoliciesResponse.FromString,
+                _registered_method=True)
+        self.SetPolicy = channel.unary_unary(
+                '/odradek.v1.QueueService/SetPolicy',
+                request_serializer=odradek_dot_v1_dot_queue__service__pb2.SetPolicyRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_queue__service__pb2.SetPolicyResponse.FromString,
+                _registered_method=True)
+        self.DeletePolicy = channel.unary_unary(
+                '/odradek.v1.QueueService/DeletePolicy',
+                request_serializer=odradek_dot_v1_dot_queue__service__pb2.DeletePolicyRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_queue__service__pb2.DeletePolicyResponse.FromString,
+                _registered_method=True)
         self.PeekQueue = channel.unary_unary(
                 '/odradek.v1.QueueService/PeekQueue',
                 request_serializer=odradek_dot_v1_dot_queue__service__pb2.PeekQueueRequest.SerializeToString,
@@ -190,6 +205,34 @@ class QueueServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListPolicies(self, request, context):
+        """Lists policies, sorted by virtual host and name. The caller needs the Describe permission on every topic name of a
+        policy's virtual host, such as all names that begin with `amqp-shop.` for the virtual host `shop`. A list of all
+        virtual hosts leaves out the others.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SetPolicy(self, request, context):
+        """Creates or replaces a policy, and applies it at once to the existing queues and exchanges. The call raises the
+        feature level `odradek.data.version` to at least 19, after which you cannot go back to a release before 0.5.0.
+
+        The caller needs the AlterConfigs, Delete, Read and Write permissions on every topic name of the virtual host, and
+        Read on every group name. INVALID_ARGUMENT names a field or a key that is wrong or not supported.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DeletePolicy(self, request, context):
+        """Deletes a policy. Its queues and exchanges get the next policy that matches them, if there is one. The caller needs
+        the permissions of SetPolicy. The call fails with NOT_FOUND (RESOURCE_NOT_FOUND) if the policy does not exist.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def PeekQueue(self, request, context):
         """Returns messages without taking them from the queue. To see the messages that the queue has given up on, the caller
         also needs the Read permission on the queue's dead-letter topic.
@@ -274,6 +317,21 @@ def add_QueueServiceServicer_to_server(servicer, server):
                     servicer.ListExchanges,
                     request_deserializer=odradek_dot_v1_dot_queue__service__pb2.ListExchangesRequest.FromString,
                     response_serializer=odradek_dot_v1_dot_queue__service__pb2.ListExchangesResponse.SerializeToString,
+            ),
+            'ListPolicies': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListPolicies,
+                    request_deserializer=odradek_dot_v1_dot_queue__service__pb2.ListPoliciesRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_queue__service__pb2.ListPoliciesResponse.SerializeToString,
+            ),
+            'SetPolicy': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetPolicy,
+                    request_deserializer=odradek_dot_v1_dot_queue__service__pb2.SetPolicyRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_queue__service__pb2.SetPolicyResponse.SerializeToString,
+            ),
+            'DeletePolicy': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeletePolicy,
+                    request_deserializer=odradek_dot_v1_dot_queue__service__pb2.DeletePolicyRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_queue__service__pb2.DeletePolicyResponse.SerializeToString,
             ),
             'PeekQueue': grpc.unary_unary_rpc_method_handler(
                     servicer.PeekQueue,
@@ -478,6 +536,87 @@ class QueueService:
             '/odradek.v1.QueueService/ListExchanges',
             odradek_dot_v1_dot_queue__service__pb2.ListExchangesRequest.SerializeToString,
             odradek_dot_v1_dot_queue__service__pb2.ListExchangesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListPolicies(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.QueueService/ListPolicies',
+            odradek_dot_v1_dot_queue__service__pb2.ListPoliciesRequest.SerializeToString,
+            odradek_dot_v1_dot_queue__service__pb2.ListPoliciesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetPolicy(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.QueueService/SetPolicy',
+            odradek_dot_v1_dot_queue__service__pb2.SetPolicyRequest.SerializeToString,
+            odradek_dot_v1_dot_queue__service__pb2.SetPolicyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeletePolicy(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.QueueService/DeletePolicy',
+            odradek_dot_v1_dot_queue__service__pb2.DeletePolicyRequest.SerializeToString,
+            odradek_dot_v1_dot_queue__service__pb2.DeletePolicyResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -215,6 +215,10 @@ TABLE = (
     Row("CancelMessage", "", calls.of_message("CancelMessage", 1),              TAKEN, TAKEN, NO_GROUP),
     Row("RedriveMessage", "finished", calls.of_message("RedriveMessage", 0),    NO_MESSAGE, NO_MESSAGE, NO_GROUP),
     Row("DropMessage", "waiting", calls.of_message("DropMessage", 1),           NO_MESSAGE, NO_MESSAGE, NO_GROUP),
+    Row("SetPolicy", "expiry", calls.rpc("SetPolicy", lambda it: {"policy": {
+            "name": it.name, "pattern": f"^({it.name}|{it.topic})$", "definition": '{"expires": 1000}'}}),
+                                                                                AMQP_GONE, SAME, SAME),
+    Row("DeletePolicy", "", calls.rpc("DeletePolicy", lambda it: {"name": it.topic}), *["RESOURCE_NOT_FOUND"] * 3),
     # gRPC: restores and migrations
     Row("RestoreRecords", "", calls.restore_records,                            POLICY, POLICY, POLICY),
     Row("RestoreGroup", "consumers", calls.restore_consumer_group,              NO_GROUP, NO_GROUP, CLASSIC),

@@ -32,6 +32,7 @@ ACL = {"principal": "User:bob", "operation": 3, "resource_type": 2, "resource_na
 PUBLISH = T | {"records": [{}]}
 WRITE_X, READ_G, READ_T = "WRITE TRANSACTIONAL_ID x", "READ GROUP g", "READ TOPIC t"
 Q, READ_Q = {"queue": "q"}, "READ GROUP q, READ TOPIC q"
+OWN_VHOST = "ALTER_CONFIGS TOPIC amqp.*, DELETE TOPIC amqp.*, READ TOPIC amqp.*, WRITE TOPIC amqp.*, READ GROUP amqp.*"
 # The method, the permissions that it needs, and a request.
 ROWS = [
     ("Publish", "WRITE TOPIC t", PUBLISH),
@@ -65,6 +66,10 @@ ROWS = [
     ("DescribeQueue", "DESCRIBE GROUP q", Q),
     ("ListQueues", "", {}),
     ("ListExchanges", "", {}),
+    ("ListPolicies", "", {}),
+    ("ListPolicies", "DESCRIBE TOPIC amqp.*", {"virtual_host": "/"}),
+    ("SetPolicy", OWN_VHOST, {"policy": {"name": "p", "pattern": "^p$", "definition": '{"expires": 9}'}}),
+    ("DeletePolicy", OWN_VHOST, {"name": "p"}),
     ("PeekQueue", READ_Q, Q),
     ("PeekQueue", f"{READ_Q}, READ TOPIC dlq.q", Q | {"state": "MESSAGE_STATE_DEAD"}),
     ("PurgeQueue", READ_Q, Q),

@@ -1,13 +1,17 @@
-"""Chooses the AMQP queues, exchanges and bindings of a restore, and sends them.
+"""Chooses the AMQP queues, exchanges, bindings and policies of a restore, and sends them.
 
 A queue comes back exactly if its topic does. Its group's settings belong to it, also if the group's state is left out:
 without them it would skip its messages, and without the queue they would keep clients from declaring its name.
 
 An exchange that already exists keeps its type and arguments, and gains the backup's bindings.
+
+A policy that already exists stays as it is. A restore of chosen queues must not change other queues, so a queue whose
+policy the cluster lacks gets a copy of it that matches only its own name.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
@@ -18,6 +22,8 @@ from odradek.proto.amqp.names import resource_name
 from odradek.v1 import backup_service_pb2 as pb
 
 _ROWS_AT_ONCE: Final = 200
+_KINDS: Final = ("policies", "exchanges", "queues", "bindings")
+"""In the order of a restore, so that no queue is ever without its policy."""
 _AUTHORIZATION: Final = "odradek.amqp.authorization"
 
 
@@ -53,6 +59,7 @@ class RestoredAmqp:
         self._settings = pb.RestoreSettingsRequest()
         self._target = target.amqp
         self._opens_queues = _opens_queues(source, target)
+        self._policy_notes: list[str] = []
         chosen = names or {one.name: one.name for one in source.topics}
         settings, own, bound = group_settings(source), queue_topics(source), set()
         for queue in source.amqp.queues:
@@ -76,6 +83,36 @@ class RestoredAmqp:
             elif group.group_id in own:
                 del source.groups[index]
         self._add_routes(source.amqp, bound, is_whole=not names)
+        if names:
+            self._add_own_policies(source.amqp, not_renamed=bound)
+        else:
+            self._add_all_policies(source.amqp)
+
+    def _add_all_policies(self, saved: pb.AmqpSnapshot) -> None:
+        present = {(one.vhost, one.name): _effect_of(one) for one in self._target.policies}
+        for policy in saved.policies:
+            effect = _effect_of(policy)
+            if present.get((policy.vhost, policy.name), effect) != effect:
+                self._policy_notes.append(f"the policy {policy.name} exists, and keeps its other definition")
+        self.rows.policies.extend(saved.policies)
+
+    def _add_own_policies(self, saved: pb.AmqpSnapshot, not_renamed: set[str]) -> None:
+        """Keep the chosen queues from losing their policy, without which they would drop their dead letters."""
+        policies = {(one.vhost, one.name): one for one in saved.policies}
+        present = {(one.vhost, one.name) for one in self._target.policies}
+        for queue in self.rows.queues:
+            had = queue.vhost, queue.policy
+            if had not in policies or (had in present and queue.key in not_renamed):
+                continue
+            own = self.rows.policies.add()
+            own.CopyFrom(policies[had])
+            own.name = f"restored.{queue.key}"
+            own.pattern = f"^{re.escape(queue.name)}$"
+            if own.apply_to == "all":
+                own.apply_to = "queues"
+            self._policy_notes.append(
+                f"{queue.key} gets its policy {queue.policy} as {own.name}, for itself alone"
+            )
 
     def _add_routes(self, saved: pb.AmqpSnapshot, queues: set[str], *, is_whole: bool) -> None:
         """Add the bindings of the queues, and the exchanges that the cluster lacks on the way there with theirs."""
@@ -103,6 +140,7 @@ class RestoredAmqp:
         for exchange in self.rows.exchanges:
             if exchanges.get(exchange.key, exchange) != exchange:
                 yield f"the exchange {exchange.key} exists, and keeps its other type, flags or arguments"
+        yield from self._policy_notes
         if self._opens_queues and self.rows.bindings:
             yield (
                 "the backup's AMQP publishers needed Write on each bound queue, and here need it only on the exchange:"
@@ -111,9 +149,7 @@ class RestoredAmqp:
 
     async def restore(self, calls: Calls) -> None:
         """Call it when the topics exist, and before their restore ends. Raises OdradekError."""
-        rows = [
-            (name, one) for name in ("exchanges", "queues", "bindings") for one in getattr(self.rows, name)
-        ]
+        rows = [(name, one) for name in _KINDS for one in getattr(self.rows, name)]
         for first in range(0, len(rows), _ROWS_AT_ONCE):
             request = pb.RestoreAmqpRequest()
             for name, one in rows[first : first + _ROWS_AT_ONCE]:
@@ -121,6 +157,10 @@ class RestoredAmqp:
             await calls.send(request)
         if self._settings.resources:
             await calls.send(self._settings)
+
+
+def _effect_of(policy: pb.AmqpPolicySnapshot) -> tuple[str, str, int, str]:
+    return policy.pattern, policy.apply_to, policy.priority, policy.definition
 
 
 def _rename(queue: pb.AmqpQueueSnapshot, key: str) -> None:

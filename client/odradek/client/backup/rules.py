@@ -33,10 +33,11 @@ def native_rules(settings: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
 
 
 def amqp_rules(rows: pb.AmqpSnapshot) -> Iterator[str]:
-    """Name the rules of AMQP's queues and exchanges."""
+    """Name the rules of AMQP's queues and exchanges, and its policies."""
     for queue in rows.queues:
         yield from (f"{name} of {queue.key}" for name in _rule_arguments(queue.arguments))
     yield from (f"the type of {one.key}" for one in rows.exchanges if one.kind == CONSISTENT_HASH_TYPE)
+    yield from (f"the policy {one.name}" for one in rows.policies)
 
 
 def _rule_arguments(encoded: bytes) -> Iterator[str]:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Coroutine
 from itertools import count
 from typing import Any, Final
 
+from odradek.common.slices import Steps, begin
 from odradek.node.cluster.data_format import DataFormatUpgrade
 from odradek.node.controller.controller import Controller
 from odradek.node.gateway.call import CallPorts
@@ -36,6 +37,7 @@ from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.storage.manager.log_schedule import LogSchedule
 
 _STOP_S: Final = 3.0
+_UNPAUSED_STEPS: Final = 64
 
 log = logging.getLogger(__name__)
 
@@ -97,6 +99,7 @@ class QueueService:
         member = ShareMember(router, router.own, queue.group, self.new_id(), stream_number=1)
         leaders = MemberLeaders(member, self.shares, self._controller.node_id)
         topic_id = self.catalog.topic_id(queue)
+        queue = self.ports.image().amqp_queues.get(queue.key, queue)  # its policy may have changed meanwhile
         created = QueueSubscription(queue, topic_id, topics, leaders, self.shares, self.watches, self._end)
         self.subscriptions.add(created)
         return created
@@ -135,6 +138,15 @@ class QueueService:
         has_other_queues = image.amqp_queues is not delta.before.amqp_queues
         if has_other_queues or delta.changed_brokers or delta.changed_topics or delta.deleted_topics:
             self._follow_queues(delta, image)
+        if delta.reconfigured_queues:
+            begin(self._follow_options(delta.reconfigured_queues), _UNPAUSED_STEPS)
+
+    def _follow_options(self, keys: list[str]) -> Steps[None]:
+        for key in keys:
+            if (queue := self.ports.image().amqp_queue_of(key)) is not None:
+                for subscription in self.subscriptions.of(queue):
+                    subscription.follow_options(queue)
+            yield
 
     def _follow_queues(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """End the subscriptions whose queue or member is gone, and let the others follow their leaders."""

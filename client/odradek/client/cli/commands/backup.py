@@ -334,6 +334,8 @@ async def restore(options: argparse.Namespace) -> int:
     ]
     if (amqp := job.amqp.rows).ByteSize():
         counts += [counted(len(amqp.queues), "AMQP queue"), counted(len(amqp.exchanges), "exchange")]
+    if amqp.policies:
+        counts.append("1 policy" if len(amqp.policies) == 1 else f"{len(amqp.policies)} policies")
     counts += [] if options.topic else [counted(len(snapshot.users), "user")]
     until_ms = snapshot.time_ms if options.until is None else min(options.until, snapshot.time_ms)
     done = "can be restored" if options.dry_run else "restored"

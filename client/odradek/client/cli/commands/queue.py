@@ -1,4 +1,4 @@
-"""`odradek queue`: list, create, bind, unbind, describe, exchanges, peek, purge, redrive, delete."""
+"""`odradek queue`: list, create, bind, unbind, describe, exchanges, policy, peek, purge, redrive, delete."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.arguments.setting_values import parse_settings
-from odradek.client.cli.commands import queue_messages
+from odradek.client.cli.commands import queue_messages, queue_policy
 from odradek.client.cli.main import (
     CommandParser,
     Verbs,
@@ -93,6 +93,9 @@ def fill(parser: CommandParser) -> None:
         _exchanges,
         "list AMQP exchanges, which route messages to queues, and their routing rules (bindings)",
         output=True,
+    )
+    verbs.add_filled(
+        "policy", "list, set or delete policies: options for many AMQP queues", queue_policy.fill
     )
     peek = verbs.add(
         "peek",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from odradek.common.slices import Steps
 from odradek.node.amqp.policies.keys import winning_arguments
@@ -23,9 +23,6 @@ from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.records import Record
 from odradek.proto.amqp.tables import read_table, write_table
 from odradek.proto.kafka.errors import ErrorCode
-
-POLICY_CHANGE: Any = 6
-"""The `AmqpChange` that sets or removes a policy."""
 
 
 class _Use(NamedTuple):

@@ -15,7 +15,6 @@ from typing import Any, Final, NamedTuple
 
 from odradek.common import slices
 from odradek.node.amqp.errors import AmqpError, ReplyCode, translated
-from odradek.node.amqp.policies.changes import POLICY_CHANGE
 from odradek.node.amqp.policies.policy import Policy, check_policy
 from odradek.node.amqp.service import AmqpService
 from odradek.node.controller.features import RULES_LEVEL
@@ -25,6 +24,7 @@ from odradek.node.quotas.rules import QuotaType
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.proto.amqp.names import resource_name
+from odradek.proto.kafka.messages.between_nodes import AmqpChange
 
 
 class _Need(NamedTuple):
@@ -101,7 +101,7 @@ class ClientPolicies:
         quotas.charge(self._context, QuotaType.MUTATION, 1)
         errors = []
         try:
-            await self._service.queues.catalog.change(POLICY_CHANGE, row, level=RULES_LEVEL)
+            await self._service.queues.catalog.change(AmqpChange.POLICY, row, level=RULES_LEVEL)
         except QueueError as failure:
             refusal = translated(failure)
             errors.append(refusal.code.name)

@@ -18,7 +18,7 @@ READING: Final = frozenset(
         "Config": "ListConfigs",
         "Group": "GetGroup ListGroupLags ListGroupOffsets ListGroups",
         "Log": "Fetch ListOffsets Metadata",
-        "Queue": "DescribeQueue ListExchanges ListQueues PeekQueue",
+        "Queue": "DescribeQueue ListExchanges ListPolicies ListQueues PeekQueue",
         "Record": "ReadRecords",
         "Security": "ListAcls ListQuotas ListUsers",
         "Topic": "GetTopic ListPartitions ListTopics",

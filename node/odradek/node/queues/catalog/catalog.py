@@ -71,7 +71,7 @@ class QueueCatalog:
             level=RULES_LEVEL if options.needs_rules_level else AMQP_LEVEL,
             topic_configs=[f"{name}={value}" for name, value in TOPIC_CONFIGS.items()],
             group_configs=[f"{name}={value}" for name, value in group_configs(queue).items()],
-            leader_id=-1 if options.is_balanced else self._node_id,
+            leader_id=self._node_id,
         )
         # Most exclusive queues get a consumer at once, whose join creates the group. For the others, upkeep does.
         if not (queue.target_topic or queue.owner):

@@ -579,7 +579,7 @@ class RestoreMetadataResponse(Message, key=10009, versions="0", flexible="0+"):
 
 
 class AmqpChange(IntEnum):
-    """What a `ChangeAmqpRequest` does. The row of an exchange or a binding says itself whether it is removed."""
+    """What a `ChangeAmqpRequest` does. The row of an exchange, binding or policy says itself if it is removed."""
 
     CREATE_QUEUE = 0
     DELETE_QUEUE = 1
@@ -587,21 +587,22 @@ class AmqpChange(IntEnum):
     EXCHANGE = 3
     BINDING = 4
     SET_DECLARER = 5
+    POLICY = 6
 
 
 class ChangeAmqpRequest(Message, key=10013, versions="0", flexible="0+"):
-    """Asks the active controller to change one AMQP queue, exchange or binding. The sender has authorized that."""
+    """Asks the active controller to change one AMQP queue, exchange, binding or policy, without checking any ACL."""
 
     change: int = int8("0+")
     row: bytes = octets("0+")
-    """A record of `metadata/amqp_tables`."""
+    """A record of `metadata/amqp_tables` or `metadata/amqp_policies`."""
     topic_id: bytes = uuid("0+")
     """That of the queue to delete."""
     topic_configs: list[str] = array(string, "0+")
     group_configs: list[str] = array(string, "0+")
     """Those of a new queue, as name=value."""
     leader_id: int = int32("0+", default=-1, tag=0)
-    """The broker that should lead a new queue, or -1 for any. Release 0.4.0 ignores it."""
+    """The broker at which a new queue is declared, or -1 for none. Release 0.4.0 ignores it."""
 
 
 class ChangeAmqpResponse(Message, key=10013, versions="0", flexible="0+"):

@@ -11,7 +11,7 @@ from odradek.node.api.console.policy import READING
 
 NOT_READING = """
     Publish Produce InitProducerId CreateQueue BindQueue PurgeQueue RedriveQueue
-    CancelMessage RedriveMessage DropMessage
+    CancelMessage RedriveMessage DropMessage SetPolicy DeletePolicy
     InitTransactions SendOffsets CommitTransaction AbortTransaction TerminateTransaction
     CreateTopic DeleteTopic CreatePartitions DeleteRecords UpdateConfigs
     DeleteGroup SetGroupOffsets DeleteGroupOffsets RemoveGroupMember

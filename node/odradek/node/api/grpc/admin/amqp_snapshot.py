@@ -1,6 +1,6 @@
-"""Translates AMQP's queues, exchanges and bindings to and from a backup's `AmqpSnapshot`.
+"""Translates AMQP's queues, exchanges, bindings and policies to and from a backup's `AmqpSnapshot`.
 
-Its messages have the fields of the rows of `metadata/amqp_tables`, by the same names.
+Its messages have the fields of the rows of `metadata/amqp_tables` and `metadata/amqp_policies`, by the same names.
 """
 
 from __future__ import annotations
@@ -9,7 +9,10 @@ from collections.abc import Iterator
 from typing import Any
 
 from odradek.common.slices import Steps
+from odradek.node.amqp.errors import AmqpError
+from odradek.node.amqp.policies.policy import Policy, check_policy
 from odradek.node.api.grpc.refusal import invalid
+from odradek.node.metadata.amqp_policies import AmqpPolicyRecord, under_policy
 from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.proto.amqp.names import PREFIXES, resource_name
 from odradek.proto.amqp.tables import MalformedError, read_table
@@ -37,11 +40,14 @@ def add_amqp(saved: pb.AmqpSnapshot, image: MetadataImage) -> Steps[None]:
         yield
     for queue in image.amqp_queues.values():
         if not queue.owner:
-            add(saved.queues, pb.AmqpQueueSnapshot, queue)
+            add(saved.queues, pb.AmqpQueueSnapshot, under_policy(queue, queue.policy, b""))  # as declared
         yield
     for binding in image.amqp_bindings.values():
         if binding.is_to_exchange or not is_transient(image, binding.destination):
             add(saved.bindings, pb.AmqpBindingSnapshot, binding)
+        yield
+    for policy in image.amqp_policies.values():
+        add(saved.policies, pb.AmqpPolicySnapshot, policy)
         yield
 
 
@@ -55,3 +61,13 @@ def encoded_rows(kind: Any, saved: Any) -> Iterator[bytes]:
         if not isinstance(one, pb.AmqpBindingSnapshot) and one.key != resource_name(one.vhost, one.name):
             raise invalid(f"key '{one.key[:255]}' is not that of its virtual host and name")
         yield encode_to_bytes(kind(**{name: getattr(one, name) for name in one.DESCRIPTOR.fields_by_name}), 0)
+
+
+def policy_row(saved: pb.AmqpPolicySnapshot) -> AmqpPolicyRecord:
+    """Raises StatusError for a policy that no client could have set."""
+    row = AmqpPolicyRecord(**{name: getattr(saved, name) for name in saved.DESCRIPTOR.fields_by_name})
+    try:
+        check_policy(Policy.from_record(row))
+    except (AmqpError, ValueError, RecursionError) as error:
+        raise invalid(f"policies: {error}") from None
+    return row

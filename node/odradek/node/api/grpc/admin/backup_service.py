@@ -11,17 +11,19 @@ from collections.abc import Iterator
 from typing import Any
 
 from odradek.common.slices import Steps, collect, run
-from odradek.node.api.grpc.admin.amqp_snapshot import encoded_rows
+from odradek.node.api.grpc.admin.amqp_snapshot import encoded_rows, policy_row
 from odradek.node.api.grpc.admin.queue_notes import store_queue_notes
 from odradek.node.api.grpc.admin.snapshot_message import take_snapshot
 from odradek.node.api.grpc.arguments import required, short_id
 from odradek.node.api.grpc.methods import GrpcCall
+from odradek.node.api.grpc.queues.amqp_policies import policy_statuses
 from odradek.node.api.grpc.refusal import check, invalid, refused
 from odradek.node.controller.configs import ConfigOperation
 from odradek.node.controller.features import AMQP_LEVEL, RULES_LEVEL, SCHEMAS_LEVEL
 from odradek.node.controller.operations import ControllerError
 from odradek.node.gateway.admin.leader_offsets import Listed, list_offsets
 from odradek.node.gateway.consume.subscription import LATEST
+from odradek.node.metadata.amqp_policies import AmqpPolicyRecord
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.tables import ScramRecord
@@ -34,6 +36,7 @@ from odradek.proto.amqp.names import CONSISTENT_HASH_TYPE
 from odradek.proto.kafka.codec import DecodeError, decode_exactly, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
+    AmqpChange,
     AppendRestoredRequest,
     RestoreMetadataRequest,
     RestoreShareGroupRequest,
@@ -171,22 +174,35 @@ async def restore_queue_notes(
 async def restore_amqp(call: GrpcCall, request: pb.RestoreAmqpRequest) -> pb.RestoreAmqpResponse:
     rows = request.amqp
     queues = {one.key[:255]: one.principal[:255] for one in rows.queues}
-    own = _as_node(
-        call, "RestoreAmqp", queues=queues, exchanges=len(rows.exchanges), bindings=len(rows.bindings)
-    )
+    audited = {"queues": queues, "exchanges": len(rows.exchanges), "bindings": len(rows.bindings)}
+    if rows.policies:
+        audited["policies"] = {one.name[:255]: one.principal[:255] for one in rows.policies}
+    own = _as_node(call, "RestoreAmqp", **audited)
     asked = RestoreMetadataRequest(
         amqp_exchanges=await run(collect(encoded_rows(AmqpExchangeRecord, rows.exchanges))),
         amqp_queues=await run(collect(encoded_rows(AmqpQueueRecord, rows.queues))),
         amqp_bindings=await run(collect(encoded_rows(AmqpBindingRecord, rows.bindings))),
     )
+    policies = await run(collect(map(policy_row, rows.policies)))
     await _require_level(call, await run(_level_of(rows)))
+    await _restore_policies(call, policies)
     response = await own.send(asked)
     check(response.error_code, response.error_message)
     return pb.RestoreAmqpResponse()
 
 
+async def _restore_policies(call: GrpcCall, policies: list[AmqpPolicyRecord]) -> None:
+    for policy in policies:
+        if policy.key in call.node.image.amqp_policies:
+            continue
+        with policy_statuses():
+            await call.node.queues.catalog.change(AmqpChange.POLICY, policy, level=RULES_LEVEL)
+
+
 def _level_of(rows: pb.AmqpSnapshot) -> Steps[int]:
     """Return the data format that the rows need. An earlier release would drop them, or ignore their rules."""
+    if rows.policies:
+        return RULES_LEVEL
     for exchange in rows.exchanges:
         if exchange.kind == CONSISTENT_HASH_TYPE:
             return RULES_LEVEL

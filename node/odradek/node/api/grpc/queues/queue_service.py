@@ -14,7 +14,7 @@ from odradek.common.slices import Steps, run
 from odradek.node.api.grpc.admin.group_service import list_groups
 from odradek.node.api.grpc.arguments import one_of, optional
 from odradek.node.api.grpc.methods import GrpcCall
-from odradek.node.api.grpc.queues import amqp_descriptions, queue_stream
+from odradek.node.api.grpc.queues import amqp_descriptions, amqp_policies, queue_stream
 from odradek.node.api.grpc.queues.queue_descriptions import authorized_queue, describe, no_queue
 from odradek.node.api.grpc.refusal import StatusError, check, invalid, refused
 from odradek.node.controller.features import ARRIVAL_LEVEL
@@ -55,6 +55,9 @@ _STATES: Final = {
 
 receive = queue_stream.serve
 list_exchanges = amqp_descriptions.list_exchanges
+list_policies = amqp_policies.list_policies
+set_policy = amqp_policies.set_policy
+delete_policy = amqp_policies.delete_policy
 
 
 async def create_queue(call: GrpcCall, request: pb.CreateQueueRequest) -> pb.CreateQueueResponse:

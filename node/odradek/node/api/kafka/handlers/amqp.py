@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from odradek.common.slices import Steps
-from odradek.node.amqp.policies.changes import POLICY_CHANGE, change_policy, with_policy
+from odradek.node.amqp.policies.changes import change_policy, with_policy
 from odradek.node.controller import amqp_topology
 from odradek.node.controller.features import AMQP_LEVEL, RULES_LEVEL
 from odradek.node.controller.item_error import ItemError
@@ -41,7 +41,7 @@ async def change(
             return ControllerResult([], None)
 
     response = ChangeAmqpResponse()
-    await node.data_format.require_level(RULES_LEVEL if request.change == POLICY_CHANGE else AMQP_LEVEL)
+    await node.data_format.require_level(RULES_LEVEL if request.change == AmqpChange.POLICY else AMQP_LEVEL)
     await node.controller.run(operation)
     response.index = node.image.applied_index
     return response
@@ -52,7 +52,7 @@ def _records(node: Node, image: MetadataImage, request: ChangeAmqpRequest) -> St
         return (yield from amqp_topology.change_exchange(image, decode(AmqpExchangeRecord, 0, request.row)))
     if request.change == AmqpChange.BINDING:
         return (yield from amqp_topology.change_binding(image, decode(AmqpBindingRecord, 0, request.row)))
-    if request.change == POLICY_CHANGE:
+    if request.change == AmqpChange.POLICY:
         return (yield from change_policy(image, decode(AmqpPolicyRecord, 0, request.row)))
     queue = decode(AmqpQueueRecord, 0, request.row)
     if request.change == AmqpChange.MARK_CONSUMED:

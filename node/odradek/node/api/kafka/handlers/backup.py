@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from odradek.common.slices import Steps, collect, run
+from odradek.node.amqp.policies.changes import with_policy
 from odradek.node.controller import amqp_authorization
 from odradek.node.controller.features import AMQP_LEVEL
 from odradek.node.controller.operations import ControllerError
@@ -227,9 +228,11 @@ async def restore_metadata(
         records: list[Record] = [one for one in users if one.user not in image.scram]
         records += _note_records(image, request)
         try:
-            records += yield from collect(_amqp_records(image, request))
+            rows = yield from collect(_amqp_records(image, request))
         except DecodeError as error:
             raise ControllerError(ErrorCode.INVALID_REQUEST, str(error)) from None
+        for row in rows:
+            records.append((yield from with_policy(image, row)) if isinstance(row, AmqpQueueRecord) else row)
         # A backup of a cluster with the rule `exchange` has that setting, which is restored before these rows.
         records += yield from amqp_authorization.decision(
             image, node.node_config, records, for_new=amqp_authorization.AT_EACH_QUEUE

@@ -1,0 +1,50 @@
+"""Sends the requests of `admin`, over a connection or through a transport."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from odradek.client.connection import ClusterConnection, Rpc, rpc_of
+from odradek.v1 import cluster_service_pb2 as cluster_pb
+
+AdminTransport = Callable[[Rpc[Any, Any], Any], Awaitable[Any]]
+"""Answers a request in place of a connection. A node's console gives one to `Admin` instead of addresses. It serves
+the calls that any node can answer and that may be repeated."""
+
+
+class AdminCalls:
+    """The ways in which the methods of `Admin` reach a node."""
+
+    _transport: ClusterConnection | AdminTransport
+    _timeout_ms: int
+
+    @property
+    def _connection(self) -> ClusterConnection:
+        if not isinstance(self._transport, ClusterConnection):
+            raise TypeError("this method needs an Admin that was given addresses")
+        return self._transport
+
+    async def _call(self, request: Any) -> Any:
+        method = rpc_of(type(request))
+        if callable(self._transport):
+            return await self._transport(method, request)
+        return await self._transport.call(method, request, timeout_ms=self._timeout_ms)
+
+    async def _call_at(self, address: str, request: Any) -> Any:
+        method = rpc_of(type(request))
+        return await self._connection.call_at(address, method, request, timeout_ms=self._timeout_ms)
+
+    async def _call_leader(self, node_id: int, address: str, request: Any) -> Any:
+        method = rpc_of(type(request))
+        return await self._connection.call_leader(
+            node_id, address, method, request, timeout_ms=self._timeout_ms
+        )
+
+    async def _call_once(self, request: Any) -> Any:
+        """Make a call that is not idempotent, such as CreateTopic, without a retry after a broken connection. If there
+        are several nodes, a GetCluster first finds one that answers."""
+        if len(self._connection.addresses) > 1:
+            await self._call(cluster_pb.GetClusterRequest())
+        method = rpc_of(type(request))
+        return await self._connection.call(method, request, timeout_ms=self._timeout_ms, is_repeatable=False)
