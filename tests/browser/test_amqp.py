@@ -1,41 +1,93 @@
-"""AMQP's queues, exchanges and bindings in the console."""
+"""AMQP's queues, exchanges, bindings and policies in the console."""
 
 from types import SimpleNamespace
 
+import pytest
 from playwright.sync_api import expect
-from tests.browser.pages import assert_accessible, open_dialog, screenshot, submit
+from tests.browser.pages import assert_accessible, open_dialog, run_command, screenshot, submit
+from tests.browser.test_text import MARKUP, assert_only_text
 from tests.support.clients.amqp_admin import bind, channel_of, declare, exchange, publish
 from tests.support.processes.servers import HOST, Odradek, Server, free_port
 
 
-def test_a_queue_is_found_by_its_binding_and_deleted_with_its_consumer(tmp_path, new_page, faults):
-    at = {name: f"{HOST}:{free_port()}" for name in ("amqp", "http")}
-    with Server(Odradek(), tmp_path, {f"odradek.{name}.listener": one for name, one in at.items()}) as node:
+@pytest.fixture(scope="module")
+def addresses(tmp_path_factory):
+    """The listeners of a running node."""
+    at = {name: f"{HOST}:{free_port()}" for name in ("amqp", "http", "grpc")}
+    settings = {f"odradek.{name}.listener": one for name, one in at.items()}
+    with Server(Odradek(), tmp_path_factory.mktemp("node"), settings) as node:
         node.start()
-        with channel_of(SimpleNamespace(amqp_url=f"amqp://{at['amqp']}")) as client:
-            exchange(client, "events", "topic")
-            exchange(client, "unused", "fanout")
-            declare(client, "jobs", {"x-max-priority": 3})
-            bind(client, "events", "jobs", "order.#")
-            bind(client, "amq.headers", "jobs", arguments={"kind": "mail"})
-            publish(client, "events", "order.new", b"hello", content_type="text/plain")
-            page = new_page(f"http://{at['http']}/")
-            page.goto("#/queues")
-            page.get_by_role("link", name="AMQP exchanges").click()
-            expect(page.locator("tbody tr")).to_contain_text(['{"kind": "mail"}', "order.#", "unused"])
-            assert_accessible(page)
-            screenshot(page, "amqp/exchanges")
-            page.get_by_role("link", name="amqp.jobs").first.click()
-            page.locator("tr.record").click()
-            for text in "AMQP queue jobs in virtual host /", "no limit", '{"content_type": "text/plain"}':
-                expect(page.locator("main")).to_contain_text(text)
-            screenshot(page, "amqp/queue")
-            page.get_by_role("link", name="Bindings").click()
-            expect(page.locator("tbody tr")).to_contain_text(["amq.headers", "order.#"])
-            assert_accessible(page)
-            client.call(1, "Basic.Consume", queue="jobs")
-            expect(page.locator(".figures")).to_contain_text("Workers 1")
-            faults.expect_refused(404)
-            submit(open_dialog(page, "Delete"), "amqp.jobs")
-            client.expect(1, "Basic.Cancel")
-            page.goto("about:blank")  # before the node ends
+        yield at
+
+
+@pytest.fixture
+def client(addresses):
+    with channel_of(SimpleNamespace(amqp_url=f"amqp://{addresses['amqp']}")) as client:
+        yield client
+
+
+@pytest.fixture
+def page(addresses, new_page):
+    return new_page(f"http://{addresses['http']}/")
+
+
+def test_a_queue_is_found_by_its_binding_and_deleted_with_its_consumer(client, page, faults):
+    exchange(client, "events", "topic")
+    exchange(client, "unused", "fanout")
+    declare(client, "jobs", {"x-max-priority": 3})
+    bind(client, "events", "jobs", "order.#")
+    bind(client, "amq.headers", "jobs", arguments={"kind": "mail"})
+    publish(client, "events", "order.new", b"hello", content_type="text/plain")
+    page.goto("#/queues")
+    page.get_by_role("link", name="AMQP exchanges").click()
+    expect(page.locator("tbody tr")).to_contain_text(['{"kind": "mail"}', "order.#", "unused"])
+    assert_accessible(page)
+    screenshot(page, "amqp/exchanges")
+    page.get_by_role("link", name="amqp.jobs").first.click()
+    page.locator("tr.record").click()
+    for text in "AMQP queue jobs in virtual host /", "no limit", '{"content_type": "text/plain"}':
+        expect(page.locator("main")).to_contain_text(text)
+    screenshot(page, "amqp/queue")
+    page.get_by_role("link", name="Bindings").click()
+    expect(page.locator("tbody tr")).to_contain_text(["amq.headers", "order.#"])
+    assert_accessible(page)
+    client.call(1, "Basic.Consume", queue="jobs")
+    expect(page.locator(".figures")).to_contain_text("Workers 1")
+    faults.expect_refused(404)
+    submit(open_dialog(page, "Delete"), "amqp.jobs")
+    client.expect(1, "Basic.Cancel")
+
+
+def test_a_policy_is_set_shown_on_its_queue_and_deleted(client, page, tmp_path):
+    declare(client, "orders", {"x-single-active-consumer": True, "x-consumer-timeout": 120_000})
+    page.goto("#/queues")
+    page.get_by_role("link", name="AMQP policies").click()
+    fields = {
+        "Name": MARKUP,
+        "Pattern": "^orders$",
+        "Definition": '{"max-length": 5}',
+        "Applies to": "queues",
+    }
+    dialog = open_dialog(page, "Set policy", fields)
+    assert_accessible(page)
+    screenshot(page, "amqp/set-policy")
+    submit(dialog, MARKUP)
+    expect(page.locator("tbody tr")).to_contain_text(["^orders$"])
+    assert_only_text(page)
+    assert_accessible(page)
+    screenshot(page, "amqp/policies")
+
+    definition = '{"max-length": 1, "overflow": "reject-publish"}'
+    run_command(open_dialog(page, f"Change {MARKUP}", {"Definition": definition}), tmp_path)
+    publish(client, "", "orders", b"fills it")
+    page.goto("#/queues/amqp.orders")
+    rules = page.locator(".facts")
+    for text in "1 ready message, then it refuses publishers", '"x-max-length": 1', "stand by", "2 min":
+        expect(rules).to_contain_text(text)
+    assert_only_text(page)
+    assert_accessible(page)
+    screenshot(page, "amqp/rules")
+
+    rules.get_by_role("link").click()
+    submit(open_dialog(page, f"Delete {MARKUP}"))
+    expect(page.locator("main")).to_contain_text("No policies")

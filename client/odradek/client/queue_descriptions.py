@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
+from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from odradek.client.descriptions import enum_text, error_of, value_of
@@ -129,9 +130,8 @@ class QueueWorker(NamedTuple):
     partitions: tuple[tuple[str, int], ...]
 
 
-class AmqpBinding(NamedTuple):
-    """A routing rule of RabbitMQ (AMQP) clients. These clients publish to a named router, the `exchange`. The rule
-    forwards matching messages to `destination`, which names a queue or another exchange."""
+class _AmqpBindingItems(NamedTuple):
+    """The items of an `AmqpBinding` as a tuple."""
 
     exchange: str
     destination: str
@@ -142,6 +142,15 @@ class AmqpBinding(NamedTuple):
     #: The queue that gets the messages. The name is "" if the rule forwards to an exchange, or directly to a topic
     #: instead of a queue.
     queue: str
+
+
+class AmqpBinding(ExtendedTuple, _AmqpBindingItems):
+    """A routing rule of RabbitMQ (AMQP) clients. These clients publish to a named router, the `exchange`. The rule
+    forwards matching messages to `destination`, which names a queue or another exchange."""
+
+    #: For an exchange of the type "x-consistent-hash", the destination's share of the routing keys, relative to the
+    #: other bindings. For other exchanges, it is 0.
+    weight: float = 0
 
 
 class AmqpExchange(NamedTuple):
@@ -161,8 +170,8 @@ class AmqpExchange(NamedTuple):
     bindings: tuple[AmqpBinding, ...]
 
 
-class AmqpQueue(NamedTuple):
-    """The options with which a RabbitMQ (AMQP) client created a queue, and the rules that route messages to it."""
+class _AmqpQueueItems(NamedTuple):
+    """The items of an `AmqpQueue` as a tuple."""
 
     virtual_host: str
     name: str
@@ -171,6 +180,19 @@ class AmqpQueue(NamedTuple):
     exclusive: bool
     arguments: Mapping[str, Any]
     bindings: tuple[AmqpBinding, ...]
+
+
+class AmqpQueue(ExtendedTuple, _AmqpQueueItems):
+    """The options with which a RabbitMQ (AMQP) client created a queue, and the rules that route messages to it."""
+
+    #: The name of the policy that applies to the queue, or "".
+    policy: str = ""
+    #: The arguments that are in effect: `arguments` merged with the policy's definition.
+    effective_arguments: Mapping[str, Any] = MappingProxyType({})
+    #: Whether only one consumer at a time receives messages, while the others stand by.
+    single_active_consumer: bool = False
+    #: How long a consumer may hold a message without acknowledging it, or 0 if there is no limit.
+    consumer_timeout_ms: int = 0
 
 
 class _QueueItems(NamedTuple):
@@ -265,9 +287,15 @@ def _with_arguments(cls: Any, message: Any, **given: Any) -> Any:
     return value_of(cls, message, arguments=json.loads(message.arguments or "{}"), **given)
 
 
-def _with_bindings(cls: Any, message: Any) -> Any:
+def _with_bindings(cls: Any, message: Any, **given: Any) -> Any:
     bindings = tuple(_with_arguments(AmqpBinding, one) for one in message.bindings)
-    return _with_arguments(cls, message, bindings=bindings)
+    return _with_arguments(cls, message, bindings=bindings, **given)
+
+
+def _amqp_queue_of(message: Any) -> AmqpQueue:
+    effective = message.effective_arguments or message.arguments  # a node of 0.4.0 has no policies
+    queue: AmqpQueue = _with_bindings(AmqpQueue, message, effective_arguments=json.loads(effective or "{}"))
+    return queue
 
 
 def exchanges_of(messages: Iterable[Any]) -> list[AmqpExchange]:
@@ -294,7 +322,7 @@ def queue_of(message: Any) -> Queue:
             for one in message.workers
         ),
         configs=dict(message.configs),
-        amqp=_with_bindings(AmqpQueue, message.amqp) if message.HasField("amqp") else None,
+        amqp=_amqp_queue_of(message.amqp) if message.HasField("amqp") else None,
         max_length=_present(message, "max_length"),
         max_bytes=_present(message, "max_bytes"),
     )

@@ -318,7 +318,7 @@ class Queue(_message.Message):
     def __init__(self, name: _Optional[str] = ..., topics: _Optional[_Iterable[_Union[QueueTopic, _Mapping]]] = ..., counts: _Optional[_Union[QueueCounts, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[QueuePartition, _Mapping]]] = ..., workers: _Optional[_Iterable[_Union[QueueWorker, _Mapping]]] = ..., max_deliveries: _Optional[int] = ..., backoff_ms: _Optional[int] = ..., backoff_max_ms: _Optional[int] = ..., lock_duration_ms: _Optional[int] = ..., dead_letter_topic: _Optional[str] = ..., configs: _Optional[_Mapping[str, str]] = ..., amqp: _Optional[_Union[AmqpQueue, _Mapping]] = ..., ordered: _Optional[bool] = ..., max_length: _Optional[int] = ..., max_bytes: _Optional[int] = ..., overflow: _Optional[str] = ...) -> None: ...
 
 class AmqpQueue(_message.Message):
-    __slots__ = ("virtual_host", "name", "durable", "auto_delete", "exclusive", "arguments", "bindings")
+    __slots__ = ("virtual_host", "name", "durable", "auto_delete", "exclusive", "arguments", "bindings", "policy", "effective_arguments", "single_active_consumer", "consumer_timeout_ms")
     VIRTUAL_HOST_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     DURABLE_FIELD_NUMBER: _ClassVar[int]
@@ -326,6 +326,10 @@ class AmqpQueue(_message.Message):
     EXCLUSIVE_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
+    POLICY_FIELD_NUMBER: _ClassVar[int]
+    EFFECTIVE_ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
+    SINGLE_ACTIVE_CONSUMER_FIELD_NUMBER: _ClassVar[int]
+    CONSUMER_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     virtual_host: str
     name: str
     durable: bool
@@ -333,7 +337,11 @@ class AmqpQueue(_message.Message):
     exclusive: bool
     arguments: str
     bindings: _containers.RepeatedCompositeFieldContainer[AmqpBinding]
-    def __init__(self, virtual_host: _Optional[str] = ..., name: _Optional[str] = ..., durable: _Optional[bool] = ..., auto_delete: _Optional[bool] = ..., exclusive: _Optional[bool] = ..., arguments: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[AmqpBinding, _Mapping]]] = ...) -> None: ...
+    policy: str
+    effective_arguments: str
+    single_active_consumer: bool
+    consumer_timeout_ms: int
+    def __init__(self, virtual_host: _Optional[str] = ..., name: _Optional[str] = ..., durable: _Optional[bool] = ..., auto_delete: _Optional[bool] = ..., exclusive: _Optional[bool] = ..., arguments: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[AmqpBinding, _Mapping]]] = ..., policy: _Optional[str] = ..., effective_arguments: _Optional[str] = ..., single_active_consumer: _Optional[bool] = ..., consumer_timeout_ms: _Optional[int] = ...) -> None: ...
 
 class AmqpExchange(_message.Message):
     __slots__ = ("virtual_host", "name", "resource", "type", "durable", "auto_delete", "internal", "arguments", "bindings")
@@ -358,20 +366,22 @@ class AmqpExchange(_message.Message):
     def __init__(self, virtual_host: _Optional[str] = ..., name: _Optional[str] = ..., resource: _Optional[str] = ..., type: _Optional[str] = ..., durable: _Optional[bool] = ..., auto_delete: _Optional[bool] = ..., internal: _Optional[bool] = ..., arguments: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[AmqpBinding, _Mapping]]] = ...) -> None: ...
 
 class AmqpBinding(_message.Message):
-    __slots__ = ("exchange", "destination", "routing_key", "arguments", "topic", "queue")
+    __slots__ = ("exchange", "destination", "routing_key", "arguments", "topic", "queue", "weight")
     EXCHANGE_FIELD_NUMBER: _ClassVar[int]
     DESTINATION_FIELD_NUMBER: _ClassVar[int]
     ROUTING_KEY_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
+    WEIGHT_FIELD_NUMBER: _ClassVar[int]
     exchange: str
     destination: str
     routing_key: str
     arguments: str
     topic: str
     queue: str
-    def __init__(self, exchange: _Optional[str] = ..., destination: _Optional[str] = ..., routing_key: _Optional[str] = ..., arguments: _Optional[str] = ..., topic: _Optional[str] = ..., queue: _Optional[str] = ...) -> None: ...
+    weight: float
+    def __init__(self, exchange: _Optional[str] = ..., destination: _Optional[str] = ..., routing_key: _Optional[str] = ..., arguments: _Optional[str] = ..., topic: _Optional[str] = ..., queue: _Optional[str] = ..., weight: _Optional[float] = ...) -> None: ...
 
 class ListExchangesRequest(_message.Message):
     __slots__ = ("page_size", "page_token")

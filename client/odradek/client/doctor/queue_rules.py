@@ -38,7 +38,7 @@ def _ago(time_ms: int, now_ms: int) -> str:
 def _backlog(queue: Queue) -> Iterator[DoctorFinding]:
     name = printable(queue.name)
     counts = queue.counts
-    is_expiring = queue.amqp and not EXPIRY_ARGUMENTS.isdisjoint(queue.amqp.arguments)
+    is_expiring = queue.amqp and not EXPIRY_ARGUMENTS.isdisjoint(queue.amqp.effective_arguments)
     if counts.oldest_ready_age_ms > QUEUE_BEHIND_MS and (queue.workers or not is_expiring):
         yield DoctorFinding(
             "warning", "queue", name,
@@ -64,7 +64,7 @@ def _deaths(queue: Queue, now_ms: int) -> Iterator[DoctorFinding]:
             "OdradekQueueMessagesFail",
         )  # fmt: skip
     if has_expired:
-        is_planned = queue.amqp and not PLANNED_EXPIRY_ARGUMENTS.isdisjoint(queue.amqp.arguments)
+        is_planned = queue.amqp and not PLANNED_EXPIRY_ARGUMENTS.isdisjoint(queue.amqp.effective_arguments)
         advice = "Start more workers, or give the messages a longer time to live."
         yield DoctorFinding(
             "note" if is_planned else "warning", "queue", name,
@@ -82,7 +82,7 @@ def _whereabouts(queue: Queue) -> str:
     """Say what has become of the messages that the queue gave up on."""
     if letters := queue.counts.dead + queue.counts.dead_pending:
         return f"The queue has {counted(letters, 'dead letter')}."
-    if queue.amqp and "x-dead-letter-exchange" in queue.amqp.arguments:
+    if queue.amqp and "x-dead-letter-exchange" in queue.amqp.effective_arguments:
         return "They went to its dead-letter exchange."
     return "They were dropped without a dead letter."
 

@@ -12,7 +12,7 @@ from odradek.client.cli.arguments.times import format_time_ms
 from odradek.client.cli.output.rendering import Table, render
 from odradek.client.cli.records.json_lines import as_json
 from odradek.client.cli.records.record_format import pretty, readable
-from odradek.client.quantities import format_duration_ms
+from odradek.client.quantities import format_duration_ms, format_size
 from odradek.client.wording import counted, printable
 from odradek.proto.amqp.properties import PROPERTIES_HEADER
 
@@ -31,6 +31,11 @@ _COUNT_COLUMNS: Final = ("ready", "in_progress", "backing_off", "delayed", "dead
 #: How many characters of a value or reason a row of `peek` shows.
 _SHOWN: Final = 60
 _NO_LIMIT: Final = 32_768
+_WHEN_FULL: Final = {
+    "reject-publish": "refuses publishers",
+    "reject-publish-dlx": "refuses publishers, and makes dead letters of their messages",
+    "drop-head": "gives up on the oldest message",
+}
 _FLAGS: Final = ("durable", "exclusive", "auto_delete", "internal")
 
 
@@ -100,7 +105,8 @@ def _binding_row(one: AmqpBinding) -> dict[str, str]:
         if one.topic
         else f"exchange {one.destination}"
     )
-    return {"routing_key": one.routing_key, "to": to, "binding_arguments": _json(one.arguments)}
+    key = f"weight {one.routing_key}" if one.weight else one.routing_key
+    return {"routing_key": key, "to": to, "binding_arguments": _json(one.arguments)}
 
 
 def _flags(declared: AmqpQueue | AmqpExchange) -> list[str]:
@@ -167,6 +173,8 @@ def _summary(queue: Queue) -> Iterable[str]:
         yield f"  next due:     {format_time_ms(counts.next_due_ms)}"
     yield from _declaration(queue.amqp) if queue.amqp else ()
     yield from _settings(queue)
+    yield from _order(queue)
+    yield from _limits(queue)
     causes = sorted({one.dead_letter_error for one in queue.partitions} - {""})
     if counts.dead_pending:
         state = f"stuck: {'; '.join(causes)}" if causes else "being written"
@@ -184,8 +192,32 @@ def _declaration(amqp: AmqpQueue) -> Iterable[str]:
     yield f"  AMQP:         {', '.join([f'{amqp.name!r} in virtual host {amqp.virtual_host!r}', *_flags(amqp)])}"
     if amqp.arguments:
         yield f"  arguments:    {_json(amqp.arguments)}"
+    if amqp.policy:
+        yield f"  policy:       {amqp.policy!r}"
+    if amqp.effective_arguments != amqp.arguments:
+        yield f"  in effect:    {_json(amqp.effective_arguments)}"
     for one in amqp.bindings:
-        yield f"  binding:      exchange {one.exchange!r}, key {one.routing_key!r} {_json(one.arguments)}".rstrip()
+        key = f"weight {one.routing_key}" if one.weight else f"key {one.routing_key!r}"
+        yield f"  binding:      exchange {one.exchange!r}, {key} {_json(one.arguments)}".rstrip()
+    if amqp.single_active_consumer:
+        yield "  consumers:    one is active, and the others stand by"
+    if amqp.consumer_timeout_ms:
+        yield f"  timeout:      a consumer must acknowledge within {format_duration_ms(amqp.consumer_timeout_ms)}"
+
+
+def _order(queue: Queue) -> Iterable[str]:
+    if queue.ordered:
+        yield "  order:        by key"
+
+
+def _limits(queue: Queue) -> Iterable[str]:
+    limits = []
+    if queue.max_length is not None:
+        limits.append(counted(queue.max_length, "ready message"))
+    if queue.max_bytes is not None:
+        limits.append(format_size(queue.max_bytes))
+    if limits:
+        yield f"  limit:        {' or '.join(limits)}, then it {_WHEN_FULL.get(queue.overflow, queue.overflow)}"
 
 
 def _settings(queue: Queue) -> Iterable[str]:
@@ -200,7 +232,7 @@ def _settings(queue: Queue) -> Iterable[str]:
     # An AMQP consumer keeps its messages as long as its connection lives.
     lock = "" if queue.amqp else f", lock {format_duration_ms(queue.lock_duration_ms)}"
     yield f"  deliveries:   {limit}, back-off {backoff if queue.backoff_ms else 'none'}{lock}"
-    if queue.amqp and (exchange := queue.amqp.arguments.get("x-dead-letter-exchange")) is not None:
+    if queue.amqp and (exchange := queue.amqp.effective_arguments.get("x-dead-letter-exchange")) is not None:
         yield f"  dead letters: to exchange {exchange!r}"
     else:
         yield f"  dead letters: {f'in {queue.dead_letter_topic}' if queue.dead_letter_topic else 'are dropped'}"

@@ -116,7 +116,7 @@ class _QueueFamilies:
 
     def write(self, group: Any) -> Iterator[None]:
         amqp = self._image.amqp_queue_of(group.group_id)
-        arguments = {} if amqp is None else read_table(amqp.arguments)
+        arguments = {} if amqp is None else read_table(amqp.effective_arguments or amqp.arguments)
         for topic in group.topics:
             series, known = labels(queue=group.group_id, topic=topic.topic_name), []
             for partition in topic.partitions:

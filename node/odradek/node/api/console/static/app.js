@@ -12,6 +12,7 @@ import { Groups } from "./pages/groups.js";
 import { Door, Login } from "./pages/login.js";
 import { Node } from "./pages/node.js";
 import { Overview } from "./pages/overview.js";
+import { Policies } from "./pages/policies.js";
 import { Queue } from "./pages/queue.js";
 import { Queues } from "./pages/queues.js";
 import { Schemas, Subject } from "./pages/schemas.js";
@@ -38,9 +39,16 @@ const PAGES = new Map([
   ["groups", [Groups, Group]],
   ["queues", [Queues, Queue]],
   ["exchanges", [Exchanges]],
+  ["policies", [Policies]],
   ["schemas", [Schemas, Subject]],
   ["transactions", [Transactions]],
   ["access", [Access, Access]],
+]);
+/** The entry of the menu for a page that has none of its own. */
+const LISTED_UNDER = new Map([
+  ["nodes", "overview"],
+  ["exchanges", "queues"],
+  ["policies", "queues"],
 ]);
 const THEME_KEY = "odradek.theme";
 /** A node that has not answered for this long is shown as gone. */
@@ -85,7 +93,7 @@ function Frame({ session, error }) {
     isFirst.current = false;
     scrollTo(0, 0);
   }, [section, name]);
-  const current = section === "nodes" ? "overview" : section === "exchanges" ? "queues" : section;
+  const current = LISTED_UNDER.get(section) ?? section;
   return html`
     <header class="side">
       <button class="skip" onClick=${() => main.current.focus()}>Skip to the content</button>

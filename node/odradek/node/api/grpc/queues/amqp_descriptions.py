@@ -13,8 +13,9 @@ from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Key, Paging
 from odradek.node.metadata.amqp_tables import TO_QUEUE, AmqpBindingRecord, AmqpExchangeRecord, bindings_at
 from odradek.node.metadata.image import MetadataImage
+from odradek.node.queues.options import options_of
 from odradek.node.requests.api import Operation, Resource
-from odradek.proto.amqp.names import DEFAULT_VHOST
+from odradek.proto.amqp.names import CONSISTENT_HASH_TYPE, DEFAULT_VHOST
 from odradek.proto.amqp.properties import PROPERTIES_HEADER, read_properties
 from odradek.proto.amqp.tables import MalformedError, Table, read_table, value_of
 from odradek.proto.kafka.record_batch import Header
@@ -30,7 +31,12 @@ def describe_amqp(call: GrpcCall, queue: pb.Queue) -> Steps[None]:
     amqp.virtual_host, amqp.name = row.vhost, row.name
     amqp.durable, amqp.auto_delete, amqp.exclusive = row.is_durable, row.is_auto_delete, bool(row.owner)
     if call.node.access.allows(call.context, Operation.DESCRIBE_CONFIGS, Resource.GROUP, row.key):
+        options = options_of(row)
         amqp.arguments = _arguments(row.arguments)
+        amqp.policy = row.policy
+        amqp.effective_arguments = _arguments(row.effective_arguments or row.arguments)
+        amqp.single_active_consumer = options.is_single_active
+        amqp.consumer_timeout_ms = options.consumer_timeout_ms or 0
     bindings = yield from collect(bindings_at(image.amqp_binding_index, TO_QUEUE, row.key))
     for one in (yield from in_order(bindings, _key)):
         if _is_visible(call, one):
@@ -90,9 +96,12 @@ def _source(image: MetadataImage, binding: AmqpBindingRecord) -> AmqpExchangeRec
 
 
 def _binding(image: MetadataImage, row: AmqpBindingRecord) -> pb.AmqpBinding:
+    source = _source(image, row)
     found = pb.AmqpBinding(
-        exchange=_source(image, row).name, routing_key=row.routing_key, arguments=_arguments(row.arguments)
+        exchange=source.name, routing_key=row.routing_key, arguments=_arguments(row.arguments)
     )
+    if source.kind == CONSISTENT_HASH_TYPE:
+        found.weight = float(row.routing_key)
     if row.is_to_exchange:
         found.destination = _exchange(image, row.destination, "").name
     else:

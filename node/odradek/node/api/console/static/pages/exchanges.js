@@ -17,7 +17,7 @@ const text = (title, value, isMinor) => ({
 });
 const unlessEmpty = (json) => (json === "{}" ? "" : json);
 const EXCHANGE = text("Exchange", (row) => row.exchange);
-const KEY = text("Routing key", (row) => row.routingKey);
+const KEY = text("Routing key", (row) => (row.weight > 0 ? `weight ${row.routingKey}` : row.routingKey));
 const ARGUMENTS = text("Binding arguments", (row) => unlessEmpty(row.arguments), true);
 
 function destination({ queue, topic, destination }) {

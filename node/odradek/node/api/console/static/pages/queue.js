@@ -2,7 +2,7 @@
 
 import { DeleteQueue, PurgeQueue, Redrive, RedriveMessage } from "../changes/queues.js";
 import { call } from "../lib/api.js";
-import { count, duration, partitionList, plural, time } from "../lib/format.js";
+import { count, duration, partitionList, plural, size, time } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
 import { html } from "../lib/preact.js";
 import { link } from "../lib/route.js";
@@ -17,6 +17,12 @@ import { describe } from "./queues.js";
 
 const PEEKED_MAX = 50;
 const NO_LIMIT = 32768;
+/** What a full queue does, by its `overflow`. */
+const WHEN_FULL = {
+  "reject-publish": "refuses publishers",
+  "reject-publish-dlx": "refuses publishers, and makes dead letters of their messages",
+  "drop-head": "gives up on the oldest message",
+};
 const DELIVERIES = { title: "Deliveries", isMinor: true, show: (item) => item.deliveryCount };
 const DUE = { title: "Due", isWide: true, show: (item) => time(item.dueMs) };
 /** By the word in the address: the label, the field of QueueCounts, the MessageState, and further columns. */
@@ -52,6 +58,7 @@ export function Queue({ name, rest: [word] }) {
   const content = () => html`
     <${Problems} queue=${queue} />
     <${Figures} figures=${figuresOf(queue)} />
+    <${Rules} queue=${queue} />
     <${Tabs} path=${["queues", name]} tabs=${tabs} current=${tab} />
     ${tab in STATES && html`<${Peek} key=${tab} name=${name} tab=${tab} total=${queue.counts[STATES[tab][1]]} />`}
     ${
@@ -104,6 +111,31 @@ const figuresOf = ({ counts, workers }) => [
   ["Workers", count(workers.length)],
 ];
 
+/** Lists those of a queue's rules that most queues lack. */
+function Rules({ queue }) {
+  const { amqp } = queue;
+  const rules = [
+    queue.ordered && ["Order", "Messages with one key run one after the other"],
+    queue.overflow && ["Limit", limitOf(queue)],
+    amqp?.policy && ["Policy", html`<${Name} text=${amqp.policy} to=${["policies"]} />`],
+    amqp?.policy && ["Arguments in effect", html`<${Name} text=${amqp.effectiveArguments} />`],
+    amqp?.singleActiveConsumer && ["Consumers", "One is active, and the others stand by"],
+    amqp?.consumerTimeoutMs > 0 && ["Consumer timeout", duration(amqp.consumerTimeoutMs)],
+  ].filter(Boolean);
+  const fact = ([label, value]) =>
+    html`<dt>${label}</dt>
+      <dd>${value}</dd>`;
+  return rules.length > 0 && html`<dl class="facts card padded">${rules.map(fact)}</dl>`;
+}
+
+function limitOf({ maxLength, maxBytes, overflow }) {
+  const limits = [
+    maxLength !== undefined && plural(maxLength, "ready message"),
+    maxBytes !== undefined && size(maxBytes),
+  ];
+  return `${limits.filter(Boolean).join(" or ")}, then it ${WHEN_FULL[overflow]}`;
+}
+
 function Problems({ queue: { partitions, counts } }) {
   const silent = partitions.filter((one) => one.error);
   const stuck = partitions.find((one) => one.deadLetterError);
@@ -120,7 +152,9 @@ function Problems({ queue: { partitions, counts } }) {
     }
     ${
       counts.lost > 0 &&
-      html`<${Notice}>Retention or a purge of a topic has deleted ${plural(counts.lost, "unfinished or dead message")}.<//>`
+      html`<${Notice}
+        >Retention or a purge of a topic has deleted ${plural(counts.lost, "unfinished or dead message")}.<//
+      >`
     }
   `;
 }

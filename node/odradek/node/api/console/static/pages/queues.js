@@ -49,6 +49,7 @@ export function Queues() {
   <//>`;
   const actions = html`
     <a class="button" href=${link(["exchanges"])}>AMQP exchanges</a>
+    <a class="button" href=${link(["policies"])}>AMQP policies</a>
     <${ChangeButton} label="Create queue" kind="primary" icon="plus" dialog=${CreateQueue} />
   `;
   return html`
