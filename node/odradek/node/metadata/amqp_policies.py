@@ -63,17 +63,17 @@ class AmqpPolicyUseRecord(Message, versions="0", flexible="0+"):
 
 
 RankedPolicies = Mapping[str, Sequence[AmqpPolicyRecord]]
-"""The policies of each virtual host, in the order of `rank_of`."""
+"""The policies of each virtual host, the greatest `rank_of` first."""
 
 
 def rank_of(policy: AmqpPolicyRecord) -> tuple[int, str]:
-    """Return a key that sorts a policy before those over which it wins."""
-    return -policy.priority, policy.name
+    """Return a key by which the greater of two policies wins. RabbitMQ leaves a tie to chance."""
+    return policy.priority, policy.name
 
 
 def ranked(policies: Iterable[AmqpPolicyRecord]) -> Steps[RankedPolicies]:
     by_vhost = defaultdict(list)
-    for policy in (yield from in_order(policies, rank_of)):
+    for policy in reversed((yield from in_order(policies, rank_of))):
         by_vhost[policy.vhost].append(policy)
     return dict(by_vhost)
 

@@ -49,7 +49,7 @@ def change_policy(image: MetadataImage, changed: AmqpPolicyRecord) -> Steps[list
             ErrorCode.POLICY_VIOLATION, f"the cluster has {POLICIES_MAX} policies, which is the limit"
         )
     others = [one for one in image.amqp_ranked_policies.get(changed.vhost, ()) if one is not current]
-    ranked = others if changed.is_removed else sorted([*others, changed], key=rank_of)
+    ranked = others if changed.is_removed else sorted([*others, changed], key=rank_of, reverse=True)
     topic_ids: dict[_Use, bytearray] = defaultdict(bytearray)
     for queue in image.amqp_queues.values():
         yield
@@ -79,7 +79,7 @@ def _candidates(
         return ranked
     if changed.is_removed:
         return []
-    is_outranked = queue.policy and rank_of(image.amqp_policies[queue.vhost, queue.policy]) < rank_of(changed)
+    is_outranked = queue.policy and rank_of(image.amqp_policies[queue.vhost, queue.policy]) > rank_of(changed)
     return [] if is_outranked else [changed]
 
 
