@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections import defaultdict
 from contextlib import closing, contextmanager
 from http.client import HTTPSConnection
 
@@ -13,6 +14,7 @@ from tests.support.security.secured import basic, login, secured
 from tests.support.waiting import wait_until
 
 from odradek.client import AccessDeniedError, TopicPartition, sync
+from odradek.node.api.management.routes import ROUTES as MANAGEMENT_ROUTES
 
 #: Those of the API come from /openapi.json. Those under /console/ may change with the console.
 PAGES = ["/", "/openapi.json", "/metrics", "/metrics/node", "/metrics/cluster"]
@@ -27,6 +29,14 @@ def routes_and_metrics(folder):
         yield from ((f"route {path}", ["get"]) for path in PAGES if get(path))
         for path, methods in json.loads(get("/openapi.json"))["paths"].items():
             yield f"route {path}", methods
+    yield from management_routes().items()
+
+
+def management_routes():
+    methods = defaultdict(list)
+    for route in MANAGEMENT_ROUTES:
+        methods[f"route /api/{route.path}"].append(route.method.lower())
+    return methods
 
 
 @contextmanager

@@ -481,3 +481,34 @@ def delete_subject(target: Target) -> None:
 
 def delete_version(target: Target) -> None:
     target.clients.http("DELETE /subjects/SUBJECT/versions/VERSION", SUBJECT=target.name, VERSION=1)
+
+
+# HTTP. The management API knows only AMQP's queues, so it has none by the name of the other targets.
+
+
+def manage(route: str) -> Call:
+    return lambda target: target.clients.manage(route, NAME=target.name)
+
+
+def manage_other_queue(target: Target) -> None:
+    """Declare and bind a queue whose AMQP name is the target's topic, and delete its virtual host."""
+    parts = {"VHOST": "other", "NAME": target.topic, "SOURCE": target.topic, "KEY": "~"}
+    parts |= {"QUEUE": target.topic, "EXCHANGE": "amq.topic"}
+    policy = {"pattern": "", "definition": {"message-ttl": 0}}
+    for route in OTHER_VHOST_ROUTES:
+        target.clients.manage(route, policy if "policies" in route else None, **parts)
+
+
+OTHER_VHOST_ROUTES = (
+    "PUT /api/vhosts/VHOST",
+    "PUT /api/queues/VHOST/NAME",
+    "PUT /api/exchanges/VHOST/NAME",
+    "PUT /api/policies/VHOST/NAME",
+    "POST /api/bindings/VHOST/e/SOURCE/q/QUEUE",
+    "POST /api/bindings/VHOST/e/SOURCE/e/EXCHANGE",
+    "DELETE /api/bindings/VHOST/e/SOURCE/q/QUEUE/KEY",
+    "DELETE /api/bindings/VHOST/e/SOURCE/e/EXCHANGE/KEY",
+    "DELETE /api/policies/VHOST/NAME",
+    "DELETE /api/exchanges/VHOST/NAME",
+    "DELETE /api/vhosts/VHOST",
+)

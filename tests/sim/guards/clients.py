@@ -7,6 +7,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
+from tests.sim.amqp.staged_management import StagedManagementApi
 from tests.sim.settings.stage import Stage
 
 from odradek.common.slices import finish, run
@@ -58,6 +59,7 @@ class Clients:
         self.node: Node = stage.node.broker._node
         self.used: set[str] = set()
         self.console = self.run(self._new_console())
+        self._management = StagedManagementApi(stage)
 
     async def _new_console(self) -> ConsoleApp:
         return ConsoleApp(self.node, lambda: True)
@@ -131,6 +133,16 @@ class Clients:
         if sent[0]["status"] != 200:
             raise Refused(str(answer.get("error_code") or answer["reason"]), answer["message"])
         return answer
+
+    def manage(self, route: str, body: object = None, **parts: str) -> None:
+        """Like `http`, for the management API. The virtual host is the default one."""
+        self.used.add(route)
+        verb, path = route.split(" /api/")
+        values = {"VHOST": "%2F"} | parts
+        path = "/".join(values.get(name, name) for name in path.split("/"))
+        answer = self._management.ask(f"{verb} {path}", body)
+        if answer.status >= 300:
+            raise Refused(answer.json["error"], answer.json["reason"])
 
 
 async def _parsed(request: Any) -> Any:

@@ -19,6 +19,7 @@ from tests.sim.settings.stage import Stage
 from odradek.node.api.console.policy import READING
 from odradek.node.api.http import routes
 from odradek.node.api.kafka.table import TABLE as KAFKA_APIS
+from odradek.node.api.management.routes import ROUTES as MANAGEMENT_ROUTES
 from odradek.node.api.registry.routes import ROUTES as REGISTRY_ROUTES
 from odradek.node.groups.commands import DeleteGroup
 from odradek.node.groups.shard import GroupShard
@@ -81,6 +82,7 @@ INVALID = "INVALID_REQUEST"
 NO_GROUP = "GROUP_ID_NOT_FOUND"
 NO_MEMBER = "UNKNOWN_MEMBER_ID"
 NO_MESSAGE = "RESOURCE_NOT_FOUND"
+NO_OBJECT = "Object Not Found"
 NO_SUBJECT = "40401"
 NOT_NEEDED = "ELECTION_NOT_NEEDED"
 POLICY = "POLICY_VIOLATION"
@@ -90,6 +92,8 @@ UNFETCHABLE = "UNKNOWN_SERVER_ERROR"
 
 TXN = "INIT_PRODUCER_ID, ADD_PARTITIONS_TO_TXN, PRODUCE"
 ALTER = "INCREMENTAL_ALTER_CONFIGS"
+DELETE_QUEUE = "DELETE /api/queues/VHOST/NAME"
+PURGE_QUEUE = f"{DELETE_QUEUE}/contents"
 RETENTION = "retention.ms=1 segment.ms=1"
 QUEUE_ONLY = "odradek.queue.enable=true"
 
@@ -238,6 +242,10 @@ TABLE = (
     Row("PUT /mode/SUBJECT?, DELETE /mode/SUBJECT?", "", calls.change_mode,     SAME, SAME, SAME),
     Row("DELETE /subjects/SUBJECT", "", calls.delete_subject,                   NO_SUBJECT, NO_SUBJECT, EMPTIED),
     Row("DELETE /subjects/SUBJECT/versions/VERSION", "", calls.delete_version,  NO_SUBJECT, NO_SUBJECT, EMPTIED),
+    # HTTP: the management API
+    Row(DELETE_QUEUE, "", calls.manage(DELETE_QUEUE),                           AMQP_GONE, NO_OBJECT, NO_OBJECT),
+    Row(PURGE_QUEUE, "", calls.manage(PURGE_QUEUE),                             EMPTIED, NO_OBJECT, NO_OBJECT),
+    Row(", ".join(calls.OTHER_VHOST_ROUTES), "", calls.manage_other_queue,      SAME, SAME, SAME),
 )
 # fmt: on
 
@@ -413,11 +421,14 @@ def test_every_api_has_a_row_or_needs_none(clients):
     kafka = {api.key.name for api in KAFKA_APIS}
     grpc = RPCS.keys() - {name.partition("/")[2] for name in READING}
     registry = {f"{verb} /{path}" for verb, path, _, _ in REGISTRY_ROUTES if verb != "GET"}
+    management = {f"{one.method} /api/{one.path}" for one in MANAGEMENT_ROUTES if one.method != "GET"}
     console = {"POST /odradek.v1.METHOD", *clients.console._actions}
     with patch.object(routes, "Scrapes"):
         app = routes.create_app(MagicMock())
     monitoring = {route.path for route in app.routes if route.methods != {"GET", "HEAD"}}
     tried = {api for row in TABLE for api in row.apis.split(", ")}
     listed = f"{ONLY_READ} {CHANGE_NO_TOPIC_OR_GROUP} {ONLY_CREATE_MISSING_TOPICS} {ONLY_OF_NODES}".split()
-    assert kafka | grpc | registry | console | monitoring == tried | {*listed} | ONLY_READ_SCHEMAS
+    assert (
+        kafka | grpc | registry | management | console | monitoring == tried | {*listed} | ONLY_READ_SCHEMAS
+    )
     assert {api.key.name for api in KAFKA_APIS if api.is_inter_broker} == {*ONLY_OF_NODES.split()}

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Awaitable
 from contextlib import ExitStack
 from http import HTTPStatus
+from typing import TypeVar
 
 from starlette.requests import Request
 from starlette.responses import Response
 
+from odradek.common.slices import clock_of
+from odradek.common.work_time import WorkAccount
 from odradek.node.amqp.errors import AmqpError, translated
 from odradek.node.amqp.json_forms import FormError
 from odradek.node.api.console import policy, protocol
@@ -22,16 +27,18 @@ from odradek.node.api.management.errors import ManagementError
 from odradek.node.api.management.routes import find_route
 from odradek.node.node import Node
 from odradek.node.queues.errors import QueueError
+from odradek.node.quotas.rules import QuotaType
 from odradek.proto.kafka.errors import ErrorCode
+
+T = TypeVar("T")
 
 
 async def serve(node: Node, logins: HttpLogins, request: Request, until_sent: ExitStack) -> Response:
     """Answer a request for a path under `/api/`. Raises StatusError and ClientDisconnect."""
     transfer = GrpcCall(node, await logins.admit(request))
     until_sent.callback(transfer.claim.release)
-    throttle = CallThrottle(transfer, "ManagementApi")
     try:
-        answer = await throttle.timed(_answer(logins, request, transfer, throttle))
+        answer = await _charged(transfer, _answer(logins, request, transfer))
     except ManagementError as error:
         return _error_response(error)
     except FormError as error:
@@ -49,16 +56,27 @@ async def serve(node: Node, logins: HttpLogins, request: Request, until_sent: Ex
     )
 
 
-async def _answer(
-    logins: HttpLogins, request: Request, transfer: GrpcCall, throttle: CallThrottle
-) -> ShortAnswer | LongAnswer:
+def _charged(transfer: GrpcCall, work: Awaitable[T]) -> Awaitable[T]:
+    """Charge the time of `work` to the client's request quota, with that of its time slices, which make the lists."""
+    quotas = transfer.node.quotas
+    bucket = quotas.buckets_of(transfer.context).get(QuotaType.REQUEST)
+    if bucket is None:
+        return work
+    clock = clock_of(asyncio.get_running_loop())
+    account = WorkAccount(
+        clock, lambda seconds: bucket.take(seconds, quotas.now_ms()), quotas.request_seconds_max(bucket)
+    )
+    return account.steps(work.__await__())
+
+
+async def _answer(logins: HttpLogins, request: Request, transfer: GrpcCall) -> ShortAnswer | LongAnswer:
     admitted_s = transfer.now_s()
     route, parts = find_route(request.method, request.scope["raw_path"])
     if route.method != "GET":
         policy.check_writable(transfer.node, f"{route.method} /api/{route.path}")
     if route.method == "POST":
         _check_media_type(request)
-    await throttle.before_request()
+    await CallThrottle(transfer, route.path).before_request()
     body = await protocol.read_body(request, transfer, route.body_bytes_max)
     if transfer.now_s() - admitted_s > LATE_REQUEST_S:
         await logins.admit(request)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from base64 import urlsafe_b64encode
 from hashlib import blake2b
 from http import HTTPStatus
+from operator import attrgetter
 from urllib.parse import quote, quote_plus
 
 from odradek.common.slices import Steps, collect, run
@@ -58,7 +59,7 @@ async def list_between(call: ManagementCall) -> LongAnswer:
 
 
 async def _listed(call: ManagementCall, bindings: list[NamedBinding]) -> LongAnswer:
-    return await listed(call, bindings, plain_kind(_place, _fields))
+    return await listed(call, bindings, plain_kind(_place, _fields)._replace(name=attrgetter("source")))
 
 
 def _place(binding: NamedBinding) -> tuple[object, ...]:

@@ -3,7 +3,7 @@
 * `page` and `page_size` ask for one page, which comes in an object with the numbers of all.
 * `name` keeps the items whose name contains a text, or with `use_regex=true` a pattern, in either case of letters.
   As in RabbitMQ, it applies only together with `page`.
-* `sort` names a field, and `sort_reverse=true` reverses the order. Without them, the order is by virtual host and name.
+* `sort` names a field, and `sort_reverse=true` reverses the order. The default order is RabbitMQ's.
 * `columns` names the fields to keep. Here and in `sort`, a dot leads into an object, as in `arguments.x-queue-type`.
 
 A list holds only references to records. The JSON of an item is made when the client is ready to read it.
@@ -15,7 +15,7 @@ import re
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from http import HTTPStatus
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from odradek.common.slices import Steps, in_order, run
@@ -38,10 +38,11 @@ Describe = Callable[[T], Fields]
 class ItemKind(NamedTuple, Generic[T]):
     """How to list one kind of item."""
 
-    place: Callable[[T], tuple[Any, ...]]
-    """Gives the virtual host and the name of an item, and whatever else decides the default order."""
+    place: Callable[[T], Any]
+    """Gives the key of the default order."""
     prepare: Callable[[Sequence[T]], Awaitable[Describe[T]]]
     """Gathers what is needed to describe these items, such as the counts of queues."""
+    name: Callable[[T], str] = attrgetter("name")
 
 
 class _Page(NamedTuple):
@@ -51,7 +52,7 @@ class _Page(NamedTuple):
     size: int
 
 
-def plain_kind(place: Callable[[T], tuple[Any, ...]], describe: Describe[T]) -> ItemKind[T]:
+def plain_kind(place: Callable[[T], Any], describe: Describe[T]) -> ItemKind[T]:
     """Return a kind of item whose record has all its fields."""
 
     async def prepare(_: Sequence[T]) -> Describe[T]:
@@ -136,7 +137,7 @@ def _with_name(call: ManagementCall, items: list[T], kind: ItemKind[T]) -> Steps
     is_wanted = _name_test(call)
     found = []
     for item in items:
-        if is_wanted(kind.place(item)[1]):
+        if is_wanted(kind.name(item)):
             found.append(item)
         yield
     return found

@@ -13,7 +13,7 @@ from odradek.node.api.management.listing import listed, one_item, plain_kind
 
 async def list_policies(call: ManagementCall) -> LongAnswer:
     policies = await call.policies().list(call.listed_vhost)
-    return await listed(call, policies, plain_kind(attrgetter("vhost", "name"), Policy.to_json))
+    return await listed(call, policies, plain_kind(attrgetter("priority", "vhost", "name"), Policy.to_json))
 
 
 async def get_policy(call: ManagementCall) -> ShortAnswer:

@@ -45,7 +45,7 @@ async def require_vhost(call: ManagementCall) -> None:
 
 async def list_vhosts(call: ManagementCall) -> LongAnswer:
     names = await run(inventory.vhosts(call))
-    return await listed(call, names, plain_kind(lambda name: (name, name), _fields))
+    return await listed(call, names, plain_kind(str, _fields)._replace(name=str))
 
 
 async def get_vhost(call: ManagementCall) -> ShortAnswer:

@@ -1,0 +1,81 @@
+"""Real clients of the management API: Flower, rabbit-hole (Go, which Terraform uses) and Hop (Java)."""
+
+import json
+import subprocess
+import sys
+from contextlib import suppress
+from urllib.request import ProxyHandler, build_opener
+
+import pytest
+from celery import Celery
+from tests.support.clients import toolchains
+from tests.support.places import CACHE, ROOT
+from tests.support.processes.servers import HOST, free_port
+from tests.support.waiting import wait_until
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+FLOWER = "flower==2.2.0"
+
+
+@pytest.fixture
+def node(start_amqp_node):
+    return start_amqp_node({"odradek.http.listener": f"{HOST}:{free_port()}"})
+
+
+def http_url(node):
+    return f"http://{node.properties['odradek.http.listener']}"
+
+
+@pytest.fixture
+def rabbit_hole():
+    return [str(toolchains.go_program("rabbit-hole", "./management"))]
+
+
+@pytest.fixture
+def hop(tmp_path):
+    jars = toolchains.jars("hop", "5.7.0", ["com.rabbitmq:http-client"])
+    return [*toolchains.java_with("Hop.java", tmp_path, f"{jars}/*"), "Hop"]
+
+
+@pytest.mark.parametrize("client", ["rabbit_hole", "hop"])
+def test_a_client_library_declares_reads_and_deletes(request, node, client):
+    command = [*request.getfixturevalue(client), http_url(node), "shop/eu"]
+    assert toolchains.run(command, timeout_s=120).splitlines()[-1] == "done"
+
+
+@pytest.fixture(scope="module")
+def flower_python():
+    """The Python of an environment with Flower, which brings a web server that no other test needs."""
+    folder = CACHE / "compat" / "flower"
+    uv = [sys.executable, "-m", "uv"]
+    toolchains.run([*uv, "venv", "--allow-existing", "--python", sys.executable, str(folder)])
+    install = ["pip", "install", f"--python={folder}", f"--constraints={ROOT / 'constraints.txt'}", FLOWER]
+    toolchains.run([*uv, *install], timeout_s=600)
+    return folder / "bin" / "python"
+
+
+@pytest.mark.parametrize("vhost", ["/", "shop"])
+def test_flower_shows_the_length_of_a_queue(flower_python, node, vhost):
+    with Celery(broker=node.url(vhost), broker_transport_options={"confirm_publish": True}) as app:
+        for _ in range(3):
+            app.send_task("add")
+        app.send_task("add", countdown=3600)
+    port = free_port()
+    command = [flower_python, "-m", "celery", f"--broker={node.url(vhost)}", "flower"]
+    command += [f"--broker-api={http_url(node)}/api/", f"--address={HOST}", f"--port={port}"]
+
+    def page(path):
+        with (
+            suppress(OSError),
+            build_opener(ProxyHandler({})).open(f"http://{HOST}:{port}/{path}") as response,
+        ):
+            return response.read().decode()
+
+    with subprocess.Popen(command, env={"FLOWER_UNAUTHENTICATED_API": "true"}) as flower:
+        try:
+            lengths = wait_until(lambda: page("api/queues/length"), 120, "Flower")
+            (queue,) = json.loads(lengths)["active_queues"]
+            assert (queue["name"], queue["messages"], queue["consumers"]) == ("celery", 3, 0)
+            assert "<td>3</td>" in page("broker")
+        finally:
+            flower.kill()
