@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-from odradek.common.slices import Steps
+from odradek.common.slices import Steps, collect
 from odradek.node.amqp.policies.keys import winning_arguments
 from odradek.node.amqp.policies.matching import first_match
+from odradek.node.amqp.policies.patterns import name_pattern
 from odradek.node.controller.item_error import ItemError
 from odradek.node.metadata.amqp_policies import (
     POLICIES_MAX,
@@ -23,6 +24,9 @@ from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.records import Record
 from odradek.proto.amqp.tables import read_table, write_table
 from odradek.proto.kafka.errors import ErrorCode
+
+VHOST_PATTERNS_SIZE_MAX: Final = 100_000
+"""Routing may search an exchange's name for all patterns of its virtual host without a pause. A usual one has 50."""
 
 
 class _Use(NamedTuple):
@@ -44,12 +48,10 @@ def change_policy(image: MetadataImage, changed: AmqpPolicyRecord) -> Steps[list
     current = image.amqp_policies.get(changed.key)
     if current == changed or (current is None and changed.is_removed):
         return []
-    if current is None and len(image.amqp_policies) >= POLICIES_MAX:
-        raise ItemError(
-            ErrorCode.POLICY_VIOLATION, f"the cluster has {POLICIES_MAX} policies, which is the limit"
-        )
     others = [one for one in image.amqp_ranked_policies.get(changed.vhost, ()) if one is not current]
     ranked = others if changed.is_removed else sorted([*others, changed], key=rank_of, reverse=True)
+    if not changed.is_removed:
+        yield from _check_room(image, changed, ranked)
     topic_ids: dict[_Use, bytearray] = defaultdict(bytearray)
     for queue in image.amqp_queues.values():
         yield
@@ -66,6 +68,21 @@ def change_policy(image: MetadataImage, changed: AmqpPolicyRecord) -> Steps[list
         for use, ids in topic_ids.items()
     ]
     return [changed, *uses]
+
+
+def _check_room(
+    image: MetadataImage, changed: AmqpPolicyRecord, ranked: Sequence[AmqpPolicyRecord]
+) -> Steps[None]:
+    if changed.key not in image.amqp_policies and len(image.amqp_policies) >= POLICIES_MAX:
+        raise ItemError(
+            ErrorCode.POLICY_VIOLATION, f"the cluster has {POLICIES_MAX} policies, which is the limit"
+        )
+    sizes = yield from collect(name_pattern(policy.pattern).size for policy in ranked)
+    if sum(sizes) > VHOST_PATTERNS_SIZE_MAX:
+        message = (
+            f"the patterns of a virtual host may compile to {VHOST_PATTERNS_SIZE_MAX} instructions in all"
+        )
+        raise ItemError(ErrorCode.POLICY_VIOLATION, message)
 
 
 def _candidates(

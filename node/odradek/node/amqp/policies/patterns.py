@@ -16,7 +16,8 @@ from odradek.node.runtime.regex import compile_pattern
 _PATTERN_LENGTH_MAX: Final = 1000
 _LOOKAROUNDS_MAX: Final = 16
 _RE2_BYTES_MAX: Final = 64 * 1024
-"""It also bounds the time of a search, which grows with the size of the compiled pattern."""
+_SIZE_MAX: Final = 3000
+"""In RE2's instructions. At worst, each takes about half a microsecond for the longest name."""
 
 _TOKEN: Final = re.compile(r"\\Q.*?(?:\\E|\Z)|\\.|\[\^?\]?(?:\[:\^?\w+:\]|\\.|[^\]])*+\]|.", re.DOTALL)
 """A quotation, an escape, a class of characters, or one character."""
@@ -50,6 +51,11 @@ class NamePattern:
         if lookarounds and any(map(_FLAGS.fullmatch, parts)):
             raise ValueError("it has both lookarounds and flags")
         self._alternatives = [_searches_of(one) for one in _alternatives_of(parts)]
+        self.size: int = sum(
+            one.expression.programsize for searches in self._alternatives for one in searches
+        )
+        if self.size > _SIZE_MAX:
+            raise ValueError(f"it is too large: it compiles to more than {_SIZE_MAX} instructions")
 
     def is_in(self, name: str) -> bool:
         encoded = name.encode(errors="replace")

@@ -144,3 +144,11 @@ def test_a_policy_beyond_the_limit_is_refused_but_one_can_be_replaced(metadata, 
     metadata.put("p", "b", TTL)
     with pytest.raises(ItemError, match="the cluster has 1 policies"):
         metadata.put("q", "", TTL)
+
+
+def test_the_patterns_of_a_virtual_host_have_a_limit_together(metadata, monkeypatch):
+    monkeypatch.setattr(changes, "VHOST_PATTERNS_SIZE_MAX", 150)
+    metadata.put("p", "a{100}", TTL)
+    metadata.put("p", "b{100}", TTL)
+    with pytest.raises(ItemError, match="may compile to 150 instructions"):
+        metadata.put("q", "a{100}", TTL)

@@ -58,6 +58,7 @@ def test_a_pattern_is_searched_as_by_a_backtracking_engine(pattern):
         ("^" + "(?!a)" * 17, "more than 16 lookarounds"),
         ("a" * 1001, "more than 1000 characters"),
         ("(.{100}[a-z]{900})(.{900})(.{900})", "too large"),
+        ("^" + "(?!(.*a){120}x)" * 16, "too large"),
     ],
 )
 def test_other_patterns_are_refused_with_the_reason(pattern, reason):
