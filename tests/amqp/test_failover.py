@@ -13,16 +13,19 @@ from pathlib import Path
 import pika
 import pytest
 from celery import Celery
+from tests.amqp import ordered_workers
 from tests.amqp.three_nodes import NODES, SOON_S, AmqpCluster, Inbox
 from tests.support.processes.servers import HOST
 from tests.support.waiting import wait_until
+
+from odradek.client.sync import Admin
 
 _numbers = itertools.count(1)
 
 
 @pytest.fixture(scope="module")
 def _shared_cluster(tmp_path_factory):
-    with AmqpCluster(tmp_path_factory.mktemp("cluster")) as cluster:
+    with AmqpCluster(tmp_path_factory.mktemp("cluster"), has_grpc=True) as cluster:
         yield cluster
 
 
@@ -143,6 +146,50 @@ def test_a_consumer_keeps_its_message_when_the_leader_goes_and_its_ack_counts(cl
     # A message that is still in the queue would come before this one.
     publisher.basic_publish("", queue, b"last")
     assert [body for body, _ in Inbox(cluster, far, queue).take(1)] == [b"last"]
+
+
+@pytest.mark.ci
+def test_workers_of_three_protocols_keep_the_order_of_each_key_when_the_leader_is_killed(cluster):
+    queue = "ordered"
+    with Admin(cluster.grpc_address(1)) as admin:
+        admin.create_queue(queue, ordered=True, max_deliveries=20, backoff_ms=5, backoff_max_ms=20)
+    cluster.await_in_sync({queue: 1}, 3)
+    leader = cluster.leader_of(queue)
+    near, far = (node for node in NODES if node != leader)
+    publishers = ordered_workers.Publishers(cluster, near, queue)
+    workers = ordered_workers.Workers(cluster, queue)
+
+    def is_drained():
+        assert not any(one.done() and one.result() for one in running)
+        return len(workers.finished()[0]) == publishers.count * len(ordered_workers.KEYS)
+
+    def have_all_worked(since):
+        publishers.publish(rounds=6)
+        wait_until(is_drained, 2 * SOON_S)
+        return len(workers.finished(since)[1]) == len(running)
+
+    with ThreadPoolExecutor(3) as threads, contextlib.ExitStack() as ending:
+        ending.callback(workers.stopping.set)
+        running = [
+            threads.submit(workers.work_with_grpc, near),
+            threads.submit(workers.work_with_kafka),
+            threads.submit(workers.work_with_amqp, cluster.channel(far)),
+        ]
+        wait_until(lambda: have_all_worked(0), 3 * SOON_S)
+        with workers.busy_with_a_backlog():
+            publishers.publish(rounds=12)
+            before_kill = list(workers.entries)
+            cluster.kill(leader)
+        wait_until(is_drained, 2 * SOON_S)
+        first_calm_number = publishers.count
+        since = len(workers.entries)
+        wait_until(lambda: have_all_worked(since), 3 * SOON_S)
+
+    ordered_workers.assert_none_begins_early(workers.entries)
+    ordered_workers.assert_one_at_a_time(before_kill)
+    ordered_workers.assert_one_at_a_time([one for one in workers.entries if one.number >= first_calm_number])
+    with Admin(cluster.grpc_address(near)) as admin:
+        assert admin.describe_queue(queue).counts.dead == 1
 
 
 @pytest.mark.ci

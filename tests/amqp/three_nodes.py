@@ -18,12 +18,18 @@ _numbers = itertools.count(1)
 class AmqpCluster(Cluster):
     """Three nodes, each with an AMQP listener, and the connections that a test has to them."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, *, has_grpc=False):
         self.ports = {node: free_port() for node in NODES}
         own = {node: {"odradek.amqp.listener": f"{HOST}:{port}"} for node, port in self.ports.items()}
+        for settings in own.values() if has_grpc else ():
+            settings["odradek.grpc.listener"] = f"{HOST}:{free_port()}"
+        self._own = own
         properties = OF_THREE | QUICK_GROUPS
         super().__init__(OdradekFromFile(), folder, properties=properties, own=own)
         self.connections = []
+
+    def grpc_address(self, node):
+        return self._own[node]["odradek.grpc.listener"]
 
     def channel(self, node):
         """A channel with confirms, on a new connection."""

@@ -215,7 +215,14 @@ def streams_groups(world: World, random: Random) -> None:
 
 def share_groups(world: World, random: Random) -> None:
     """Two share groups work on queue topics, with delays, retries, dead letters, retention and clocks that jump."""
-    world.share_load = ShareLoad(world, random)
+    if world.share_load is None:
+        world.share_load = ShareLoad(world, random)
+
+
+def ordered_queues(world: World, random: Random) -> None:
+    """As `share_groups`, in its place, with queues that keep the order of each key."""
+    if world.share_load is None:
+        world.share_load = ShareLoad(world, random, is_ordered=True)
 
 
 def queue_workers(world: World, random: Random) -> None:
@@ -247,6 +254,7 @@ CONDITIONS: Final[dict[Condition, float]] = {
     consumer_groups: 0.3,
     streams_groups: 0.2,
     share_groups: 0.25,
+    ordered_queues: 0.15,
     queue_workers: 0.15,
     amqp_clients: 0.3,
 }

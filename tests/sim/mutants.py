@@ -27,6 +27,7 @@ from tests.sim.amqp import planted_compaction as finished
 from tests.sim.amqp import planted_confirms as confirms
 from tests.sim.cluster import Patches
 from tests.sim.month import planted as month
+from tests.sim.queues import planted_order as order
 from tests.sim.queues import planted_watches as watches
 from tests.sim.run import pin_hashes, play, play_month, say
 
@@ -62,12 +63,14 @@ _SHARE_FRAMES = "tests/unit/node/api/kafka/handlers/test_share_fast_path.py"
 _JOURNAL = "tests/unit/storage/log/test_journal.py"
 _PENDING_ACCEPTS = "tests/unit/node/queues/consuming/test_pending_accepts.py"
 _CONFIRMS = "tests/sim/amqp/test_confirms.py"
+_ORDER = "tests/sim/queues/test_order.py"
 _WATCHES = "tests/sim/queues/test_watches.py"
 _FINISHED = "tests/sim/amqp/test_compaction.py"
 _FINISHED_IN_TOPICS = "tests/sim/test_queue_compaction.py"
 _FINISHED_IN_LOGS = "tests/unit/storage/compaction/test_finished.py"
 _CONSUMERS, _STREAMS = ("consumer_groups",), ("streams_groups",)
 _SHARE, _WORKERS = ("share_groups",), ("queue_workers",)
+_ORDERED = ("ordered_queues",)
 _AMQP = ("amqp_clients",)
 _IMPATIENT = ("impatient_clients", "separate_roles")
 
@@ -202,6 +205,13 @@ MUTANTS = [
     Mutant(share.share_pending_accepts_without_a_bound, scenario=_PENDING_ACCEPTS),
     Mutant(share.share_stream_ends_before_its_lingering_accepts, scenario=_PENDING_ACCEPTS),
     Mutant(share.share_end_of_a_deleted_queue_forgotten, 30, conditions=_WORKERS),
+    Mutant(order.ordered_key_freed_before_the_end_is_stored, 12, conditions=_ORDERED),
+    Mutant(order.ordered_keys_forgotten_on_load, 10, conditions=_ORDERED),
+    Mutant(order.ordered_records_join_before_all_lanes_have_passed_them, 10, conditions=_ORDERED),
+    Mutant(
+        order.ordered_records_join_while_an_unread_end_is_not_stored,
+        scenario=f"{_ORDER}::test_a_record_that_ends_before_its_key_is_read_holds_up_the_others_until_that_is_stored",
+    ),
     Mutant(watches.watch_wake_up_lost_on_its_way, 20, conditions=_WORKERS),
     Mutant(watches.watch_not_set_again_in_a_new_session, scenario=_WATCHES),
     Mutant(watches.watch_sleeps_on_at_a_replaced_leader, scenario=_WATCHES),

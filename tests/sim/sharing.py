@@ -115,8 +115,8 @@ class SimLink:
 class ShareLoad:
     """Publishers, consumers and an operator from `start` until `is_stopping`. `finish` judges what they saw."""
 
-    def __init__(self, world: World, random: Random) -> None:
-        self.plan = plan.draw(random)
+    def __init__(self, world: World, random: Random, *, is_ordered: bool = False) -> None:
+        self.plan = plan.with_order(plan.draw(random)) if is_ordered else plan.draw(random)
         self.events: list[Event] = []
         self.is_stopping = False
         self._world, self._random = world, random

@@ -205,6 +205,7 @@ OF_GROUPS = {
         {"odradek.queue.enable": "true"}),
     "odradek.share.max.deliveries": Effect(12, deliveries, 5, 12),
     "odradek.share.max.open.records": Effect(100, _many_delivered, 150, 100),
+    "odradek.share.ordered": Effect("true", _many_delivered, 150, 1),
     "share.auto.offset.reset": Effect("earliest", delivered_of_earlier, 0, 1),
     "share.delivery.count.limit": Effect(3, deliveries, 5, 3),
     "share.isolation.level": Effect("read_committed", delivered_of_open_transaction, 1, 0),

@@ -2,7 +2,9 @@ import time
 from datetime import timedelta
 
 import pytest
+from tests.support.waiting import until
 
+from odradek.client.patterns import RetryPolicy, WorkQueue, running
 from odradek.testing import Broker
 
 
@@ -18,6 +20,27 @@ async def test_a_delay_after_an_advance_counts_from_the_brokers_time_also_in_a_t
                 await broker.advance_clock(60)
                 message = await consumer.receive(timeout_ms=10_000)
                 assert message.value == value and await consumer.accept(message)
+
+
+async def test_an_advance_ends_the_backoff_that_blocks_a_key_of_an_ordered_worker():
+    handled = []
+
+    async def handle(record):
+        handled.append(record.value)
+        if len(handled) == 1:
+            raise ConnectionError
+
+    async with Broker() as broker, broker.producer() as producer:
+        retry = RetryPolicy(first_delay_ms=3_600_000, max_delay_ms=3_600_000)
+        worker = WorkQueue(broker.grpc_servers, queue="steps", handler=handle, retry=retry, ordered=True)
+        async with running(worker):
+            await producer.publish("steps", b"a1", key=b"a")
+            await producer.publish("steps", b"a2", key=b"a")
+            await producer.publish("steps", b"b1", key=b"b")
+            await until(lambda: worker.counts.retried == 1 and worker.counts.done == 1)
+            await broker.advance_clock(timedelta(hours=2))
+            await until(lambda: worker.counts.done == 3)
+    assert handled == [b"a1", b"b1", b"a1", b"a2"]
 
 
 async def test_the_clock_stays_ahead_after_a_restart_and_only_queue_topics_take_their_time_from_it():

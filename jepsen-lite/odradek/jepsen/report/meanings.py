@@ -147,6 +147,8 @@ MEANINGS: Final = {
     "share-counts": (
         "A queue reported wrong numbers of messages, or a wrong offset for its oldest unfinished message."
     ),
+    "share-overlap": "An ordered queue delivered a record before an earlier record with the same key had ended.",
+    "share-inversion": "An ordered queue delivered a record after a later record with the same key.",
     "share-priority": "A record was delivered while one of a higher priority waited in its partition.",
     "share-unfair": (
         "A queue delivered many records of one tenant (customer) in a row while another tenant's records waited."

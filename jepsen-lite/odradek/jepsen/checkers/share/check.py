@@ -12,7 +12,7 @@ from typing import Final
 
 from odradek.jepsen.checkers.anomaly import Anomaly
 from odradek.jepsen.checkers.findings import Findings
-from odradek.jepsen.checkers.share import totals
+from odradek.jepsen.checkers.share import key_order, totals
 from odradek.jepsen.checkers.share.model import (
     DELIVER,
     EMPTY,
@@ -47,6 +47,8 @@ def check(events: Iterable[Event], surroundings: Surroundings) -> list[Anomaly]:
         for key in sorted(history.records):
             _SharePartition(history, surroundings, findings, group, key).check()
             totals.check(history, surroundings, findings, group, key)
+            if rules.is_ordered:
+                key_order.check(history, surroundings, findings, group, key)
     return findings.anomalies()
 
 

@@ -4,8 +4,8 @@ The values of its events, by `f`. A record is known by an `id` that is sent once
 
     share-setup      told {"groups": {name: the fields of `GroupRules`}, "retention_ms": {topic: ms},
                      "keeps_unfinished": whether retention waits for queues}
-    share-send       {"key", "records": [{"id", and its fields of `QueueHeaders`}], "timestamp" of the publisher,
-                     "transaction" or null}; told {"key", "offset" of the first, "arrival" or null}
+    share-send       {"key", "records": [{"id", its fields of `QueueHeaders`, and maybe "record_key"}], "timestamp" of
+                     the publisher, "transaction" or null}; told {"key", "offset" of the first, "arrival" or null}
     share-commit     the name of a transaction. One without this operation is aborted
     share-fetch      {"group", "member", "session", "keys", "is_alone"}; told also "lock_ms", "failed": [key, ...] and
                      "records": {key: [[offset, id, delivery count, arrival or null], ...]}
@@ -46,6 +46,7 @@ class GroupRules(NamedTuple):
     backoff_max_ms: int = 0
     bindings: Mapping[str, Sequence[str]] = {}
     is_queue: bool = False
+    is_ordered: bool = False
 
 
 class Delivery(NamedTuple):

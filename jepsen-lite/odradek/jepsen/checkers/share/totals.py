@@ -47,7 +47,8 @@ def check(history: ShareHistory, around: Surroundings, findings: Findings, group
     else:
         for look in looks:
             _check_counts(history, around, findings, look)
-        _check_order(history, findings, group, key)
+        if not history.groups[group].is_ordered:  # that takes records in the order of the log
+            _check_order(history, findings, group, key)
 
 
 def _check_counts(history: ShareHistory, around: Surroundings, findings: Findings, look: Operation) -> None:

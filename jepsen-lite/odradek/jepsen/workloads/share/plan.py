@@ -59,6 +59,10 @@ class Plan(NamedTuple):
     def all_topics(self) -> dict[str, int]:
         return {**self.letter_topics, **self.topics}
 
+    @property
+    def has_order(self) -> bool:
+        return any(rules.is_ordered for rules in self.groups.values())
+
     def is_stamped_by_broker(self, topic: str) -> bool:
         return self.has_append_time and topic == JOBS
 
@@ -85,6 +89,12 @@ def draw(random: Random) -> Plan:
         has_append_time=random.random() < 0.3,
         keeps_unfinished=random.random() < 0.7,
     )
+
+
+def with_order(plan: Plan) -> Plan:
+    """Return the plan with all of its queues in order by key."""
+    groups = {name: rules._replace(is_ordered=rules.is_queue) for name, rules in plan.groups.items()}
+    return plan._replace(groups=groups)
 
 
 async def persist(
@@ -129,6 +139,8 @@ def _group_configs(plan: Plan, group: str) -> dict[str, object]:
     }
     if rules.is_queue:
         configs["odradek.share.max.open.records"] = plan.open_records
+    if rules.is_ordered:
+        configs["odradek.share.ordered"] = "true"
     if rules.backoff_ms:
         configs["odradek.share.backoff.ms"] = rules.backoff_ms
         configs["odradek.share.backoff.max.ms"] = rules.backoff_max_ms

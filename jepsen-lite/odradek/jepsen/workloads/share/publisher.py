@@ -26,6 +26,7 @@ _HEADER_OF: Final = dict(zip(queue_headers.QueueHeaders._fields, queue_headers.N
 _TRANSACTION_TIMEOUT_MS: Final = 4_000
 _PATIENCE_S: Final = 8.0
 _EVENT_AGES_MS: Final = (0, 0, 700, 4_000, 86_400_000, -4_000, -600_000)
+_RECORD_KEYS: Final = (None, "hot", "hot", "hot", "a", "b", "long " * 20 + "1", "long " * 20 + "2")
 _FENCED: Final = (
     E.INVALID_PRODUCER_EPOCH,
     E.INVALID_PRODUCER_ID_MAPPING,
@@ -124,8 +125,12 @@ class Publisher:
         await self.send(key, headers, transaction)
 
     def _headers(self, key: str) -> dict[str, Any]:
-        if split_key(key)[0] == PLAIN:
-            return {}
+        fields = {} if split_key(key)[0] == PLAIN else self._queue_headers()
+        if self._plan.has_order and (record_key := self._random.choice(_RECORD_KEYS)):
+            fields["record_key"] = record_key
+        return fields
+
+    def _queue_headers(self) -> dict[str, Any]:
         random, now_ms = self._random, self._link.wall_ms()
         delay_ms = random.randint(1, random.choice([300, self._plan.longest_delay_ms]))
         due = random.choices(
@@ -180,8 +185,10 @@ def _require_epoch(error_code: int, what: object) -> None:
 
 
 def _record(offset: int, timestamp: int, fields: Mapping[str, Any]) -> Record:
-    headers = [(_HEADER_OF.get(name, ID_HEADER), str(value).encode()) for name, value in fields.items()]
-    return Record(offset, timestamp, None, b"%d" % fields["id"], headers)
+    texts = {name: str(value).encode() for name, value in fields.items()}
+    record_key = texts.pop("record_key", None)
+    headers = [(_HEADER_OF.get(name, ID_HEADER), text) for name, text in texts.items()]
+    return Record(offset, timestamp, record_key, texts["id"], headers)
 
 
 def id_of(record: Record) -> int | None:

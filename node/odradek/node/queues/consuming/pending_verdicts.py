@@ -1,7 +1,8 @@
 """Collects the verdicts of a subscription's consumers for its settler, and knows which have no result yet.
 
 No consumer waits for the result of an accept, so those of `_LINGER_S` are passed on together, and share one write. Any
-other verdict takes them along in the next turn of the event loop.
+other verdict takes them along in the next turn of the event loop. In an ordered queue the next message of a key does
+wait for it, and so no accept lingers.
 
 Verdicts that can make dead letters keep their order. The settler does that for one leader. But while it repeats some of
 them after a change of leader, it would send later ones straight to the new leader. So later ones wait here until the
@@ -49,6 +50,7 @@ class PendingVerdicts:
         "_settler",
         "_unordered",
         "_waits",
+        "are_accepts_awaited",
         "keeps_order",
         "returning",
         "unsettled",
@@ -57,6 +59,7 @@ class PendingVerdicts:
     def __init__(self, settler: Settler, *, keeps_order: bool) -> None:
         self._settler = settler
         self.keeps_order = keeps_order
+        self.are_accepts_awaited = False
         self._unordered: dict[Verdict, list[int]] = {}
         self._ordered: list[_Ordered] = []
         self._ordered_sent: set[int] = set()
@@ -76,6 +79,8 @@ class PendingVerdicts:
         self.unsettled.update(ids)
         if verdict.answer is not Answer.ACCEPT:
             self.returning.update(ids)
+            self._send_soon()
+        elif self.are_accepts_awaited:
             self._send_soon()
         elif self._sending is None:
             self._sending = asyncio.get_running_loop().call_later(_LINGER_S, self._send)

@@ -17,6 +17,7 @@ from typing import Final
 from odradek.common.slices import Steps, finish
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+from odradek.node.metadata.image import ResourceType
 from odradek.node.queues.consuming.consumer import Delivery, SubscribedConsumer, unsubscribed
 from odradek.node.queues.consuming.dealer import MessageDealer
 from odradek.node.queues.consuming.feed import Feed
@@ -34,6 +35,7 @@ from odradek.node.queues.options import options_of
 from odradek.node.queues.state.acknowledgements import Answer, ShareError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import Record
+from odradek.proto.queue_configs import is_ordered
 from odradek.proto.queue_headers import PRIORITY, TENANT, lane_of, valid_queue_headers
 
 ACCEPT: Final = Verdict(Answer.ACCEPT)
@@ -172,6 +174,9 @@ class QueueSubscription:
         except ShareError as failure:  # the other locks run out
             log.error("the topic of the queue %r is damaged: %s", self.queue.key, failure)
             acquired.fail(ErrorCode.UNKNOWN_SERVER_ERROR)
+        if self.queue.target_group:
+            own = self._shares.ports.image().config(ResourceType.GROUP, self.queue.target_group)
+            self.verdicts.are_accepts_awaited = is_ordered(own)
         # No pause from here on: a message that is held is renewed until somebody settles it.
         deliveries: list[Delivery] = []
         for part, records in zip(acquired.parts, decoded, strict=False):
@@ -242,6 +247,7 @@ class QueueSubscription:
             if pause_s > _RECALL_S:  # the recall may have overtaken the acquisition
                 pause_s = _RECALL_S
                 self._stop_waiting()
+        with_accepts |= self.verdicts.are_accepts_awaited
         await self.verdicts.settled(until_s - self.loop.time(), with_accepts=with_accepts).wait()
 
     @property

@@ -146,7 +146,7 @@ def _choose(share: SharePartition, member_id: str, most: int, risk_max: int, now
     """Lock up to `most` records. If there are none, arrange that the waiters are woken. Raises ShareError."""
     queue = share.queue
     if not share.is_led:
-        raise ShareError(share.error or ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        raise _not_led(share)
     if queue is None or share.pauses:
         return []
     if share.turn is not None and _is_turn_of_another(share, share.turn, member_id, now_ms):
@@ -167,7 +167,7 @@ def _choose(share: SharePartition, member_id: str, most: int, risk_max: int, now
         queue.is_awaited = bool(share.fetches or share.turn)
     unlock_ms = queue.next_unlock_ms
     try:
-        spans = queue.acquire(member_id, most, view, risk_max)
+        spans = (share.ordering or queue).acquire(member_id, most, view, risk_max)
     except DiskError as error:
         raise share.on_disk_error(error) from None
     if queue.next_unlock_ms < unlock_ms:
@@ -181,6 +181,10 @@ def _choose(share: SharePartition, member_id: str, most: int, risk_max: int, now
     elif now_ms > share.ownership.renew_ms and not share.check_at_once(now_ms):
         share.request_store(share)
     return spans
+
+
+def _not_led(share: SharePartition) -> ShareError:
+    return ShareError(share.error or ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
 
 def _on_nothing_found(share: SharePartition, queue: ShareQueue, now_ms: int) -> None:

@@ -14,6 +14,7 @@ Nothing polls, and a waiter needs no deadline. Whatever keeps a record from a wa
 | the node has no lease                             | `wakeups`                                           |
 | the records are delayed, or back off              | `wakeups`, and in the last moments the timer        |
 | the records are locked, or too many are open      | `after_release`, or the write of a dead letter      |
+| the records wait for others with their keys       | `on_stored`, or `ordering` when it has read keys    |
 | the index or the page cache is behind             | `log`, or its reader                                |
 | a setting excludes the records                    | `configure`, or for the topic's `on_change`         |
 | an earlier waiter has the turn                    | `wake`, when that one is served or has left         |
@@ -40,6 +41,7 @@ from odradek.node.partition.waiters import APPENDED
 from odradek.node.queues.leader import loading
 from odradek.node.queues.leader.handover import LastWrite
 from odradek.node.queues.leader.log_view import ShareLogView
+from odradek.node.queues.leader.ordering import Ordering
 from odradek.node.queues.leader.ownership import OnConfirmed, Ownership
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.sweeping import Sweeper
@@ -110,6 +112,7 @@ class SharePartition:
         "leader_epoch",
         "lock_timer",
         "log",
+        "ordering",
         "ownership",
         "partition",
         "pauses",
@@ -161,6 +164,8 @@ class SharePartition:
         )
         self.queue: ShareQueue | None = None
         """None until the state is loaded, and after `close`."""
+        self.ordering: Ordering | None = None
+        """Only an ordered queue has it, while it is loaded."""
         self.ownership = Ownership(self.key, self.used_ms)
         self.streams = StreamLocks()
         self.dead_letters = DeadLetters(ports, group_id, partition, self.stored)
@@ -199,8 +204,25 @@ class SharePartition:
         self.settings = settings
         self.log.configure(settings.reads_committed)
         if self.queue is not None:
-            self.queue.settings = settings
+            self._configure_queue(self.queue, settings)
             self.serve_soon()
+
+    def _configure_queue(self, queue: ShareQueue, settings: ShareSettings) -> None:
+        before = queue.settings
+        queue.settings = settings
+        if before.is_ordered == settings.is_ordered and before.reads_committed == settings.reads_committed:
+            return
+        self._stop_ordering()
+        if settings.is_ordered:
+            self.ordering = Ordering(queue, self.partition, self.serve_soon, self.write_soon)
+            self.ordering.await_write()
+        elif before.is_ordered:
+            queue.open.keep_order(None)
+
+    def _stop_ordering(self) -> None:
+        if self.ordering is not None:
+            self.ordering.stop()
+            self.ordering = None
 
     # -- loading and closing
 
@@ -214,6 +236,8 @@ class SharePartition:
         self.queue = queue
         queue.settings = self.settings  # they may have changed meanwhile
         loading.fit_to_log(queue, self.partition)
+        if self.settings.is_ordered:
+            self.ordering = Ordering(queue, self.partition, self.serve_soon, self.write_soon)
         self.ownership.on_loaded(queue, self.timer.monotonic_ms(), is_alone=ports.lease.is_alone)
         self.streams.on_loaded(queue, self.partition.replica.log_end_offset)
         # A leader of release 0.4.0 may deliver beyond a stored horizon without any write that would remove it.
@@ -237,6 +261,7 @@ class SharePartition:
             self.dead_letters.stop()
         self.error = error
         self.queue = None
+        self._stop_ordering()
         self.empty_until_ms = 0
         self.ownership.on_lost()
         self.timer.cancel()
@@ -310,7 +335,7 @@ class SharePartition:
         ownership.waiting.append(on_done)
         if ownership.is_requested:
             return
-        if may_linger:
+        if may_linger and self.ordering is None:  # an ordered queue's next record waits for the write
             self._linger(self)
         else:
             ownership.is_requested = True
@@ -368,6 +393,8 @@ class SharePartition:
         """Answer those who have waited for the update, and let the waiters acquire again."""
         ownership = self.ownership
         confirmed = ownership.on_stored(self.timer.monotonic_ms())
+        if self.ordering is not None:
+            self.ordering.on_stored()
         if ownership.waiting or ownership.must_write:  # a repeated WRITE has taken the place of their request
             self._linger(self)
         if self.fetches or self.watchers or ownership.waiting or self.empty_until_ms:
@@ -383,6 +410,7 @@ class SharePartition:
         """Drop the state, because it was reset or has another owner. Load it again if a fetch wants it."""
         is_wanted = self.queue is not None and (self.pauses or self.fetches or self.watchers)
         self.queue = None
+        self._stop_ordering()
         self.ownership.on_lost()
         if not is_wanted:
             self.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -463,7 +491,7 @@ class SharePartition:
                 woken += 1
             elif watcher in self.watchers and not self.queue.is_refusing:
                 return
-            if woken and woken >= self.queue.open.counts[READY]:
+            if woken and woken >= self.queue.open.counts[READY] - self.queue.open.blocked:
                 self.timer.schedule(self.timer.monotonic_ms() + _WATCHER_MS)
                 return
 

@@ -57,6 +57,8 @@ def cancel(share: SharePartition, queue: ShareQueue, view: LogMoment, offset: in
         raise ShareError(ErrorCode.POLICY_VIOLATION, message)
     else:
         queue.skipped.cancel(offset)
+        if share.ordering is not None:
+            share.ordering.await_write()
 
 
 async def end_delays(share: SharePartition, offsets: Iterable[int]) -> list[int]:

@@ -63,7 +63,12 @@ def count_untaken(
 
 
 def ready_by_lane(queue: ShareQueue) -> list[list[Span]]:
-    return [*queue.open.ready.values(), *queue.open.redriven.values()]
+    """Return lists of the ready spans, each in the order of its offsets. The blocked ones have a list of their own."""
+    records = queue.open
+    lists = [*records.ready.values(), *records.redriven.values()]
+    if records.blocked:
+        lists.append([span for span in records.spans if span.is_blocked])
+    return lists
 
 
 async def read_records(share: SharePartition, spans: Iterable[Span], most: int) -> AsyncIterator[SeenRecord]:

@@ -35,6 +35,8 @@ def purge(share: SharePartition, queue: ShareQueue, states: list[int]) -> Steps[
             count += yield from _purge_untaken(share, queue, view)
         count += yield from _purge_open(queue, states)
     finally:
+        if share.ordering is not None:
+            share.ordering.await_write()
         share.resume()
     if ShareRecordState.DEAD in states:
         count += sum(place.count for place in queue.progress.letters)

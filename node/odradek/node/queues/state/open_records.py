@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import Final
 
+from odradek.node.queues.state.key_order import KeyOrder
 from odradek.proto.kafka.messages.between_nodes import ShareRange
 from odradek.storage.log.retention import NEVER
 
@@ -49,6 +50,8 @@ class Span:
     """The monotonic time at which a stream's lock ends for lack of a word from the stream: see `claims`."""
     blames: int = 0
     """How many returns were blamed on it: see `failing`. Only a span of one record has any."""
+    is_blocked: bool = False
+    """Whether they are READY in an ordered queue, and not known to be the first of their keys: see `look_ahead`."""
 
     @property
     def unlock_ms(self) -> int:
@@ -66,9 +69,11 @@ class OpenRecords:
         "acquired_in_lane",
         "archiving",
         "backing_off",
+        "blocked",
         "changed",
         "counts",
         "in_lane",
+        "order",
         "ready",
         "reason_characters",
         "redriven",
@@ -78,7 +83,7 @@ class OpenRecords:
     def __init__(self) -> None:
         self.spans: list[Span] = []
         self.ready: dict[int, list[Span]] = {}
-        """By lane, in the order of their offsets. No list is empty."""
+        """Those that are not blocked, by lane and in the order of their offsets. No list is empty."""
         self.redriven: dict[int, list[Span]] = {}
         """The same for REDRIVEN."""
         self.acquired: dict[Span, None] = {}
@@ -95,6 +100,28 @@ class OpenRecords:
         """The length of all reasons in `archiving`."""
         self.changed: list[tuple[int, int]] = []
         """The first and end offsets of what the next write must store."""
+        self.order: KeyOrder | None = None
+        """The lines of an ordered queue. They have all records that are not REDRIVEN."""
+        self.blocked = 0
+        """How many of the READY records are blocked."""
+
+    def keep_order(self, order: KeyOrder | None) -> None:
+        """Begin to keep the records in these lines, which are empty. With None, unblock all."""
+        self.order = order
+        self.ready.clear()
+        self.blocked = 0 if order is None else self.counts[READY]
+        for span in self.spans:
+            if order is not None and span.state != REDRIVEN:
+                order.unread.update(range(span.first, span.end))
+            span.is_blocked = order is not None and span.state == READY
+            if order is None and span.state == READY:
+                self.ready.setdefault(span.lane, []).append(span)
+
+    def unblock(self, span: Span) -> None:
+        assert span.is_blocked, span
+        self._unindex(span)
+        span.is_blocked = False
+        self._index(span, span.end - span.first)
 
     def add(self, span: Span) -> None:
         """Add a span, in place of any open records at its offsets."""
@@ -105,6 +132,9 @@ class OpenRecords:
             insort(spans, span, key=_FIRST)
         else:
             spans.append(span)
+        if self.order is not None and span.state != REDRIVEN:
+            is_admitted = self.order.admits(span.first, span.end)
+            span.is_blocked = span.state == READY and not is_admitted
         self._index(span, span.end - span.first)
         self.changed.append((span.first, span.end))
 
@@ -113,6 +143,8 @@ class OpenRecords:
         at = 0 if self.spans[0] is span else bisect_left(self.spans, span.first, key=_FIRST)
         assert self.spans[at] is span, f"{span} is not open"
         del self.spans[at]
+        if self.order is not None and span.state != REDRIVEN:
+            self.order.on_finished(span.first, span.end)
         self.changed.append((span.first, span.end))
 
     def move(self, span: Span, state: int, due_ms: int = 0, reason: str = "") -> None:
@@ -120,6 +152,8 @@ class OpenRecords:
         span.state = state
         span.due_ms = due_ms
         span.reason = reason
+        if self.order is not None:
+            span.is_blocked = state == READY and not self.order.admits(span.first, span.end)
         self._index(span, span.end - span.first)
 
     def archive(self, span: Span, reason: str) -> None:
@@ -171,6 +205,7 @@ class OpenRecords:
             span.suspicion,
             span.lease,
             span.leased_until_ms,
+            is_blocked=span.is_blocked,
         )
         span.end = offset
         insort(self.spans, rest, key=_FIRST)
@@ -259,7 +294,9 @@ class OpenRecords:
         self.counts[state] += size
         if state != REDRIVEN:
             self.in_lane[span.lane] += size
-        if state in (READY, REDRIVEN):
+        if span.is_blocked:
+            self.blocked += size
+        elif state in (READY, REDRIVEN):
             by_lane = self.ready if state == READY else self.redriven
             insort(by_lane.setdefault(span.lane, []), span, key=_FIRST)
         elif state == ACQUIRED:
@@ -277,7 +314,9 @@ class OpenRecords:
         self.counts[state] -= size
         if state != REDRIVEN:
             self.in_lane[span.lane] -= size
-        if state in (READY, REDRIVEN):
+        if span.is_blocked:
+            self.blocked -= size
+        elif state in (READY, REDRIVEN):
             _unlist(self.ready if state == READY else self.redriven, span)
         elif state == ACQUIRED:
             del self.acquired[span]

@@ -192,6 +192,8 @@ class ShareQueue:
         for lane, cursor in self.cursors.items():
             self.progress.cursors += lane, *cursor
         update.cleared, update.ranges = self.open.take_changes()
+        if self.open.order is not None:
+            self.open.order.on_write()
         if self.skipped.changed_pages or self.skipped.sweeps or self.progress.sweeps:
             store_skipped(self.skipped, self.progress, update)
         update.start_offset = self.start_offset
@@ -238,6 +240,9 @@ class ShareQueue:
     def is_drained(self, end_offset: int, index: QueueIndex | None) -> bool:
         """Whether no record below `end_offset` is ready, or will become ready as time passes."""
         if self.open.ready or self.open.redriven or self.open.backing_off:
+            return False
+        order = self.open.order
+        if order is not None and (order.unread or order.has_stored_ends or order.needs_write):
             return False
         if index is None:
             return self.progress.first_offset >= end_offset
@@ -361,6 +366,8 @@ class ShareQueue:
         """Lock the records of a span below `end`, and return the span that is locked."""
         if span.state != READY:  # a claim
             self.open.move(span, READY)
+        if span.is_blocked:  # a claim, too
+            self.open.unblock(span)
         span = self.open.acquire(span, end)
         span.deliveries += 1
         span.member_id = member_id
@@ -397,7 +404,8 @@ class ShareQueue:
                 self.next_ms = 0
                 return None
             if span is None or span.first >= log.end_offset:
-                has_taken = self.take(lane, wanted, log)
+                # An ordered queue has looked ahead before.
+                has_taken = self.open.order is None and self.take(lane, wanted, log)
                 if not has_taken:
                     return None
                 continue
@@ -433,12 +441,14 @@ class ShareQueue:
             self.next_ms = due_ms
         return False
 
-    def take(self, lane: int, wanted: int, log: LogMoment) -> bool:
-        """Move a lane's cursor, and open the records that it passes. Returns whether to look at the lane again."""
+    def take(self, lane: int, wanted: int, log: LogMoment, spare: int = 0) -> bool:
+        """Move a lane's cursor, and open the records that it passes. Returns whether to look at the lane again.
+
+        `spare` more records may be open than the settings allow."""
         limit = self.settings.max_open
-        room = limit - sum(self.open.counts) + self.open.counts[REDRIVEN]
+        room = limit + spare - sum(self.open.counts) + self.open.counts[REDRIVEN]
         has_lanes = log.queue_index is not None and len(log.queue_index.lanes) > 1
-        if has_lanes:  # so that one tenant's failures leave room for the others
+        if has_lanes and self.open.order is None:  # so that one tenant's failures leave room for the others
             room = min(room, limit // 2 - self.open.in_lane[lane])
         if room <= 0:
             return False

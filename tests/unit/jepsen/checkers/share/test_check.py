@@ -128,6 +128,10 @@ def bound(route):
     return Story(bindings={"jobs": ["order.#", "*.paid"]}).send(**({"route": route} if route else {}))
 
 
+def of_one_key(**headers):
+    return Story(is_ordered=True, has_dead_letters=True).send(record_key="k", **headers).send(record_key="k")
+
+
 def old(**rules):
     return Story(retention_ms=100, is_queue=True, **rules).send().wait(200)
 
@@ -298,6 +302,12 @@ ILLEGAL = [
     ),
     ("share-priority", in_turns(sent().send(priority=5), [0], [1])),
     ("share-unfair", in_turns(sent(20, tenant="a").send(tenant="b"), range(10), range(10, 20), [20])),
+    ("share-overlap", of_one_key().fetch("a").take("b", offsets=[1]).ack("a")),
+    ("share-overlap", of_one_key().fetch("a").ack("a", "release").take("b", offsets=[1]).take("a", 2)),
+    (
+        "share-inversion",
+        of_one_key().fetch("a").ack("a", outcome="info").take("b", offsets=[1]).reload().take("a"),
+    ),
 ]
 
 
@@ -309,6 +319,26 @@ def test_what_is_promised_is_no_anomaly(name):
 @pytest.mark.parametrize(("kind", "story"), ILLEGAL)
 def test_a_broken_promise_is_named(kind, story):
     assert [anomaly.kind for anomaly in story.judged()] == [kind]
+
+
+@pytest.mark.parametrize(
+    "story",
+    [
+        of_one_key().take("a").take("b", offsets=[1]),
+        of_one_key().fetch("a").reload().take("b").take("a", offsets=[1]),
+        of_one_key(delay_ms=500).take("a", offsets=[1]).wait(500).take("a"),
+        of_one_key()
+        .fetch("a")
+        .ack("a", "reject")
+        .letter("rejected", 1)
+        .take("a", offsets=[1])
+        .redrive()
+        .take("a"),
+    ],
+    ids=["in turn", "repeated by a new leader", "delayed", "redriven"],
+)
+def test_the_order_of_a_key_is_kept(story):
+    assert story.judged() == []
 
 
 def test_a_record_that_is_not_due_in_the_end_is_counted_as_delayed():

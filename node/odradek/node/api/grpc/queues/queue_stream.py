@@ -79,6 +79,8 @@ async def _settings_of(call: GrpcCall, join: pb.Join, credit: int) -> WorkerSett
         _number(join, "accept_linger_ms", LINGER_MS_MAX) / 1000,
     )
     topics = _named_topics(join) or await _topics_of_queue(call, name)
+    if lookup.settings_of(call, name).is_ordered:  # the next message of a key waits for the accept
+        pipelining = pipelining._replace(linger_s=0.0)
     auto_renew_ms = join.auto_renew_ms if join.HasField("auto_renew_ms") else AUTO_RENEW_MS
     return WorkerSettings(
         api="Receive",

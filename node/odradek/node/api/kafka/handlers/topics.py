@@ -23,6 +23,7 @@ from odradek.node.metadata.image import RESTORE_ID
 from odradek.node.metadata.topic_names import SCHEMAS_CONFIGS
 from odradek.node.node import Node
 from odradek.node.queues.catalog.mistaken_names import log_if_mistaken
+from odradek.node.queues.catalog.ordered_topics import ordered_queues_by_topic
 from odradek.node.quotas.buckets import QuotaType
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
@@ -220,6 +221,9 @@ async def create_partitions(
     node: Node, context: RequestContext, request: CreatePartitionsRequest, version: int
 ) -> CreatePartitionsResponse:
     topics = await slices.run(collect(map(_more_partitions, request.topics)))
+    ordered = await slices.run(ordered_queues_by_topic(node.image, node.coordinators))
+    refused = [_keys_would_move(one.name, ordered[one.name]) for one in topics if one.name in ordered]
+    topics = [topic for topic in topics if topic.name not in ordered]
     mutations = _MutationQuota(node, context, is_strict=version >= 3)
     if not request.validate_only and (
         left_out := await mutations.charge(
@@ -234,9 +238,18 @@ async def create_partitions(
     result = CreatePartitionsResponse.CreatePartitionsTopicResult
     results = collect(
         result(name=one.name or "", error_code=one.error, error_message=one.message)
-        for one in outcomes + mutations.refused
+        for one in outcomes + mutations.refused + refused
     )
     return CreatePartitionsResponse(throttle_time_ms=mutations.throttle_ms, results=await slices.run(results))
+
+
+def _keys_would_move(topic: str, queue: str) -> TopicOutcome:
+    message = (
+        f"the ordered queue '{queue}' reads topic '{topic}', and more partitions would move its keys: stop the"
+        f" publishers, let the queue drain, and turn its order off meanwhile with `odradek queue create {queue}"
+        " --unordered`"
+    )
+    return TopicOutcome(topic, ErrorCode.INVALID_PARTITIONS, message)
 
 
 def _more_partitions(topic: CreatePartitionsRequest.CreatePartitionsTopic) -> NewPartitions:

@@ -1,0 +1,150 @@
+"""Runs the look-ahead of an ordered queue on its log, so that a fetch finds the first record of each key.
+
+`state/look_ahead` has the rules. Records are taken only during a fetch, which has checked that cursors may move. Their
+keys are read in time slices, which may go on after it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from odradek.common import slices
+from odradek.common.slices import Steps
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.queues.leader.key_reader import KeyReader
+from odradek.node.queues.state import look_ahead
+from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.state.key_order import KeyOrder
+from odradek.node.queues.state.open_records import Span
+from odradek.node.queues.state.queue import LogMoment, ShareQueue
+from odradek.storage.log.retention import NEVER
+
+_ROUNDS_MAX: Final = 4
+"""How often one fetch takes records, before it gives way to other requests."""
+
+
+class Ordering:
+    """Keeps a loaded queue in order by key, until `stop`. It calls `serve_soon` when it has read keys after a fetch."""
+
+    __slots__ = (
+        "_failure",
+        "_keys",
+        "_order",
+        "_queue",
+        "_reading",
+        "_serve_soon",
+        "_write_soon",
+    )
+
+    def __init__(
+        self,
+        queue: ShareQueue,
+        partition: LocalPartition,
+        serve_soon: Callable[[], None],
+        write_soon: Callable[[], None],
+    ) -> None:
+        self._queue = queue
+        self._order = KeyOrder()
+        self._keys = KeyReader(partition, queue.settings.reads_committed)
+        self._serve_soon = serve_soon
+        self._write_soon = write_soon
+        self._reading: asyncio.Future[None] | None = None
+        """The reading of keys that goes on in the background."""
+        self._failure: ShareError | None = None
+        """Why the last reading has failed. The next fetch gets it."""
+        queue.open.keep_order(self._order)
+
+    def stop(self) -> None:
+        if self._reading is not None:
+            self._reading.cancel()
+
+    def await_write(self) -> None:
+        """Let no record join before the next write is stored, because records with unknown keys may have ended."""
+        self._order.await_write()
+
+    def on_stored(self) -> None:
+        self._order.on_stored()
+        look_ahead.free_keys(self._queue.open, self._order)
+
+    def acquire(self, member_id: str, most: int, log: LogMoment, risk_max: int) -> list[Span]:
+        """Look ahead, and then do `ShareQueue.acquire`. Raises ShareError and DiskError."""
+        queue = self._queue
+        queue.end_backoffs(log.wall_ms)
+        next_ms = self._look_ahead(most, log)
+        had_enough = look_ahead.has_enough(queue.open, most)
+        spans = queue.acquire(member_id, most, log, risk_max)
+        if had_enough and not (spans or look_ahead.has_enough(queue.open, most)):  # they have expired
+            next_ms = 0
+        queue.next_ms = min(queue.next_ms, next_ms)
+        if self._order.needs_write:
+            queue.has_progressed = True
+            self._write_soon()
+        return spans
+
+    def _look_ahead(self, wanted: int, log: LogMoment) -> int:
+        """Work a little on making so many records deliverable. Returns when to go on, as `ShareQueue.next_ms` does."""
+        queue = self._queue
+        queue.next_ms = NEVER
+        for _ in range(_ROUNDS_MAX):
+            if look_ahead.free_keys(queue.open, self._order) or look_ahead.take_late(queue, log):
+                continue
+            if not self._read_keys(log) or look_ahead.has_enough(queue.open, wanted):
+                return queue.next_ms
+            if not look_ahead.take_next(queue, self._order, log):
+                return queue.next_ms
+        return 0
+
+    def _read_keys(self, log: LogMoment) -> bool:
+        """Let the unread records join their lines, and return whether that is done. Raises ShareError."""
+        if self._reading is not None:
+            return False
+        self._raise_failure()
+        offsets = look_ahead.next_to_join(self._queue, self._order, log)
+        if offsets is None:
+            return False
+        if offsets:
+            reading = slices.spawn(self._join(offsets))
+            if not reading.done():
+                self._reading = reading
+                reading.add_done_callback(self._on_read)
+                return False
+            self._raise_failure()
+        return True
+
+    def _on_read(self, reading: asyncio.Future[None]) -> None:
+        self._reading = None
+        if not reading.cancelled():
+            self._serve_soon()
+
+    def _raise_failure(self) -> None:
+        if self._failure is not None:
+            error = self._failure.error
+            message = self._failure.message
+            self._failure = None
+            raise ShareError(error, message)
+
+    def _join(self, offsets: list[int]) -> Steps[None]:
+        order = self._order
+        keys = self._keys
+        end = max(offsets) + 1
+        try:
+            for offset in offsets:
+                if offset not in keys.offsets and offset in order.unread:
+                    if offset != offsets[0]:
+                        yield from self._pause()
+                    yield from keys.read(offset, end)
+                if not order.may_join:
+                    break
+                if offset in order.unread:  # it may have ended during a pause
+                    look_ahead.join(self._queue.open, order, offset, keys.keys.get(offset))
+        except ShareError as failure:
+            self._failure = failure.with_traceback(None)
+        keys.forget_batches()
+
+    def _pause(self) -> Steps[None]:
+        """End a step. What has become deliverable in the background need not wait for the other keys."""
+        if self._reading is not None and self._queue.open.ready:
+            self._serve_soon()
+        yield

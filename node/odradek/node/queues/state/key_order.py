@@ -1,0 +1,159 @@
+"""Keeps the open records of an ordered queue in one line for each key. Only the first of a line is delivered. Pure.
+
+Nothing of it is stored: a leader reads the keys from its log (`look_ahead`). Invariants:
+
+1. A record is *unread* until it has joined its line, and is not delivered before that.
+2. The first record of a line stays the first. The others are in the order of their offsets.
+3. A finished record leaves its line only when its end is stored. Otherwise the next leader could deliver it again after
+   its successor.
+4. If a record ends before it has joined, nobody knows its successor. So no record joins until that end is stored.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+from collections import OrderedDict
+from dataclasses import dataclass
+from hashlib import blake2b
+from typing import Final
+
+KEY_BYTES_KEPT: Final = 64
+"""A line keeps so much of its key, and a digest in place of the rest."""
+_DIGEST_BYTES: Final = 16
+
+
+def short_key(key: bytes | None) -> bytes | None:
+    """Return the form of a record's key that names its line."""
+    if key is None or len(key) <= KEY_BYTES_KEPT:
+        return key
+    return key[:KEY_BYTES_KEPT] + blake2b(key, digest_size=_DIGEST_BYTES).digest()
+
+
+@dataclass(slots=True, eq=False)
+class KeyLine:
+    """The offsets of the records with one key, in the order of their delivery. It is never empty."""
+
+    key: bytes
+    offsets: list[int]
+
+
+class KeyOrder:
+    """The lines of one share partition. `OpenRecords` tells it which records are opened and finished."""
+
+    __slots__ = (
+        "_ends",
+        "_joins_after_write",
+        "_line_of",
+        "_lines",
+        "_writes_begun",
+        "_writes_stored",
+        "needs_write",
+        "unread",
+        "waiting",
+    )
+
+    def __init__(self) -> None:
+        self.unread: set[int] = set()
+        """The offsets that are to be passed to `join`."""
+        self.waiting = 0
+        """How many records are in a line, and not its first."""
+        self.needs_write = False
+        """Whether records wait for a write of the queue that has not begun."""
+        self._lines: dict[bytes, KeyLine] = {}
+        self._line_of: dict[int, KeyLine | None] = {}
+        """The records that have joined. One without a key has no line."""
+        self._ends: OrderedDict[int, int] = OrderedDict()
+        """The finished records that are still in a line, each with the number of the write that stores its end."""
+        self._writes_begun = 0
+        self._writes_stored = 0
+        self._joins_after_write = 0
+
+    # -- records
+
+    def admits(self, first: int, end: int) -> bool:
+        """Note that records are open, and return whether all of them may be delivered. If not, they are unread."""
+        offsets = range(first, end)
+        if self._ends:
+            for offset in offsets:
+                self._ends.pop(offset, None)  # it was redriven before it had left its line
+        if all(map(self._is_first, offsets)):
+            return True
+        self.unread.update(offsets)
+        return False
+
+    def _is_first(self, offset: int) -> bool:
+        if offset not in self._line_of:
+            return False
+        line = self._line_of[offset]
+        return line is None or line.offsets[0] == offset
+
+    @property
+    def may_join(self) -> bool:
+        return self._writes_stored >= self._joins_after_write
+
+    def join(self, offset: int, key: bytes | None) -> bool:
+        """Put an unread record into the line of its `short_key`, and return whether it may be delivered."""
+        assert self.may_join, (self._writes_stored, self._joins_after_write)
+        self.unread.remove(offset)
+        if offset in self._line_of:
+            return self._is_first(offset)
+        if key is None:
+            self._line_of[offset] = None
+            return True
+        line = self._lines.get(key)
+        if line is None:
+            line = KeyLine(key, [offset])
+            self._lines[key] = line
+        else:
+            insort(line.offsets, offset, lo=1)
+            self.waiting += 1
+        self._line_of[offset] = line
+        return len(line.offsets) == 1
+
+    def on_finished(self, first: int, end: int) -> None:
+        for offset in range(first, end):
+            self.unread.discard(offset)
+            if offset not in self._line_of:
+                self.await_write()
+            elif self._line_of[offset] is None:
+                del self._line_of[offset]
+            else:
+                self._ends[offset] = self._writes_begun + 1
+                self.needs_write = True
+
+    def await_write(self) -> None:
+        """Let no record join before the next write is stored, because records with unknown keys have ended."""
+        self._joins_after_write = self._writes_begun + 1
+        self.needs_write = True
+
+    # -- writes, of which one is in flight at a time
+
+    def on_write(self) -> None:
+        self._writes_begun += 1
+        self.needs_write = False
+
+    def on_stored(self) -> None:
+        self._writes_stored = self._writes_begun
+
+    @property
+    def has_stored_ends(self) -> bool:
+        return bool(self._ends) and next(iter(self._ends.values())) <= self._writes_stored
+
+    def leave(self) -> int | None:
+        """Take one record whose end is stored out of its line. Returns the offset that has become a first, if any."""
+        offset, write = self._ends.popitem(last=False)
+        assert write <= self._writes_stored, (offset, write, self._writes_stored)
+        line = self._line_of.pop(offset)
+        assert line is not None, offset
+        if len(line.offsets) == 1:
+            del self._lines[line.key]
+            return None
+        self.waiting -= 1
+        if line.offsets[0] == offset:
+            del line.offsets[0]
+            return line.offsets[0]
+        del line.offsets[bisect_left(line.offsets, offset, lo=1)]
+        return None
+
+    def longest_line(self) -> KeyLine | None:
+        return max(self._lines.values(), key=lambda line: len(line.offsets), default=None)

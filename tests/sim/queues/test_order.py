@@ -1,0 +1,251 @@
+"""An ordered queue delivers the records of a key one after the other, and those of different keys in parallel."""
+
+from contextlib import contextmanager
+from itertools import chain
+
+import pytest
+from tests.sim.amqp.staged import StagedClient, listening
+from tests.sim.queues.ordered import Consumer, OrderedQueue
+from tests.sim.settings.of_groups import REJECT, RELEASE
+from tests.sim.settings.stage import Stage
+
+from odradek.node.queues.consuming import pending_verdicts
+from odradek.node.queues.leader import key_reader
+from odradek.proto.kafka.compression import ZSTD
+from odradek.proto.kafka.record_batch import TRANSACTIONAL
+from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, ORDERED
+
+MAX_OPEN = "odradek.share.max.open.records"
+BACKOFF = "odradek.share.backoff.ms"
+
+
+def header(name, value):
+    return [(f"odradek.{name}", str(value).encode())]
+
+
+@pytest.fixture(scope="module")
+def stage():
+    with listening(Stage(brokers=2)) as started:
+        yield started
+
+
+@pytest.fixture
+def queue(stage):
+    return OrderedQueue(stage)
+
+
+@contextmanager
+def without_coordinator(stage):
+    """Node 1 can store nothing, and still delivers for a moment."""
+    (controller,) = (node for node in stage.cluster.nodes if node not in stage.cluster.brokers)
+    stage.cluster.network.cut(stage.node.machine, controller.machine)
+    try:
+        yield
+    finally:
+        stage.cluster.network.mend()
+
+
+def test_each_key_has_one_record_in_progress_and_those_without_a_key_have_no_order(queue):
+    queue.publish("aab-a-b")
+    queue.publish([b"", b""])
+    assert Consumer(queue).drain() == [[0, 2, 3, 5, 7], [1, 6, 8], [4]]
+
+
+def test_a_waiting_consumer_gets_the_successor_when_the_key_is_free(queue):
+    queue.publish("aa")
+    first = Consumer(queue)
+    second = Consumer(queue)
+    assert first.fetch() == [0]
+    waiting = second.begin_fetch(wait_ms=5_000)
+    queue.stage.wait(1)
+    assert not waiting.done()
+    first.settle([0])
+    queue.stage.wait(0.005)
+    assert waiting.done()
+    assert second.offsets_of(waiting) == [1]
+
+
+def test_a_record_that_backs_off_blocks_only_its_key(stage):
+    queue = OrderedQueue(stage, {BACKOFF: 1_500})
+    queue.publish("aab")
+    consumer = Consumer(queue)
+    assert consumer.fetch(most=1) == [0]
+    consumer.settle([0], RELEASE)
+    assert consumer.drain() == [[2]]
+    stage.wait(1.5)
+    assert consumer.drain() == [[0], [1]]
+
+
+def test_a_dead_record_blocks_its_key_until_its_letter_is_written(stage):
+    queue = OrderedQueue(stage, has_letter_topic=False)
+    queue.publish("aa")
+    consumer = Consumer(queue)
+    consumer.settle(consumer.fetch(), REJECT)
+    assert consumer.fetch() == []
+    queue.create_letter_topic()
+    assert consumer.fetch(wait_ms=3_000) == [1]
+
+
+@pytest.mark.parametrize("letters", [{}, {DEAD_LETTER_TOPIC: ""}])
+def test_expiry_cancelling_and_purging_free_a_key(stage, letters):
+    queue = OrderedQueue(stage, {BACKOFF: 60_000, **letters})
+    queue.publish("a")
+    queue.publish("aa", headers=header("ttl.ms", 1))
+    queue.publish("aaa")
+    consumer = Consumer(queue)
+    consumer.settle(consumer.fetch(), RELEASE)
+    queue.manage("CANCEL_ONE", offset=0)
+    assert consumer.fetch() == [3]
+    assert queue.manage("PURGE", "READY", "DELAYED").changed == 2
+    queue.publish("a")
+    assert consumer.fetch() == []
+    consumer.settle([3])
+    assert consumer.drain() == [[6]]
+
+
+def test_a_key_is_free_only_when_the_end_of_its_record_is_stored(queue):
+    queue.publish("aab")
+    first = Consumer(queue)
+    second = Consumer(queue)
+    assert second.fetch(most=1) == [0]
+    assert first.fetch(most=1) == [2]
+    with without_coordinator(queue.stage):
+        accepting = second.begin_settling([0])
+        queue.publish("c")
+        assert first.fetch(wait_ms=50) == [3]
+    queue.stage.until(accepting.done)
+    assert first.fetch() == [1]
+
+
+def test_a_record_that_ends_before_its_key_is_read_holds_up_the_others_until_that_is_stored(queue):
+    consumer = Consumer(queue)
+    queue.publish("b")
+    assert consumer.fetch(most=1) == [0]
+    queue.publish("aa")
+    share = queue.leader.broker.node.shares.loaded(queue.name, (queue.stage.topic_ids[queue.name], 0))
+    with without_coordinator(queue.stage):
+        share.queue.take(*share.view().queue_index.lanes, 1, share.view())
+        share.queue.finish(1, 2)  # as the accept of a lock that is claimed from a new leader does
+        assert consumer.fetch(wait_ms=50) == []
+    assert consumer.fetch(wait_ms=3_000) == [2]
+
+
+def test_a_new_leader_repeats_the_record_in_progress_before_its_successor(queue):
+    queue.publish("aabab")
+    consumer = Consumer(queue)
+    assert consumer.fetch() == [0, 2]
+    consumer.settle([2])
+    assert consumer.fetch() == [4]
+    queue.move_leader()
+    assert Consumer(queue).drain() == [[0, 4], [1], [3]]
+
+
+def test_a_delayed_record_joins_when_it_is_due_and_stays_behind_one_that_was_delivered(stage):
+    queue = OrderedQueue(stage, {BACKOFF: 4_000})
+    queue.publish("a", headers=header("delay.ms", 1_000))
+    queue.publish("aa")
+    consumer = Consumer(queue)
+    assert consumer.fetch() == [1]
+    consumer.settle([1], RELEASE)
+    assert consumer.fetch(wait_ms=1_500) == []
+    queue.move_leader()
+    successor = Consumer(queue)
+    assert successor.fetch(wait_ms=4_000) == [1]
+    successor.settle([1])
+    assert successor.drain() == [[0], [2]]
+
+
+def test_redriven_records_wait_for_the_one_in_progress_and_pass_the_later_ones(queue):
+    queue.publish("aaaa")
+    consumer = Consumer(queue)
+    for offset in range(2):
+        assert consumer.fetch() == [offset]
+        consumer.settle([offset], REJECT)
+    assert consumer.fetch() == [2]
+    assert queue.manage("REDRIVE").changed == 2
+    assert consumer.fetch() == []
+    consumer.settle([2])
+    assert consumer.drain() == [[0], [1], [3]]
+
+
+def test_priorities_and_tenants_do_not_change_the_order_of_a_key(stage):
+    queue = OrderedQueue(stage, {MAX_OPEN: 100})
+    queue.publish([b"%d" % number for number in range(120)] + [b"a"], headers=header("priority", 0))
+    queue.publish("a", headers=header("tenant", "t"))
+    queue.publish("a" * 3 + "-" * 120, headers=header("priority", 7))
+    rounds = Consumer(queue).drain()
+    assert sorted(chain(*rounds)) == list(range(245))
+    of_a = [[offset for offset in offsets if 120 <= offset < 125] for offsets in rounds]
+    assert [offsets for offsets in of_a if offsets] == [[120], [121], [122], [123], [124]]
+
+
+def test_aborted_and_unbound_records_block_nothing(queue):
+    stage = queue.stage
+    queue.configure({BINDINGS: f"{queue.name}:mine"})
+    producer = stage.new_producer(queue.name)
+    mine = header("route", "mine")
+    queue.publish("aa", headers=mine, txn=queue.name, attributes=TRANSACTIONAL, base_sequence=0, **producer)
+    assert not stage.ask("END_TXN", transactional_id=queue.name, committed=False, **producer).error_code
+    stage.wait(0.1)
+    queue.publish("a", headers=header("route", "other"))
+    queue.publish("aa", headers=mine)
+    assert Consumer(queue).drain() == [[4], [5]]
+
+
+def test_long_keys_differ_by_their_ends(queue):
+    start = b"k" * 10_000
+    queue.publish([start + b"1", start + b"2", start + b"1"])
+    assert Consumer(queue).drain() == [[0, 1], [2]]
+
+
+def test_the_backlog_of_one_key_is_passed_and_its_large_batch_decoded_once(queue, monkeypatch):
+    decoded = []
+    record_runs = key_reader.record_runs
+    monkeypatch.setattr(key_reader, "record_runs", lambda data: decoded.append(1) or record_runs(data))
+    queue.publish("a" * 3_000 + "b", codec=ZSTD)
+    consumer = Consumer(queue)
+    assert consumer.fetch(most=1) == [0]
+    assert consumer.fetch(most=1) == [3_000]
+    consumer.settle([0])
+    assert consumer.fetch(most=1) == [1]
+    assert len(decoded) == 1
+
+
+def test_the_order_is_turned_on_and_off_while_consumers_hold_records(stage):
+    queue = OrderedQueue(stage, {ORDERED: "false"})
+    queue.publish("aaaaa")
+    consumer = Consumer(queue)
+    assert consumer.fetch(most=2) == [0, 1]
+    queue.configure({ORDERED: "true"})
+    assert consumer.fetch() == []
+    consumer.settle([1], RELEASE)
+    assert consumer.fetch() == []
+    consumer.settle([0])
+    assert consumer.fetch() == [1]
+    queue.configure({ORDERED: None})
+    assert consumer.fetch() == [2, 3, 4]
+
+
+def test_the_topic_of_an_ordered_queue_gets_no_further_partitions(queue):
+    def grow():
+        topics = [{"name": queue.name, "count": 2, "assignments": None}]
+        return queue.stage.ask("CREATE_PARTITIONS", topics=topics, timeout_ms=3_000).results[0]
+
+    assert f"the ordered queue '{queue.name}'" in grow().error_message
+    queue.configure({ORDERED: None})
+    assert not grow().error_code
+
+
+def alias_client(queue):
+    client = StagedClient(queue.stage, queue.stage.other, pause_s=0)
+    client.declare(queue.name, {"x-odradek-queue": queue.name})
+    return client
+
+
+def test_the_accepts_of_an_amqp_consumer_do_not_linger(queue, monkeypatch):
+    monkeypatch.setattr(pending_verdicts, "_LINGER_S", 3_600)
+    queue.publish("aa")
+    client = alias_client(queue)
+    client.consume(queue.name)
+    client.ack(client.receive())
+    assert client.receive()
