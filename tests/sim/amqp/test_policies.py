@@ -9,7 +9,7 @@ from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.amqp.teams import Teams
 from tests.sim.settings.stage import Stage
 
-from odradek.node.queues.letters.dead_messages import NO_EXCHANGE
+from odradek.node.queues.letters.dead_messages import NO_EXCHANGE, DeadMessage, LetterState
 
 QUORUM = {"x-queue-type": "quorum"}
 _numbers = count()
@@ -129,6 +129,18 @@ def test_letters_that_wait_outlive_their_policy_and_follow_the_next(teams, polic
     teams.root.declare("dead")
     policies.put("p", "jobs", letters_by_policy("dead"))
     assert teams.take("dead", after_s=6) == [b"m"]
+
+
+def test_a_round_of_letters_that_outlasts_the_policy_sends_none_to_the_default_exchange(teams, policies):
+    teams.root.declare("jobs")
+    policies.put("p", "jobs", letters_by_policy("dead"))
+    node = teams.stage.node.broker._node
+    at_the_start = node.image.amqp_queues[f"amqp-{teams.vhost}.jobs"]
+    policies.delete("p")
+    letter = DeadMessage(None, LetterState("rejected"))
+    writing = teams.stage.node.machine.loop.create_task(node.amqp.publish_dead(at_the_start, [letter], None))
+    teams.stage.until(writing.done)
+    assert letter.state.problem == NO_EXCHANGE
 
 
 def test_an_exchange_gets_an_alternate_unless_it_has_its_own(teams, policies):
