@@ -1,15 +1,22 @@
 """Listings of many queues: their numbers, what they leave unknown, and what they cost."""
 
+import asyncio
 from collections import Counter
+from functools import partial
+from itertools import pairwise
 
 import pytest
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
+from odradek.common.slices import Wait
+from odradek.node.api.kafka.handlers import queue_counts
 from odradek.node.controller.features import RULES_LEVEL
 from odradek.node.queues.catalog import bulk_counts, census, publish_rates
-from odradek.node.queues.management import bulk_counting
+from odradek.node.queues.upkeep import declared
+from odradek.node.queues.upkeep.visits import PAUSE_MS, VisitSchedule
 from odradek.node.requests.router import Router
+from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.storage.queue.index import QueueIndex
 
 
@@ -29,10 +36,16 @@ def listing(stage, node=None):
     return {name: numbers and numbers[:4] for name, numbers in whole_listing(stage, node).items()}
 
 
-def fill(client, name, messages):
+def fill(client, name, messages, **properties):
     client.declare(name)
     for _ in range(messages):
-        client.publish("", name, b"task")
+        client.publish("", name, b"task", **properties)
+
+
+def loaded_logs(stage):
+    log_dirs = stage.node.broker.node.log_dirs
+    logs = (log for log_dir in log_dirs.dirs for log in log_dirs.logs_in(log_dir))
+    return {log.topic.removeprefix("amqp.") for log in logs if log.is_loaded}
 
 
 @pytest.fixture
@@ -81,6 +94,82 @@ def test_each_state_is_counted_and_after_a_restart_no_queue_is_loaded_for_that(s
     assert not stage.node.broker.node.shares.groups
 
 
+@pytest.fixture
+def late_upkeep(monkeypatch):
+    """As among thousands of queues, the first visit of a queue comes long after a start."""
+    monkeypatch.setattr(declared, "SOON_MS", 600_000)
+    monkeypatch.setattr(declared, "UNVISITED_MAX", 0)
+    with listening(Stage({"log.retention.check.interval.ms": 600_000})) as stage:
+        yield stage
+
+
+def test_after_a_clean_stop_only_logs_with_delays_or_expiries_are_loaded(late_upkeep):
+    stage = late_upkeep
+    client = StagedClient(stage, pause_s=0.05)
+    fill(client, "blank", 0)
+    fill(client, "expiring", 2, expiration="600000")
+    fill(client, "purged", 3)
+    client.call("Queue.Purge", queue="purged")
+    fill(client, "purged", 1)
+    fill(client, "mixed", 7)
+    client.ack(client.get("mixed"))
+    client.reject(client.get("mixed"))
+    client.get("mixed")
+    client.nack(client.get("mixed"))
+    client.declare_exchange("later", "x-delayed-message", arguments={"x-delayed-type": "fanout"})
+    fill(client, "delayed", 1)
+    client.bind("delayed", "later")
+    client.publish("later", "", b"tomorrow", headers={"x-delay": 86_400_000})
+    expected = {
+        "blank": (0, 0, 0, 0),
+        "expiring": (2, 0, 0, 0),
+        "purged": (1, 0, 0, 0),
+        "mixed": (5, 0, 0, 0),
+        "delayed": (1, 0, 1, 0),
+    }
+    for _ in range(2):  # the second stop finds most logs untouched
+        stage.restart()
+        assert listing(stage) == expected
+        assert loaded_logs(stage) == {"expiring", "delayed"}
+
+    fill(StagedClient(stage), "purged", 1, expiration="100")
+    stage.restart()
+    assert listing(stage) == expected
+
+
+def test_after_a_crash_a_large_listing_does_not_wait_for_logs_and_a_small_one_does(late_upkeep, monkeypatch):
+    stage = late_upkeep
+    fill(StagedClient(stage), "jobs", 2)
+    stage.node.kill()
+    stage.start(stage.node)
+    with monkeypatch.context() as patch:
+        patch.setattr(queue_counts, "FRESH_QUEUES_MAX", 0)
+        assert listing(stage) == {"jobs": None}
+    assert listing(stage) == {"jobs": (2, 0, 0, 0)}
+
+
+def test_visits_that_give_way_all_the_time_still_run(stage):
+    began = []
+
+    async def visit(name):
+        began.append(schedule.now_ms() - began_ms)
+        return 0
+
+    async def pause_without_end():
+        schedule.add("jobs", 0)
+        while True:
+            schedule.pause()
+            await asyncio.sleep(0.01)
+
+    loop = stage.client.loop
+    schedule = VisitSchedule(partial(DeadlineTimer, loop), visit)
+    began_ms = schedule.now_ms()
+    loop.create_task(pause_without_end())
+    stage.wait(3.9 * PAUSE_MS / 1000)
+    gaps_ms = [later - earlier for earlier, later in pairwise([0, *began])]
+    assert sum(gap_ms >= PAUSE_MS for gap_ms in gaps_ms) == 2
+
+
 def test_a_listing_is_no_use_of_a_queue(stage, client):
     client.declare("unused", {"x-expires": 3000})
     for _ in range(2):
@@ -119,13 +208,13 @@ def test_large_listings_share_their_requests_and_small_ones_are_fresh(stage, cli
 
 def test_a_queue_that_takes_too_long_is_unknown_and_the_others_are_counted(stage, client, monkeypatch):
     for name in "abc":
-        fill(client, name, 1)
+        fill(client, name, 1, expiration="60000")
     slow = stage.node.broker.node.replicas.get("amqp.b", 0).log.queue
     backlog = QueueIndex.backlog
 
     def waiting_for_the_disk(index, *others, **options):
         if index is slow:
-            yield bulk_counting.slices.Wait()
+            yield Wait()
         return (yield from backlog(index, *others, **options))
 
     monkeypatch.setattr(QueueIndex, "backlog", waiting_for_the_disk)

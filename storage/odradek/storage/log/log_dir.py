@@ -69,6 +69,8 @@ MOVED: Final = ".odradek-moved"
 """The file that marks a future log (KIP-113) as fully copied, so that it may replace the log once that is gone."""
 SYNCED: Final = " synced"
 """Follows a log's name in `.kafka_cleanshutdown` if the log is synced but needs recovery. See `clean_stop`."""
+PLAIN: Final = " plain"
+"""Follows the name of a queue's log there if `PartitionLog.plain_offsets` had all its records."""
 RETRY_MS: Final = 1000
 """The delay before a checkpoint that found the disk full is tried again."""
 _FILES_PER_JOB: Final = 256
@@ -86,6 +88,8 @@ class LastStop:
     """Logs that were closed cleanly and have not been touched since."""
     synced_names: set[str] = field(default_factory=set)
     """Logs that a clean shutdown synced but left to recovery, and that have not been touched since."""
+    plain_names: set[str] = field(default_factory=set)
+    """Queues' logs that had only plain records. That holds while they are in one of the two sets above."""
     suspects: set[str] = field(default_factory=set)
     """Logs not loaded yet whose bytes may be only in the page cache, because an fsync failed before the restart."""
     has_lost_names: bool = False
@@ -94,6 +98,10 @@ class LastStop:
     """Logs that may have lost their last, unsynced writes in a reboot or a failed fsync."""
     is_synced: bool = False
     """Whether all data that the directory held at startup is known to be synced."""
+
+    def is_plain(self, name: str) -> bool:
+        """Whether a log had only plain records at a clean shutdown, and has not been touched since."""
+        return name in self.plain_names and (name in self.clean_names or name in self.synced_names)
 
     @property
     def has_lost_writes(self) -> bool:
@@ -221,6 +229,7 @@ class LogDirectory:
         if is_marked:
             stop.clean_names = self.names - lines
             stop.synced_names = {name for name in self.names if name + SYNCED in lines}
+            stop.plain_names = {name for name in self.names if name + PLAIN in lines}
         if has_failed_sync(disk, self.path):
             stop.suspects = set(self.names)
         if stop.suspects or is_cache_lost(disk, self.path):
@@ -322,6 +331,7 @@ class LogDirectory:
         self.last_stop.suspects.discard(name)
         self.last_stop.clean_names.discard(name)
         self.last_stop.synced_names.discard(name)
+        self.last_stop.plain_names.discard(name)
         self._forget_offsets(name)
 
     def before_loss(self, name: str) -> Steps[None]:

@@ -197,6 +197,18 @@ class PartitionLog:
         """Whether the log has no files. Then all its offsets are 0, and it need not be loaded."""
         return self.local is None and self.name not in self.log_dir.names
 
+    def plain_offsets(self) -> range | None:
+        """Return the committed offsets of a queue's log, if it is known that each has a *plain* record.
+
+        Such a record has no delay, expiry or transaction. So the offsets alone tell how many messages are ready."""
+        index = self.queue
+        if index is None or self.offsets.high_watermark < 0:
+            return None
+        offsets = range(self.offsets.log_start, self.offsets.high_watermark)
+        if offsets and (index.has_expiries or not index.are_all_ready(offsets.start, offsets.stop, 0)):
+            return None
+        return offsets
+
     def _existing(self) -> LocalLog | None:
         """Return the loaded log, or None if it has no files or is offline."""
         return None if self.is_blank else self.load()

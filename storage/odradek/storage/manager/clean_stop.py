@@ -3,14 +3,15 @@
 A clean close writes a log's indexes, producer snapshot and epochs, which takes many seconds for thousands of logs. So
 when many have changed, only those with the most new bytes get these files. The marker, `.kafka_cleanshutdown`, names
 the others, which are recovered at their first use. A second line for each says that it is synced, so that a reboot does
-not count as a loss of records.
+not count as a loss of records. The marker also names the queues whose messages the next start can count without
+loading their logs.
 
 The shutdown must be quick, because container runtimes kill a process after about 10 s.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from odradek.storage.disk.failed_sync import clear_failed_sync
@@ -18,7 +19,7 @@ from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import DiskFullError, DiskSyncError, replace_file
 from odradek.storage.log import saving
 from odradek.storage.log.checkpoints import CLEAN_SHUTDOWN
-from odradek.storage.log.log_dir import SYNCED, LogDirectory
+from odradek.storage.log.log_dir import PLAIN, SYNCED, LogDirectory
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.manager.log_schedule import MANY_LOGS
 
@@ -31,6 +32,7 @@ def close_directory(log_dir: LogDirectory, logs: Sequence[PartitionLog]) -> None
     log_dir.syncs.close()
     log_dir.backlog.clear()
     loaded = {log: local for log in logs if log.is_loaded and (local := log.load()) is not None}
+    plain = _plain_lines(log_dir, loaded)
     changed = {log for log in loaded if saving.is_changed(log)}
     left = set()
     if len(changed) > MANY_LOGS:
@@ -69,5 +71,15 @@ def close_directory(log_dir: LogDirectory, logs: Sequence[PartitionLog]) -> None
             log_dir.names - log_dir.last_stop.clean_names - {log.name for log in loaded if log not in left}
         )
         synced = [name + SYNCED for name in log_dir.last_stop.synced_names.union(log.name for log in left)]
-        lines = sorted([log_dir.fingerprint(), *unchecked, *synced])
+        lines = sorted([log_dir.fingerprint(), *unchecked, *synced, *plain])
         replace_file(log_dir.disk, f"{log_dir.path}/{CLEAN_SHUTDOWN}", "\n".join(lines).encode())
+
+
+def _plain_lines(log_dir: LogDirectory, loaded: Iterable[PartitionLog]) -> list[str]:
+    """Return the marker's lines for the logs of plain records, also for those that this process has not touched."""
+    names = set(filter(log_dir.last_stop.is_plain, log_dir.last_stop.plain_names))
+    for log in loaded:
+        offsets = log.plain_offsets()
+        if offsets is not None and offsets.stop == log.offsets.log_end:
+            names.add(log.name)
+    return [name + PLAIN for name in names]

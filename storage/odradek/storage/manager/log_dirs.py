@@ -291,6 +291,14 @@ class LogDirs:
             is_known &= not log_dir.is_unknown
         return 0 if is_known else -1
 
+    def last_plain_offsets(self, topic: str, partition: int) -> range | None:
+        """Return `plain_offsets` of a log that is not loaded, if it has no files or the last stop has noted them."""
+        name = f"{topic}-{partition}"
+        for log_dir in self.dirs:
+            if log_dir.error is None and log_dir.last_stop.is_plain(name) and name in log_dir.recovery_points:
+                return range(log_dir.log_start_offsets.get(name, 0), log_dir.recovery_points[name])
+        return range(0) if self.is_absent(topic, partition) and not self.is_lost(topic, partition) else None
+
     @property
     def have_lost_writes(self) -> bool:
         """Whether any log directory may have lost unsynced writes before this start, in a reboot or a failed fsync."""

@@ -30,6 +30,7 @@ async def list_queues(call: ManagementCall) -> LongAnswer:
         census = await counting.count(call, queues) if _wants_counts(call) else {}
         return partial(_fields, call, census)
 
+    call.node.queues.upkeep.declared.give_way()
     queues = await run(inventory.queues(call, call.listed_vhost))
     return await listed(call, queues, ItemKind(attrgetter("vhost", "name"), prepare))
 

@@ -34,6 +34,8 @@ from odradek.storage.log.retention import NEVER
 from odradek.storage.log_config import LogConfig
 
 _RETRY_MS: Final = 1_000
+UNVISITED_MAX: Final = 1_000
+"""A node that leads more queues than this which it has yet to visit is far behind, as after its start."""
 _UNPAUSED_STEPS: Final = 64
 
 log = logging.getLogger(__name__)
@@ -68,6 +70,7 @@ class DeclaredUpkeep:
         self._shares = shares
         self._catalog = catalog
         self._led: dict[str, _LedQueue] = {}
+        self._unvisited: set[str] = set()
         self._visits = VisitSchedule(self._ports.new_timer, self._visit)
         self._grown: dict[str, LogConfig] = {}
         """The queues with new records, which `_growth_timer` looks at together, and their logs' configs at that time.
@@ -79,6 +82,15 @@ class DeclaredUpkeep:
 
     def names(self) -> Collection[str]:
         return self._led.keys()
+
+    @property
+    def is_far_behind(self) -> bool:
+        return len(self._unvisited) > UNVISITED_MAX
+
+    def give_way(self) -> None:
+        """Let a client's long request go first. A first visit loads a log, so thousands would leave it little time."""
+        if self.is_far_behind:
+            self._visits.pause()
 
     def stop(self) -> None:
         for name in list(self._led):
@@ -131,11 +143,13 @@ class DeclaredUpkeep:
         self._end(topic.name)
         use = UseWatch(self._ports, self._catalog, topic.topic_id) if may_become_unused(queue) else None
         self._led[topic.name] = _LedQueue(partition.leader_epoch, DeclaredLog(self._log_ports), use)
+        self._unvisited.add(topic.name)
         self._visits.add(topic.name, SOON_MS)
 
     def _end(self, name: str) -> None:
         if (led := self._led.pop(name, None)) is None:
             return
+        self._unvisited.discard(name)
         self._grown.pop(name, None)
         self._visits.remove(name)
         self._small_logs.remove(name)
@@ -218,6 +232,7 @@ class DeclaredUpkeep:
     # -- a visit
 
     async def _visit(self, name: str) -> int:
+        self._unvisited.discard(name)
         led = self._led.get(name)
         image = self._ports.image()
         if led is None or (queue := image.amqp_queue_of(name)) is None:

@@ -15,6 +15,7 @@ from odradek.storage.log.retention import NEVER
 SOON_MS: Final = 50
 """The least time between two visits of a queue, so that one visit serves many changes."""
 _VISITS_AT_ONCE: Final = 32
+PAUSE_MS: Final = 1_500
 
 
 class VisitSchedule:
@@ -29,6 +30,7 @@ class VisitSchedule:
         self._due: OrderedDict[str, None] = OrderedDict()
         """The queues whose deadline has passed, and that wait for their turn."""
         self._running: dict[str, asyncio.Task[int]] = {}
+        self._paused_until_ms = -NEVER
 
     def now_ms(self) -> int:
         return self._timer.monotonic_ms()
@@ -48,10 +50,19 @@ class VisitSchedule:
         if (running := self._running.get(name)) is not None:
             running.cancel()
 
+    def pause(self) -> None:
+        """Begin no visit for `PAUSE_MS`. Between two pauses, the visits get at least as long."""
+        now_ms = self.now_ms()
+        if now_ms >= self._paused_until_ms + PAUSE_MS:
+            self._paused_until_ms = now_ms + PAUSE_MS
+            self._timer.schedule(self._paused_until_ms)
+
     def stop(self) -> None:
         self._timer.cancel()
 
     def _on_due(self, now_ms: int) -> int | None:
+        if now_ms < self._paused_until_ms:
+            return self._paused_until_ms
         self._due.update(dict.fromkeys(self._deadlines.pop_due(now_ms)))
         self._begin_visits()
         return self._deadlines.next_deadline_ms()
@@ -68,6 +79,7 @@ class VisitSchedule:
 
     def _on_visited(self, name: str, task: asyncio.Task[int]) -> None:
         del self._running[name]
-        self._begin_visits()
+        if self.now_ms() >= self._paused_until_ms:
+            self._begin_visits()
         if not task.cancelled():
             self.add(name, max(task.result(), SOON_MS))

@@ -6,6 +6,7 @@ from typing import Any
 
 from odradek.node.groups.share.reading import read_share_groups
 from odradek.node.node import Node
+from odradek.node.queues.catalog.census import FRESH_QUEUES_MAX
 from odradek.node.queues.management.bulk_counting import count_led
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.errors import ErrorCode
@@ -17,7 +18,12 @@ from odradek.proto.kafka.messages.between_nodes import (
 
 
 def count_queues(node: Node, context: RequestContext, request: CountQueuesRequest, version: int) -> Any:
-    return count_led(node.shares, request)
+    """A large request loads no logs while thousands wait for that, which would take seconds."""
+    upkeep = node.queues.upkeep.declared
+    is_large = len(request.topic_ids) > FRESH_QUEUES_MAX
+    if is_large:
+        upkeep.give_way()
+    return count_led(node.shares, node.log_dirs, request, may_load=not (is_large and upkeep.is_far_behind))
 
 
 def read_groups(node: Node, context: RequestContext, request: ReadShareGroupsRequest, version: int) -> Any:
