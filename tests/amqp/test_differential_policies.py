@@ -10,7 +10,6 @@ from http.client import HTTPConnection
 from typing import NamedTuple
 
 import pytest
-from tests.amqp.conftest import AmqpNode
 from tests.amqp.player import QUORUM, Player, Step
 from tests.amqp.scripts import (
     AS_QUORUM,
@@ -26,7 +25,7 @@ from tests.amqp.scripts import (
     then_wait,
 )
 from tests.support.processes.rabbitmq import running_rabbitmq
-from tests.support.processes.servers import HOST, free_port
+from tests.support.processes.servers import HOST, Odradek, Server, free_port
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
 
@@ -276,10 +275,14 @@ def rabbitmq(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def odradek(tmp_path_factory):
-    http_port = free_port()
-    with AmqpNode(tmp_path_factory.mktemp("amqp"), {"odradek.http.listener": f"{HOST}:{http_port}"}) as node:
+    broker = Broker(free_port(), free_port())
+    listeners = {
+        "odradek.amqp.listener": f"{HOST}:{broker.amqp_port}",
+        "odradek.http.listener": f"{HOST}:{broker.http_port}",
+    }
+    with Server(Odradek(), tmp_path_factory.mktemp("amqp"), listeners) as node:
         node.start()
-        yield Broker(node.amqp_port, http_port)
+        yield broker
 
 
 def outcomes_of(broker, script, expected):

@@ -11,6 +11,9 @@ from tests.support.processes.clusters import OdradekFromFile
 from tests.support.processes.earlier_code import EarlierNode, unpack_commit
 from tests.support.waiting import wait_until
 
+from odradek.client import OdradekError
+from odradek.client.policies import AmqpPolicy
+from odradek.client.sync import Admin
 from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
 from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest
 
@@ -148,4 +151,35 @@ def test_consumers_and_direct_replies_work_among_both_releases_and_when_the_leve
         check_replies(*before)
         check_replies(*after)
         assert cluster.channel(2).queue_declare(queue, passive=True).method.consumer_count == 1
+        cluster.disconnect()
+
+
+def test_a_policy_waits_for_the_last_upgrade_and_then_reaches_a_queue_of_the_earlier_release(tmp_path):
+    unpack_commit(RELEASE_0_4_0, tmp_path)
+
+    def upgrade(node):
+        cluster.stop(node)
+        cluster.nodes[node].flavour = OdradekFromFile()
+        cluster.start([node])
+
+    with AmqpCluster(tmp_path, has_grpc=True) as cluster:
+        for server in cluster.nodes.values():
+            server.flavour = EarlierNode(tmp_path)
+        cluster.start()
+        queue = cluster.queue()
+        dead = cluster.queue()
+        definition = {"message-ttl": 0, "dead-letter-exchange": "", "dead-letter-routing-key": dead}
+        policy = AmqpPolicy("p", f"^{queue}$", definition)
+        upgrade(1)
+        with Admin(cluster.grpc_address(1)) as admin:
+            with pytest.raises(OdradekError, match="needs data format 19"):
+                admin.set_policy(policy)
+            for node in 2, 3:
+                cluster.await_in_sync({f"amqp.{queue}": 1, f"amqp.{dead}": 1}, 3)
+                upgrade(node)
+            admin.set_policy(policy)
+        cluster.channel(2).basic_publish("", queue, b"expired")
+        inbox = Inbox(cluster, 3, dead)
+        inbox.take(1)
+        assert inbox.deliveries[0][2] == b"expired"
         cluster.disconnect()
