@@ -10,7 +10,7 @@ import asyncio
 from collections import defaultdict
 from contextlib import suppress
 from functools import partial
-from itertools import count
+from itertools import chain, count
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -57,6 +57,24 @@ def watch_loads(world: World) -> dict[tuple[str, bytes, int], dict[int, int]]:
 
     world.patches.setattr(ShareStates, "_apply", watched)
     return loads
+
+
+def watch_ends(world: World) -> dict[tuple[str, bytes, int, int], int]:
+    """Return a table that gets, by share partition and offset, the time in ns when its end is first stored."""
+    original = ShareStates._apply
+    ends = {}
+
+    def watched(states, group_id, update):
+        cleared = chain(*map(range, update.cleared[::2], update.cleared[1::2]))
+        still_open = chain(*(range(one.first, one.end) for one in update.ranges))
+        for offset in set(cleared).difference(still_open):
+            ends.setdefault(
+                (group_id, update.topic_id, update.partition, offset), world.scheduler.now_us * 1000
+            )
+        original(states, group_id, update)
+
+    world.patches.setattr(ShareStates, "_apply", watched)
+    return ends
 
 
 def align_clocks(world: World) -> None:
@@ -123,6 +141,7 @@ class ShareLoad:
         self._ids = count(1)
         self._topic_ids: dict[str, bytes] = {}
         self._loads = watch_loads(world)
+        self._ends = watch_ends(world) if is_ordered else {}
         self._movers: list[Administrator] = []
         for node in world.cluster.nodes:
             world.cluster.settings_of[node.node_id] |= plan.BROKER_SETTINGS
@@ -257,9 +276,13 @@ class ShareLoad:
                 for at in self._loads[group, self._topic_ids[topic], index].values()
             ]
 
+        def stored_end(group: str, key: str, offset: int) -> int:
+            topic, index = split_key(key)
+            return self._ends.get((group, self._topic_ids[topic], index, offset), 0)
+
         is_calm = not any(what.startswith(("fault ", "move ", "elect ")) for what in world.verdict.counts)
         is_calm &= world.operator.is_idle and not world.nemesis.at_start and not world.removes_voters
-        return Surroundings(clocks, reloads, _LATENESS, is_calm)
+        return Surroundings(clocks, reloads, _LATENESS, is_calm, stored_end)
 
     def _count(self) -> None:
         history, note = ShareHistory(self.events), self._world.verdict.count

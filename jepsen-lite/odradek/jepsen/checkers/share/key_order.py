@@ -1,6 +1,7 @@
 """Checks that an ordered queue delivered the records of each key one after the other, in the order of their offsets.
 
-* *Overlap*: a record was delivered although no client had yet asked for anything that could have ended an earlier one.
+* *Overlap*: a record was delivered although no client had yet asked for anything that could have ended an earlier one,
+  or before that end was stored. Only the simulation knows the time of that.
 * *Inversion*: a record was delivered to a fetch that began after a later record had been delivered.
 
 A delayed record joins its key when it is due, and a dead one when it is redriven. So records with a delay, and those
@@ -87,7 +88,7 @@ def _earliest_end(history: ShareHistory, around: Surroundings, group: str, recor
     limit = history.groups[group].limit
     if len(attempts) >= limit and _may_have_died(history, group, record):
         times.append(sorted(attempts)[limit - 1])
-    return min(times, default=NEVER)
+    return max(min(times, default=NEVER), around.stored_end(group, record.key, record.offset))
 
 
 def _may_have_died(history: ShareHistory, group: str, record: SharedRecord) -> bool:

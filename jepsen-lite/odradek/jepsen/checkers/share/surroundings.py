@@ -34,12 +34,14 @@ class Surroundings(NamedTuple):
     `reloads(group, key)`: when a leader may have read the state of that share partition anew, in ascending order.
     `lateness`: how long after it was sent a request without an answer may still be carried out.
     `is_calm`: no fault was injected, so no write was repeated.
+    `stored_end(group, key, offset)`: when a coordinator first stored that the record is finished, or 0 if unknown.
     """
 
     clocks: Sequence[ClockSpan]
     reloads: Callable[[str, str], Sequence[Window]]
     lateness: int
     is_calm: bool = False
+    stored_end: Callable[[str, str, int], int] = lambda group, key, offset: 0
 
     def reaches(self, wall_ms: int, since: int) -> int:
         """Return the first time from `since` on at which some clock may show `wall_ms` or more."""

@@ -13,5 +13,6 @@ A *native* queue is a share group that reads queue topics.
 * `native` has its calls, and `spec` their arguments and results.
 * `creation` makes one: `configs` sets its configs, `topics` provides its topics, and `start` chooses its first offsets.
 * `bindings` changes which messages it gets, `deletion` deletes it, and `lookup` finds its topics and settings.
+* `ordered_topics` finds the topics that must not get further partitions.
 * `mistaken_names` warns of a topic whose publishers probably mean a queue.
 """

@@ -1,6 +1,8 @@
-"""Finds the topics of ordered queues, whose keys must stay in their partitions."""
+"""Finds the ordered queues of topics, whose keys must stay in their partitions."""
 
 from __future__ import annotations
+
+from collections.abc import Iterable
 
 from odradek.common.slices import Steps
 from odradek.node.coordinator.runtime import CoordinatorRuntime
@@ -9,13 +11,17 @@ from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.proto.queue_configs import is_ordered
 
 
-def ordered_queues_by_topic(image: MetadataImage, coordinators: CoordinatorRuntime) -> Steps[dict[str, str]]:
-    """Return one ordered queue for each topic that has any. Only a controller has all the shards that say so."""
+def ordered_queues_by_topic(
+    image: MetadataImage, coordinators: CoordinatorRuntime, names: Iterable[str]
+) -> Steps[dict[str, str]]:
+    """Return one ordered queue for each of these topics that has any. Only a controller has all shards to ask."""
     found = {}
-    for shard in coordinators.state_machines():
-        for group_id, states in list(shard.machine(ShareStates).groups.items()):
-            if is_ordered(image.config(ResourceType.GROUP, group_id)):
-                for topic in filter(None, map(image.topics_by_id.get, states)):
+    for topic in filter(None, map(image.topic, names)):
+        for shard in coordinators.state_machines():
+            states = shard.machine(ShareStates)
+            for group_id in states.readers_of([topic.topic_id]):
+                is_reading = topic.topic_id in states.groups.get(group_id, ())
+                if is_reading and is_ordered(image.config(ResourceType.GROUP, group_id)):
                     found[topic.name] = group_id
-            yield
+        yield
     return found

@@ -221,7 +221,8 @@ async def create_partitions(
     node: Node, context: RequestContext, request: CreatePartitionsRequest, version: int
 ) -> CreatePartitionsResponse:
     topics = await slices.run(collect(map(_more_partitions, request.topics)))
-    ordered = await slices.run(ordered_queues_by_topic(node.image, node.coordinators))
+    names = (topic.name for topic in topics)
+    ordered = await slices.run(ordered_queues_by_topic(node.image, node.coordinators, names))
     refused = [_keys_would_move(one.name, ordered[one.name]) for one in topics if one.name in ordered]
     topics = [topic for topic in topics if topic.name not in ordered]
     mutations = _MutationQuota(node, context, is_strict=version >= 3)
