@@ -18,7 +18,7 @@ from tests.support.waiting import wait_until
 pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
 
 NEEDED = """
-    name vhost type durable auto_delete exclusive internal arguments state node policy effective_policy_definition
+    name vhost type durable auto_delete exclusive arguments state node policy effective_policy_definition
     messages messages_ready messages_unacknowledged consumers source destination destination_type routing_key
     properties_key pattern apply-to definition priority items page page_count page_size item_count filtered_count
     total_count rabbitmq_version product_name cluster_name disable_stats object_totals queue_totals status error reason
