@@ -120,12 +120,17 @@ def test_a_change_needs_the_permissions_of_amqp(api):
 def test_a_virtual_host_is_deleted_whole_or_not_at_all(api):
     for name in "own", "secret":
         api.ok(f"PUT queues/mixed/{name}")
-    api.ok("PUT policies/mixed/p", {"pattern": "", "definition": {"message-ttl": 1}})
-    for acl in "DELETE TOPIC amqp-mixed.own", "DELETE TOPIC amqp-mixed.*":
-        allow(api, acl)
+
+    def check_refused():
         answer = api.ask("DELETE vhosts/mixed", **ALICE)
         assert answer.status == 401 and b"secret" not in answer.body
         assert api.names("queues/mixed") == ["own", "secret"]
+
+    allow(api, "DELETE TOPIC amqp-mixed.own")
+    check_refused()
+    allow(api, "DELETE TOPIC amqp-mixed.*")
+    api.ok("PUT policies/mixed/p", {"pattern": "", "definition": {"message-ttl": 1}})
+    check_refused()
     allow(api, "ALL TOPIC amqp-mixed.*", "READ GROUP amqp-mixed.*")
     assert api.ok("DELETE vhosts/mixed", **ALICE) == 204
     assert api.names("queues/mixed") == api.names("policies/mixed") == []
