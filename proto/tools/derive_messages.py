@@ -307,6 +307,15 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
         {"name": "Caution", "type": "int8", "versions": "2+", "taggedVersions": "2+", "tag": 10_002},
         # Asks for the response's ReadyCount, and for no wait unless a message is ready.
         {"name": "IsCounted", "type": "bool", "versions": "2+", "taggedVersions": "2+", "tag": 10_003},
+        # See `queues/limits/credit` in the node.
+        {
+            "name": "Capacity",
+            "type": "int32",
+            "versions": "2+",
+            "taggedVersions": "2+",
+            "tag": 10_004,
+            "default": "-1",
+        },
     ],
     "ShareFetchResponse": [
         {

@@ -62,6 +62,8 @@ WRONG_QUEUE_ARGUMENTS = [
     *({"x-message-ttl": one} for one in (-1, "1", 1.5, 2**40)),
     *({"x-expires": one} for one in (0, -1, "1")),
     *({"x-max-priority": one} for one in (-1, 256, "1")),
+    *({name: one} for name in ("x-max-length", "x-max-length-bytes") for one in (-1, "1")),
+    {"x-overflow": "other"},
     {"x-dead-letter-exchange": 1},
     {"x-dead-letter-routing-key": "a"},
     {"x-dead-letter-exchange": "x", "x-dead-letter-routing-key": 1},

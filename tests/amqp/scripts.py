@@ -46,7 +46,86 @@ def declare_exchange(name, kind="fanout", **fields):
     return do("Exchange.Declare", exchange=name, exchange_type=kind, **fields)
 
 
+def _bodies(queue, *bodies, **fields):
+    return [publish(queue, body.encode(), **fields) for body in bodies]
+
+
+def _limited(arguments, *steps):
+    """Steps with confirms on the queue `a`, which is then emptied like its dead-letter queue."""
+    setup = [do("Confirm.Select"), declare("dead"), declare("a", arguments | dead_letters_to("dead"))]
+    return [*setup, *steps, *[get(queue, no_ack=True) for queue in ("a", "dead") for _ in range(4)]]
+
+
+_OVERFLOWS = ("drop-head", "reject-publish", "reject-publish-dlx")
+_OF_LENGTH_LIMITS = {
+    "counts only ready messages": (
+        {"x-max-length": 2},
+        *_bodies("a", "1"),
+        get("a"),
+        *_bodies("a", "2", "3", "4"),
+        reject(1, requeue=True),
+        *_bodies("a", "5"),
+    ),
+    "counts the bytes of bodies": (
+        {"x-max-length-bytes": 5},
+        *_bodies("a", "11", "22", "33", "4", "", "oversized", "5", headers={"k": "a long header"}),
+    ),
+    "with priorities": (
+        {"x-max-length": 2, "x-max-priority": 5},
+        *(publish("a", b"%d" % priority, priority=priority) for priority in (1, 5, 0, 3)),
+    ),
+    **{
+        f"of {most} and a waiting consumer": (
+            {"x-max-length": most},
+            do("Basic.Qos", prefetch_count=2),
+            consume("a"),
+            *_bodies("a", "1", "2", "3", "4"),
+            do("Basic.Ack", delivery_tag=2, multiple=True),
+            *_bodies("a", "5"),
+            do("Basic.Cancel", consumer_tag="c"),
+            *_bodies("a", "6", "7"),
+        )
+        for most in (0, 1)
+    },
+    "after a purge": (
+        {"x-max-length": 1},
+        *_bodies("a", "1", "2"),
+        do("Queue.Purge", queue="a"),
+        *_bodies("a", "3"),
+    ),
+    "in a fanout": (
+        {"x-max-length": 1},
+        declare("b"),
+        *(bind(queue, "amq.fanout") for queue in "ab"),
+        *_bodies("", "1", "2", exchange="amq.fanout", mandatory=True),
+    ),
+    "for dead letters": (
+        {"x-max-length": 1},
+        declare("b", dead_letters_to("a")),
+        *_bodies("b", "1", "2"),
+        *(step for tag in (1, 2) for step in (get("b"), reject(tag))),
+    ),
+}
+
 SCRIPTS = {
+    **{
+        f"a length limit {name}, with {overflow}": _limited(arguments | {"x-overflow": overflow}, *steps)
+        for name, (arguments, *steps) in _OF_LENGTH_LIMITS.items()
+        for overflow in _OVERFLOWS
+    },
+    **{
+        f"a length limit of a quorum queue, with {overflow}": _limited(
+            AS_QUORUM | {"x-max-length": 2, "x-overflow": overflow}, *_bodies("a", "1", "2", "3", "4", "5")
+        )
+        for overflow in _OVERFLOWS
+    },
+    "a length limit refuses silently without confirms, and fails a commit": [
+        declare("a", {"x-max-length": 1, "x-overflow": "reject-publish"}),
+        *_bodies("a", "1", "2"),
+        do("Tx.Select"),
+        publish("a", b"3"),
+        do("Tx.Commit"),
+    ],
     "a queue's TTL drops messages": [
         declare("a", {"x-message-ttl": 200}),
         then_wait(publish("a")),

@@ -37,7 +37,7 @@ def amqp_batch_written_in_reverse(patch: Patches) -> None:
     original = MessageWriter._seal
 
     def reverse(self: MessageWriter, batch: Any) -> None:
-        batch.entries.reverse()
+        batch.copies.reverse()
         original(self, batch)
 
     patch.setattr(MessageWriter, "_seal", reverse)

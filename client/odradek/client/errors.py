@@ -13,6 +13,8 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
+from odradek.proto.queue_configs import QUEUE_FULL
+
 if TYPE_CHECKING:
     from grpc.aio import AioRpcError
 
@@ -158,6 +160,10 @@ class InvalidRequestError(OdradekError):
     """An argument is invalid. The error message says which values are allowed."""
 
 
+class QueueFullError(OdradekError):
+    """A queue of the topic has reached its length limit, so the record was not stored. Publish it again later."""
+
+
 class CommitFailedError(OdradekError):
     """Some offsets were not committed. `failed` holds the reason for each such partition."""
 
@@ -258,6 +264,13 @@ _BY_STATUS: Final = _table(
 )
 
 
+def _class_of(reason: str, message: str) -> type[OdradekError] | None:
+    """Return the class for an error name. Kafka's protocol has no name for a full queue, so the message tells."""
+    if reason == "POLICY_VIOLATION" and re.search(QUEUE_FULL.format(".*"), message):
+        return QueueFullError
+    return _BY_REASON.get(reason)
+
+
 def code_of(reason: str) -> int:
     """Return Kafka's error code for an error name, or -1 if there is none."""
     from odradek.proto.kafka.errors import ErrorCode
@@ -279,7 +292,7 @@ def from_reason(
         is_retriable = known is not None and known.retriable
     if reason == "REQUEST_TIMED_OUT":
         return CallTimeoutError(reason, message, code, is_retriable)
-    return _BY_REASON.get(reason, OdradekError)(reason, message, code, is_retriable)
+    return (_class_of(reason, message) or OdradekError)(reason, message, code, is_retriable)
 
 
 def unavailable(message: str, reason: str = "UNAVAILABLE") -> NodeUnavailableError:
@@ -294,7 +307,7 @@ def from_proto(error: Error) -> OdradekError:
 
 def from_status(status: str, reason: str, message: str) -> OdradekError:
     """Build the exception for a call that was refused with this gRPC status, without a connection in between."""
-    cls = _BY_REASON.get(reason) or _BY_STATUS.get(status, OdradekError)
+    cls = _class_of(reason, message) or _BY_STATUS.get(status, OdradekError)
     return cls(reason, message, code_of(reason), status=status)
 
 
@@ -312,7 +325,7 @@ def from_rpc(failed: AioRpcError) -> OdradekError:
         message = f"no gRPC connection to {address} ({cause}). {_HOW_TO_CONNECT}"
     elif not reason and status == "UNIMPLEMENTED":
         message = f"the node does not know this call, so it is older than this client: upgrade it ({message})"
-    cls = _BY_REASON.get(reason) or _BY_STATUS.get(status, OdradekError)
+    cls = _class_of(reason, message) or _BY_STATUS.get(status, OdradekError)
     known = ErrorCode.__members__.get(reason)
     is_retriable = status == "UNAVAILABLE" or retry_after_ms is not None
     is_retriable = is_retriable or (known is not None and known.retriable) or status == "DEADLINE_EXCEEDED"

@@ -352,6 +352,7 @@ class Node:
             lambda *letters: self.amqp.publish_dead(*letters),
             lambda group_id: self.queues.upkeep.on_state_written(group_id),
             lambda group_id: self.queues.upkeep.declared.on_use(group_id, has_left=False),
+            lambda *which: self.queues.limits.add_length(*which),
         )
         self.queues: QueueService = QueueService(
             self.call_ports,
@@ -362,6 +363,7 @@ class Node:
             self.broker_epoch,
             self.data_format,
             LocalAppender(self.produce_runs, self.replicas),
+            self.produce,
         )
         self.shares = self.queues.shares
         self.returning_topics = ReturningTopics(self.shares.ports, self.controller, self.coordinators)

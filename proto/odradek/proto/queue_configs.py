@@ -12,8 +12,11 @@ QUEUE_MARK: Final = {"odradek.share.backoff.ms": "0"}
 BINDINGS: Final = "odradek.share.bindings"
 MAX_MESSAGES: Final = "odradek.share.max.messages"
 MAX_BYTES: Final = "odradek.share.max.bytes"
+LIMITED_TOPICS: Final = "odradek.share.limited.topics"
+QUEUE_FULL: Final = "the queue '{}' is full"
+"""Begins the message with which a queue at its length limit refuses a batch. The Python client looks for it."""
 ORDERED: Final = "odradek.share.ordered"
-RULES: Final = (ORDERED, MAX_MESSAGES, MAX_BYTES)
+RULES: Final = (ORDERED, MAX_MESSAGES, MAX_BYTES, LIMITED_TOPICS)
 """The configs that release 0.4.0 does not know."""
 
 
@@ -43,6 +46,11 @@ def rule_configs(*, ordered: bool | None, max_length: int | None, max_bytes: int
         turned_on={name: str(value).lower() for name, value in asked.items() if value},
         turned_off=[name for name, value in asked.items() if value is not None and not value],
     )
+
+
+def has_limit(own: Mapping[str, str]) -> bool:
+    """Whether the configs `own` give a queue a length limit."""
+    return any(own.get(name, "").strip().lstrip("+-0") for name in (MAX_MESSAGES, MAX_BYTES))
 
 
 def is_ordered(own: Mapping[str, str]) -> bool:

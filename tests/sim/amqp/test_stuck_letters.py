@@ -135,7 +135,7 @@ def test_no_letter_overtakes_a_batch_that_was_refused(stage, monkeypatch):
     publish_numbers(stage, client, "work", range(220))
     worker, held = holding(stage, "work", 220)
     append = MessageWriter._append
-    errors = [ErrorCode.NONE, ErrorCode.POLICY_VIOLATION]
+    errors = [ErrorCode.NONE, ErrorCode.INVALID_RECORD]
 
     def refuse_the_second(writer, batch, *arguments):
         if errors and (error := errors.pop(0)):

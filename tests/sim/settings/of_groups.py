@@ -7,6 +7,7 @@ from tests.sim.settings.stage import Effect
 from odradek.node.groups.streams.protocol import MISSING_CLIENT_TAGS
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import TRANSACTIONAL
+from odradek.proto.queue_configs import LIMITED_TOPICS, MAX_BYTES, MAX_MESSAGES
 
 ACCEPT, RELEASE, REJECT, RENEW = range(1, 5)
 KINDS = "consumer", "share", "streams"
@@ -131,6 +132,12 @@ def standbys(stage, name):
         yield sum(len(one.target_assignment.standby_tasks) for one in group.members)
 
 
+def accepted_of_five(stage, name):
+    Worker(stage, name)
+    yield
+    yield [stage.send(name) for _ in range(5)].count("NONE")
+
+
 def delivered(stage, name, **batch):
     worker = Worker(stage, name)
     yield
@@ -203,6 +210,9 @@ OF_GROUPS = {
     "odradek.share.backoff.ms": Effect(700, partial(deliveries, pause_s=1), 5, 2),
     "odradek.share.bindings": Effect("{name}:wanted", partial(delivered, headers=[("odradek.route", b"other")]), 1, 0,
         {"odradek.queue.enable": "true"}),
+    LIMITED_TOPICS: Effect("{name}", accepted_of_five, 5, 2, group={MAX_MESSAGES: 2, LIMITED_TOPICS: ""}),
+    MAX_BYTES: Effect(3, accepted_of_five, 5, 3, group={LIMITED_TOPICS: "{name}"}),
+    MAX_MESSAGES: Effect(2, accepted_of_five, 5, 2, group={LIMITED_TOPICS: "{name}"}),
     "odradek.share.max.deliveries": Effect(12, deliveries, 5, 12),
     "odradek.share.max.open.records": Effect(100, _many_delivered, 150, 100),
     "odradek.share.ordered": Effect("true", _many_delivered, 150, 1),

@@ -34,7 +34,9 @@ def test_a_setting_does_what_it_says(place, setting):
     with Stage(effect.file, effect.brokers) as stage:
         for name in "default", "set", "restarted", "deleted":
             stage.create(name, effect.topic)
-            stage.configure("GROUP", name, effect.group)
+            stage.configure(
+                "GROUP", name, {key: str(one).format(name=name) for key, one in effect.group.items()}
+            )
         stage.wait(3)
         assert observe("default") == effect.without
         assert observe("set", effect.value) == effect.with_it

@@ -28,7 +28,7 @@ from odradek.node.queues.letters.dead_messages import DeadMessage, LetterRound, 
 from odradek.node.queues.options import options_of
 from odradek.node.queues.publishing.batch import RecordCopy
 from odradek.node.queues.publishing.writer import MessageWriter
-from odradek.node.queues.state.queue import EXCEEDED, EXPIRED
+from odradek.node.queues.state.queue import EXCEEDED, EXPIRED, OVERFLOWED
 from odradek.proto.amqp.names import resource_name
 from odradek.proto.amqp.tables import (
     Table,
@@ -41,7 +41,7 @@ from odradek.proto.amqp.tables import (
 )
 from odradek.proto.kafka.record_batch import Record
 
-_REASONS: Final = {EXPIRED: "expired", EXCEEDED: "delivery_limit"}
+_REASONS: Final = {EXPIRED: "expired", EXCEEDED: "delivery_limit", OVERFLOWED: "maxlen"}
 _REJECTED: Final = "rejected"
 _PASSED_HEADER: Final = "amqp.passed"
 _SLOW_WRITE_S: Final = 2.0
@@ -222,7 +222,13 @@ class _LetterBatch:
         return write
 
     async def _write_to_partition(self, letters: list[_Letter]) -> None:
-        stored, failure = await self._writer.write_letters([one.copy for one in letters])
+        copies = [one.copy for one in letters]
+        # A full declared queue drops a letter, as in RabbitMQ. A native queue's limit only slows down its sources.
+        is_needed = not all(copy.to.is_optional for copy in copies)
+        waits_for_room = is_needed and (self._must_arrive or copies[0].to.is_alias)
+        for copy in copies:
+            copy.waits_for_room = waits_for_room
+        stored, failure = await self._writer.write_letters(copies)
         topic = letters[0].copy.to.topic
         if self._must_arrive and self._ports.image().topic(topic) is None:
             stored = 0  # the writer counts a message for a deleted queue as stored

@@ -30,6 +30,7 @@ from odradek.proto.queue_configs import (
     BINDINGS,
     DEAD_LETTER_TOPIC,
     DELETING,
+    LIMITED_TOPICS,
     MAX_BYTES,
     MAX_MESSAGES,
     ORDERED,
@@ -79,6 +80,9 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
     (DELETING, "BOOLEAN", "false", "",
      "Do not set this yourself. Odradek uses it to mark a queue that is being deleted, so that a new queue with the"
      " same name does not inherit the old queue's settings."),
+    (LIMITED_TOPICS, "LIST", "", "",
+     "Topics that refuse messages while the queue is full. Setting a limit fills in the topics that the queue reads."
+     " You need the Read and AlterConfigs permissions on each."),
     (MAX_BYTES, "LONG", "0", ">=0",
      "Size of the values of the ready messages at which the queue is full, as for odradek.share.max.messages. With 0,"
      " there is no limit."),

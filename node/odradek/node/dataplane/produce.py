@@ -102,6 +102,8 @@ class ProduceService:
         """While the node stops: to be set whenever a request ends."""
         self.appending: dict[str, SerialQueue] = {}
         """The requests that are not appended completely, by connection id."""
+        self.limiting_queues: dict[str, list[str]] = {}
+        """By topic, the queues whose length limits its batches must pass first (`queues/limits`)."""
 
     def in_order(
         self, connection_id: str, appends: Steps[None], gate: asyncio.Future[None] | None = None

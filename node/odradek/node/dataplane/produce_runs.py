@@ -95,6 +95,8 @@ class ProduceRuns:
             return None
         if not partition.replica.is_leader or partition.long_append is not None or terms[0] not in VALID_ACKS:
             return None
+        if partition.topic in self._produce.limiting_queues:
+            return None
         log = partition.log
         has_room = log.local is not None and log.local.room > 0
         if (

@@ -19,7 +19,16 @@ from typing import Final, NamedTuple
 
 from odradek.node.metadata.image import ConfigResource, MetadataImage, ResourceType
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, DELETING, ORDERED, is_queue
+from odradek.proto.queue_configs import (
+    BINDINGS,
+    DEAD_LETTER_TOPIC,
+    DELETING,
+    LIMITED_TOPICS,
+    MAX_BYTES,
+    MAX_MESSAGES,
+    ORDERED,
+    is_queue,
+)
 from odradek.proto.schemas import SCHEMAS_TOPIC
 
 
@@ -47,6 +56,9 @@ _FIXED_FOR_AMQP: Final[Mapping[tuple[int, str], _FixedConfig]] = {
     (ResourceType.GROUP, "share.auto.offset.reset"): _FixedConfig("earliest", "it delivers every message"),
     (ResourceType.GROUP, BINDINGS): _FixedConfig(None, "bind it to an exchange with an AMQP client"),
     (ResourceType.GROUP, DEAD_LETTER_TOPIC): _FixedConfig(None, "declare it with x-dead-letter-exchange"),
+    (ResourceType.GROUP, MAX_MESSAGES): _FixedConfig(None, "use x-max-length, or a policy"),
+    (ResourceType.GROUP, MAX_BYTES): _FixedConfig(None, "use x-max-length-bytes, or a policy"),
+    (ResourceType.GROUP, LIMITED_TOPICS): _FixedConfig(None, "use x-max-length, or a policy"),
     (ResourceType.GROUP, DELETING): _FixedConfig(None, "use `odradek queue delete`"),
     (ResourceType.GROUP, ORDERED): _FixedConfig(
         None, "its messages have no keys, so declare an alias of an ordered queue"

@@ -46,9 +46,13 @@ class QueueArguments(NamedTuple):
     """Whether the least loaded broker should lead it, in place of the one at which it is declared."""
 
     @property
+    def has_length_limit(self) -> bool:
+        return self.max_length is not None or self.max_length_bytes is not None
+
+    @property
     def needs_rules_level(self) -> bool:
         """Whether it asks for a rule that a node below `controller/features.RULES_LEVEL` would ignore."""
-        return self.max_length is not None or self.max_length_bytes is not None or self.is_single_active
+        return self.has_length_limit or self.is_single_active
 
 
 def options_of(queue: AmqpQueueRecord) -> QueueArguments:

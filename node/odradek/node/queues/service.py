@@ -11,6 +11,7 @@ from typing import Any, Final
 from odradek.common.slices import Steps, begin
 from odradek.node.cluster.data_format import DataFormatUpgrade
 from odradek.node.controller.controller import Controller
+from odradek.node.dataplane.produce import ProduceService
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.delta import MetadataDelta
@@ -27,6 +28,8 @@ from odradek.node.queues.consuming.worker import StreamWorker, WorkerSettings
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.watch import WatchSessions
+from odradek.node.queues.limits.gate import LimitGate
+from odradek.node.queues.limits.refused_letters import RefusedLetters
 from odradek.node.queues.members.roster import Rosters
 from odradek.node.queues.publishing.local import LocalAppender
 from odradek.node.queues.publishing.writer import MessageWriter
@@ -58,6 +61,7 @@ class QueueService:
         broker_epoch: Callable[[], int],
         data_format: DataFormatUpgrade,
         appender: LocalAppender,
+        produce: ProduceService,
     ) -> None:
         self.ports = ports
         shares = ShareService(share_ports, ports.access, memory, ports.config().fetch_max_bytes)
@@ -65,7 +69,9 @@ class QueueService:
         self.catalog = QueueCatalog(ports, controller.node_id, data_format)
         self.upkeep = Upkeep(ports, shares, self.catalog, log_schedule)
         producer_name = f"amqp-{controller.node_id}-{shares.ports.random.getrandbits(64):x}"
-        self.writer = MessageWriter(ports, controller.node_id, appender, producer_name)
+        self.limits = LimitGate(shares, self.catalog, produce)
+        refused = RefusedLetters(share_ports, self.spawn)
+        self.writer = MessageWriter(ports, controller.node_id, appender, producer_name, refused.write)
         self.subscriptions = Subscriptions()
         self.watches = Watches(controller.node_id, shares)
         self.watch_sessions = WatchSessions(shares)
@@ -131,6 +137,7 @@ class QueueService:
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self.shares.on_image(delta)
+        self.limits.on_image(delta, image)
         self.upkeep.on_image(delta)
         self.rosters.on_image(delta, image)
         self.watches.on_image(delta)
@@ -172,6 +179,7 @@ class QueueService:
     def stop(self) -> None:
         self._is_stopped = True
         self.upkeep.stop()
+        self.limits.stop()
         for one in self.subscriptions:
             self._end(one)
         for task in self._tasks:

@@ -29,7 +29,7 @@ from odradek.node.api.amqp.deliveries import Deliveries
 from odradek.node.api.amqp.frames import BODY, CONTENT_HEAD, HEADER, METHOD, TAG_AND_BIT, method_frame
 from odradek.node.api.amqp.link import ClientLink
 from odradek.node.queues.catalog.declared_configs import BODY_BYTES_MAX
-from odradek.node.queues.publishing.batch import RecordCopy
+from odradek.node.queues.publishing.batch import QueueFull, RecordCopy
 from odradek.proto.amqp.tables import MalformedError
 
 _MANDATORY: Final = 1
@@ -52,7 +52,7 @@ class _Uncommitted(NamedTuple):
 
 
 class ChannelPublisher:
-    """A message is confirmed when all its copies are stored. Without confirms, a failure closes the connection."""
+    """A message is confirmed when all its copies are stored. Without confirms, a failed write closes the connection."""
 
     def __init__(self, link: ClientLink, number: int, deliveries: Deliveries) -> None:
         self._link = link
@@ -265,7 +265,9 @@ class ChannelPublisher:
             else:
                 del unstored[number]
                 done.append(number)
-        if failure:
+        if isinstance(failure, QueueFull):  # as in RabbitMQ, a publisher without confirms is not told
+            self._failed.update(numbers)
+        elif failure:
             self._service.counts["failed"] += len(numbers)
             self._failed.update(numbers)
             if not self.has_confirms or numbers[0] <= self._confirms_from:

@@ -55,6 +55,7 @@ def write_node(page: Page, sources: Sources) -> Iterator[None]:
         _replication,
         _listeners,
         _amqp,
+        _length_limits,
         _security,
         _memory,
         _log_dirs,
@@ -227,6 +228,14 @@ def _amqp(page: Page, sources: Sources) -> None:
             page.gauge(prefix + name, f"Number of AMQP {name} in the cluster").add(
                 len(getattr(node.image, f"amqp_{name}"))
             )
+
+
+def _length_limits(page: Page, sources: Sources) -> None:
+    overflows = sources.node.queues.limits.overflows
+    refused = "Messages that full queues led by this node have refused"
+    page.counter("odradek_queues_refused_messages", refused).add(overflows.refused)
+    dropped = "Messages that queues led by this node have given up to stay within their length limits"
+    page.counter("odradek_queues_dropped_messages", dropped).add(overflows.dropped)
 
 
 def _security(page: Page, sources: Sources) -> None:

@@ -24,15 +24,19 @@ from odradek.node.queues.catalog.deletion import finish_deletion
 from odradek.node.queues.catalog.spec import BindingEffect, QueueCreation, QueueSpec
 from odradek.node.queues.catalog.start import find_start
 from odradek.node.queues.letters.topic_names import default_dead_letter_topic
+from odradek.node.queues.limits import consent
+from odradek.node.queues.limits.limited_topics import listed_topics
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.share import AlterShareGroupOffsetsRequest
 from odradek.proto.queue_configs import (
     BINDINGS,
     DEAD_LETTER_TOPIC,
+    LIMITED_TOPICS,
     ORDERED,
     QUEUE_MARK,
     RuleConfigs,
+    has_limit,
     is_ordered,
     rule_configs,
 )
@@ -71,13 +75,16 @@ async def create_queue(call: ClientCall, spec: QueueSpec) -> QueueCreation:
         start = await find_start(call, spec, topic, is_first=not had)
         configs.defaults.update(start.configs)
     source = await _topic_spec(call, spec, topic, configs)
+    limited = _plan_limit(call, spec, configs, had, topic)
     await _apply(call, spec, configs, source, validate_only=True)
     effect = await _apply_and_count(call, spec, configs, source, has_topic=topic in had)
     created = QueueCreation(topic, configs.dead_letter_topic, effect)
-    if start is None:
-        return created
-    await _set_offsets(call, spec.name, topic, start.offsets, is_new=is_new)
-    return created._replace(is_created=True, skipped=start.skipped, included=start.included)
+    if start is not None:
+        await _set_offsets(call, spec.name, topic, start.offsets, is_new=is_new)
+        created = created._replace(is_created=True, skipped=start.skipped, included=start.included)
+    # Only now, because a publisher makes the leader load a limited queue, which would then choose its own start.
+    await consent.add_topics(call, spec.name, limited)
+    return created
 
 
 # -- the plan
@@ -141,6 +148,24 @@ def _plan_configs(call: ClientCall, spec: QueueSpec, topic: str, *, is_new: bool
     return _GroupConfigs(named, defaults, rules.turned_off, dead_letter_topic, stays_ordered)
 
 
+def _plan_limit(
+    call: ClientCall, spec: QueueSpec, configs: _GroupConfigs, had: list[str], topic: str
+) -> list[str]:
+    """Return the topics to which the call extends the queue's length limit, if the client may do that."""
+    own = call.ports.image().config(ResourceType.GROUP, spec.name)
+    kept = {config: value for config, value in own.items() if config not in configs.removed}
+    if LIMITED_TOPICS in configs.named:
+        return []
+    if has_limit(configs.named):
+        configs.defaults[LIMITED_TOPICS] = ""
+        topics = [*had, topic]
+    else:
+        topics = [topic] if has_limit({**kept, **configs.named}) and topic not in had else []
+    added = sorted(set(topics).difference(listed_topics(own)))
+    consent.require_topics(call.ports, call.context, "CreateQueue", added)
+    return added
+
+
 def _rules(spec: QueueSpec) -> RuleConfigs:
     for field, limit in (("max_length", spec.max_length), ("max_bytes", spec.max_bytes)):
         if limit is not None and limit < 0:
@@ -180,6 +205,8 @@ async def _topic_spec(call: ClientCall, spec: QueueSpec, topic: str, group: _Gro
     partition_count = spec.partition_count
     if partition_count is None and group.is_ordered:
         partition_count = 1  # clients hash keys differently, and the order holds only within a partition
+    if partition_count is None and has_limit(group.named):
+        partition_count = 1  # one partition would refuse messages while the others have room
     configs = spec.topic_configs
     if call.ports.image().topic(topic) is None:
         configs = {**await topics.timestamp_configs(call), **configs}

@@ -67,11 +67,14 @@ class FeedOwner(Protocol):
     consumers: dict[SubscribedConsumer, None]
     dealer: MessageDealer
     feeds: dict[int, Feed]
+    is_limited: bool
     leaders: MemberLeaders
     loop: asyncio.AbstractEventLoop
     memory: MemoryLimit
     verdicts: PendingVerdicts
     watches: Watches
+
+    def capacity(self) -> int: ...
 
     def hold(self, acquired: Acquired) -> Steps[list[Delivery]]: ...
 
@@ -138,6 +141,10 @@ class Feed:
             # Cancelling it could lose locks. The member's next acquisition has the leader answer it.
             self._leader.acquire(Demand((), most=0, max_bytes=1))
 
+    def tell_capacity(self) -> None:
+        """Let the leader of a limited queue know that consumers have come or gone. That ends a waiting acquisition."""
+        self._leader.acquire(Demand((), most=0, max_bytes=1, capacity=self._subscription.capacity()))
+
     def stop(self) -> None:
         self._state = _FeedState.STOPPED
         self._give_up()
@@ -188,6 +195,8 @@ class Feed:
         wait_ms = self._wait_ms()
         max_bytes = SMALL_BYTES if subscription.memory.is_tight else _BYTES_MAX
         demand = Demand(self.partitions, most, max_bytes, wait_ms)
+        if subscription.is_limited:
+            demand = demand._replace(capacity=subscription.capacity())
         answer = self._leader.acquire(demand)
         self._cancel = answer.abandon
         answer.then(partial(self._on_acquired, demand))

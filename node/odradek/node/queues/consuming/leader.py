@@ -40,6 +40,8 @@ class Demand(NamedTuple):
     wait_ms: int = 0
     """How long to wait for messages. The leader of this node also takes `FOREVER_MS`."""
     caution: int = TAKES_ALL
+    capacity: int = -1
+    """What the subscription of a limited queue tells of its consumers (`limits/credit`). -1 changes nothing."""
 
 
 class AcquiredRange(NamedTuple):

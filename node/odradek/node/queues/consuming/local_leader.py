@@ -65,6 +65,8 @@ class LocalLeader:
         is_standing = demand.wait_ms == FOREVER_MS
         if is_standing and isinstance(last, StandingFetch) and last.may_stay:
             set_limits(last.request, demand)
+            if demand.capacity >= 0:
+                last.renew_capacity()
             return _answer(last, self._acquired_of)
         if refusal := self._refusal("SHARE_FETCH"):
             return Deferred.resolved(Acquired(result=refusal))

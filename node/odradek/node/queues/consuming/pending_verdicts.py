@@ -52,6 +52,7 @@ class PendingVerdicts:
         "_waits",
         "are_accepts_awaited",
         "keeps_order",
+        "may_linger",
         "returning",
         "unsettled",
     )
@@ -60,6 +61,8 @@ class PendingVerdicts:
         self._settler = settler
         self.keeps_order = keeps_order
         self.are_accepts_awaited = False
+        self.may_linger = True
+        """False for a limited queue, whose leader must know the consumers' credit."""
         self._unordered: dict[Verdict, list[int]] = {}
         self._ordered: list[_Ordered] = []
         self._ordered_sent: set[int] = set()
@@ -80,7 +83,7 @@ class PendingVerdicts:
         if verdict.answer is not Answer.ACCEPT:
             self.returning.update(ids)
             self._send_soon()
-        elif self.are_accepts_awaited:
+        elif self.are_accepts_awaited or not self.may_linger:
             self._send_soon()
         elif self._sending is None:
             self._sending = asyncio.get_running_loop().call_later(_LINGER_S, self._send)

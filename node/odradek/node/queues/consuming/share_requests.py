@@ -37,6 +37,7 @@ def set_limits(request: ShareFetchRequest, demand: Demand) -> None:
     request.max_bytes = demand.max_bytes
     request.max_wait_ms = demand.wait_ms
     request.caution = demand.caution
+    request.capacity = demand.capacity
 
 
 def acknowledge_request(

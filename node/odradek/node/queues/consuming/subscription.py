@@ -55,6 +55,7 @@ _RECALL_S: Final = 0.05
 _FIRST_LOOK_S: Final = _RECALL_S / 64
 """The first pause in the wait for that end. It doubles up to `_RECALL_S`."""
 _IDLE_S: Final = 1.0
+_CAPACITY_MAX: Final = 2**31 - 1
 
 log = logging.getLogger(__name__)
 
@@ -76,6 +77,7 @@ class QueueSubscription:
         "dealer",
         "feeds",
         "is_ended",
+        "is_limited",
         "leaders",
         "loop",
         "member",
@@ -123,12 +125,18 @@ class QueueSubscription:
         """Counts the calls of `begin_taking`."""
         self._idle_timer: asyncio.TimerHandle | None = None
         self.is_ended = False
+        self.is_limited = options.has_length_limit
+        self.verdicts.may_linger = not self.is_limited
         self.follow_leaders()
 
     def follow_options(self, queue: AmqpQueueRecord) -> None:
         """Take the queue's record after a policy has changed it."""
         self.queue = queue
         self.verdicts.keeps_order = queue.has_dead_letters
+        self.is_limited = options_of(queue).has_length_limit
+        self.verdicts.may_linger = not self.is_limited
+        if self.is_limited:
+            self._tell_capacity()
 
     # -- consumers
 
@@ -137,6 +145,8 @@ class QueueSubscription:
         self.consumers[consumer] = None
         consumer.wake = self._on_credit
         self._on_credit(consumer)
+        if self.is_limited:
+            self._tell_capacity()
         if self.is_ended:
             self.loop.call_soon(consumer.on_cancelled)
 
@@ -146,6 +156,8 @@ class QueueSubscription:
         consumer.shared.waiting.pop(consumer, None)
         self.consumers.pop(consumer, None)
         self.dealer.with_credit.pop(consumer, None)
+        if self.is_limited:
+            self._tell_capacity()
         if not self.consumers:
             self._stop_waiting()
         self._end_when_idle()
@@ -155,6 +167,15 @@ class QueueSubscription:
             self.dealer.with_credit[consumer] = None
             for feed in self.feeds.values():
                 feed.on_credit()
+
+    def capacity(self) -> int:
+        """Return how many messages the consumers hold, plus their credit. See `limits/credit`."""
+        credit = sum(max(consumer.usable_credit(), 0) for consumer in self.dealer.with_credit)
+        return min(self._held.count - len(self.verdicts.unsettled) + credit, _CAPACITY_MAX)
+
+    def _tell_capacity(self) -> None:
+        for feed in [*self.feeds.values()]:
+            feed.tell_capacity()
 
     def cancel_consumers(self, error: ErrorCode) -> None:
         if self.consumers:

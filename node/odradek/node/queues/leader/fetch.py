@@ -268,6 +268,9 @@ class ShareRequest:
         request = self.request
         if request.is_renew_ack or (request.max_records <= 0 and not request.is_unordered):
             return
+        if request.capacity >= 0:
+            session.capacity = request.capacity
+            session.asked_ms = self._started_ms
         if request.share_acquire_mode == BATCH_OPTIMIZED:
             self.batch_size = request.batch_size
         keys = [*dict.fromkeys(named)] if request.is_unordered else [*session.partitions]
@@ -397,6 +400,11 @@ class ShareRequest:
         failure = remark.failure
         return failure is not None and (self.request.is_unordered or failure.error in LED_ELSEWHERE)
 
+    def renew_capacity(self) -> None:
+        """Apply the capacity of a request that was changed while it is parked."""
+        if self._session is not None:
+            self._session.capacity = self.request.capacity
+
     def attempt(self, woken_by: SharePartition) -> bool:
         """Acquire from a partition that may have records, as its `Waiter`. True if the wait is over."""
         if self._is_parked and self._acquire(
@@ -415,6 +423,7 @@ class ShareRequest:
         assert session is not None
         if self._acls is not None and shares.acls is not self._acls:
             return True  # the next request is authorized anew
+        session.asked_ms = now_ms
         most = request.max_records
         room = min(request.max_bytes, SMALL_BYTES if shares.memory.is_tight else shares.response_bytes_max)
         risk_max = SUSPECT if session.trial_in and session.has_trial() else RISK_MAX[request.caution]

@@ -81,6 +81,23 @@ class Waiter(Protocol):
         """Try to get records from this partition. True if the wait is over."""
 
 
+class Length(Protocol):
+    """What a share partition and its users need of `limits/length`, which refers to the partition."""
+
+    @property
+    def is_full(self) -> bool: ...
+
+    @property
+    def awaits_delayed(self) -> bool:
+        """Whether it may have to drop messages when a delayed one is due."""
+
+    def check_soon(self) -> None: ...
+
+    def checked(self) -> Steps[None]: ...
+
+    def close(self) -> None: ...
+
+
 class KeptTurn(NamedTuple):
     """The turn of a member that is on its way to acquire."""
 
@@ -110,6 +127,7 @@ class SharePartition:
         "group_id",
         "key",
         "leader_epoch",
+        "length",
         "lock_timer",
         "log",
         "ordering",
@@ -166,6 +184,8 @@ class SharePartition:
         """None until the state is loaded, and after `close`."""
         self.ordering: Ordering | None = None
         """Only an ordered queue has it, while it is loaded."""
+        self.length: Length | None = None
+        """Only a limited queue has it, while it is loaded."""
         self.ownership = Ownership(self.key, self.used_ms)
         self.streams = StreamLocks()
         self.dead_letters = DeadLetters(ports, group_id, partition, self.stored)
@@ -210,6 +230,8 @@ class SharePartition:
     def _configure_queue(self, queue: ShareQueue, settings: ShareSettings) -> None:
         before = queue.settings
         queue.settings = settings
+        if not before.counts_like(settings):
+            self._count_length(is_just_loaded=False)
         if before.is_ordered == settings.is_ordered and before.reads_committed == settings.reads_committed:
             return
         self._stop_ordering()
@@ -218,6 +240,15 @@ class SharePartition:
             self.ordering.await_write()
         elif before.is_ordered:
             queue.open.keep_order(None)
+
+    def _count_length(self, *, is_just_loaded: bool) -> None:
+        """Begin the count for the length limit anew, or end it."""
+        if self.length is not None:
+            self.length.close()
+            self.length = None
+        limit = self.settings.length_limit
+        if self.queue is not None and limit is not None and self.partition.topic in limit.topics:
+            self.ports.add_length(self.group_id, self.key, is_just_loaded)
 
     def _stop_ordering(self) -> None:
         if self.ordering is not None:
@@ -247,6 +278,7 @@ class SharePartition:
         self.streams.restart_locks(queue, self.lock_timer.monotonic_ms())
         self.watch_locks(queue)
         self.dead_letters.write_soon(queue)
+        self._count_length(is_just_loaded=True)
         if queue.is_changed:
             self.verify()
         else:
@@ -262,6 +294,7 @@ class SharePartition:
         self.error = error
         self.queue = None
         self._stop_ordering()
+        self._count_length(is_just_loaded=False)
         self.empty_until_ms = 0
         self.ownership.on_lost()
         self.timer.cancel()
@@ -411,6 +444,7 @@ class SharePartition:
         is_wanted = self.queue is not None and (self.pauses or self.fetches or self.watchers)
         self.queue = None
         self._stop_ordering()
+        self._count_length(is_just_loaded=False)
         self.ownership.on_lost()
         if not is_wanted:
             self.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -460,6 +494,8 @@ class SharePartition:
         if change == APPENDED and self.fetches:  # they get nothing before the high watermark follows
             return False
         self.empty_until_ms = 0
+        if self.length is not None:
+            self.length.check_soon()
         return bool(self.fetches or self.watchers or self.ownership.waiting) or not self.is_led
 
     def wake(self) -> None:
@@ -516,6 +552,8 @@ class SharePartition:
             return True
         if queue.open.acquired or queue.open.archiving:
             return False
+        if self.length is not None and self.length.awaits_delayed:
+            return False
         # With streams, the last write has the changes.
         return self.streams.has_had_any or not queue.is_changed
 
@@ -525,6 +563,8 @@ class SharePartition:
         """Write the dead letters and wake the waiters, after locks have ended."""
         if queue.open.archiving:
             self.dead_letters.write_soon(queue)
+        if self.length is not None:
+            self.length.check_soon()
         self.serve_rest()
 
     def held_by(self, member_id: str) -> list[Span]:

@@ -33,6 +33,8 @@ class ShareSession:
 
     __slots__ = (
         "_on_closed",
+        "asked_ms",
+        "capacity",
         "connection",
         "end_fetch",
         "fetch_count",
@@ -67,6 +69,10 @@ class ShareSession:
         """Each is None until the session first fetches from it."""
         self.fetch_count = 0
         self.used_ms = 0
+        self.capacity = 0
+        """What a subscription to a limited queue holds and has credit for: see `limits/credit`."""
+        self.asked_ms = 0
+        """When such a subscription has last fetched or was woken."""
         self.end_fetch: Callable[[], None] | None = None
         """Answers the parked fetch without records."""
         self.watches: list[Callable[[], None]] = []

@@ -81,6 +81,8 @@ class PartitionsWatch:
         now_ms = self._shares.timer.monotonic_ms()
         try:
             if acquiring.has_records(woken_by, self._member_id, now_ms, self._risk_max):
+                if self._session is not None:
+                    self._session.asked_ms = now_ms
                 if self in woken_by.fetches:
                     acquiring.keep_turn(woken_by, self._member_id, now_ms)
                 self.wake()

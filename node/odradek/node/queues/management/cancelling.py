@@ -14,6 +14,7 @@ from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.sweeping import selection_of
+from odradek.node.queues.limits.ledger import Standing
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.open_records import ACQUIRED, ARCHIVING, Span
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
@@ -57,6 +58,8 @@ def cancel(share: SharePartition, queue: ShareQueue, view: LogMoment, offset: in
         raise ShareError(ErrorCode.POLICY_VIOLATION, message)
     else:
         queue.skipped.cancel(offset)
+        if queue.open.ledger is not None:
+            queue.open.ledger.mark(offset, offset + 1, Standing.GONE)
         if share.ordering is not None:
             share.ordering.await_write()
 

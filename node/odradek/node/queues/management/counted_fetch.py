@@ -50,6 +50,9 @@ async def fetch_and_count(
     keys = [(topic.topic_id, one.partition_index) for topic in request.topics for one in topic.partitions]
     group_id = request.group_id or ""
     request.max_wait_ms = 0
+    group = shares.groups.get(group_id)
+    if group is not None and group.settings.length_limit is not None:
+        await run_if_long(_drop_surplus([*group.partitions.values()]), _UNPAUSED_STEPS)
     served = await _serve(shares, context, request)
     if _has_failed(served):  # the client may lack a permission
         return CountedFetch(served, UNCOUNTED)
@@ -66,6 +69,12 @@ async def fetch_and_count(
         return CountedFetch(served, await _count_quickly(shares, group_id, keys))
     except (ShareError, DiskError):
         return CountedFetch(served, UNCOUNTED)
+
+
+def _drop_surplus(partitions: list[SharePartition]) -> Steps[None]:
+    for share in partitions:
+        if share.length is not None:
+            yield from share.length.checked()
 
 
 async def _serve(shares: ShareService, context: RequestContext, request: ShareFetchRequest) -> ShareRequest:

@@ -38,7 +38,12 @@ async def describe(share: SharePartition, queue: ShareQueue, *, for_consumer: bo
     if queue.progress.letters and not letters.lock.locked():
         async with letters.lock:
             await drop_deleted_letters(share, queue)
+    if share.length is not None:
+        await slices.run(share.length.checked())
     counts = await _count(share, queue, for_consumer=for_consumer, expires=True)
+    counts.is_full = share.length is not None and share.length.is_full
+    counts.refused = queue.progress.refused
+    counts.dropped = queue.progress.dropped
     if queue.open.archiving:
         counts.problem = letters.problem
     counts.problem = counts.problem or log_problem(share, queue)

@@ -8,4 +8,6 @@ two ways to the partition's leader, and both end in the checks of `dataplane/pro
 * `remote` sends Produce requests, which the batches for one leader share.
 
 `budget` limits the memory of a large message that is copied to many queues.
+
+A full queue refuses a batch, and names the copies without room (`queues/limits`). `writer` sends the others again.
 """

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Final
 
 from odradek.proto.kafka.errors import ErrorCode
@@ -13,9 +15,16 @@ BATCH_BYTES_MAX: Final = 1024 * 1024
 """A batch takes no further copy beyond this size."""
 LARGE_BATCH_BYTES: Final = 256 * 1024
 """A larger batch needs room in the `budget`, and shares no request."""
+_ENTRY: Final = attrgetter("entry")
 
 OnWritten = Callable[[list[int], int, str], None]
 """Takes the numbers of messages of which a copy has ended, the size of these copies, and why they failed, or ""."""
+
+
+class QueueFull(str):
+    """The failure of a copy that a full queue has refused. Unlike others, it is a part of the queue's normal work."""
+
+    __slots__ = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +47,11 @@ class RecordCopy:
     to: CopyTarget
     entry: Entry
     size: int
+    waits_for_room: bool = False
+    """Whether it is a dead letter that is written again later if its queue is full."""
+    on_written: OnWritten | None = None
+    number: int = 0
+    """That of its message. `CopyBatch.add` sets it, like `on_written`."""
 
 
 class BatchPart:
@@ -55,14 +69,15 @@ class CopyBatch:
 
     __slots__ = (
         "came_s",
+        "copies",
         "deadline_s",
-        "entries",
         "error",
         "failed_attempts",
         "is_dead",
         "parts",
         "producer",
         "reason",
+        "refused",
         "room",
         "silent_leader",
         "size",
@@ -74,7 +89,7 @@ class CopyBatch:
         self.to = to
         self.is_dead = is_dead
         """Whether the copies are dead letters."""
-        self.entries: list[Entry] = []
+        self.copies: list[RecordCopy] = []
         self.parts: dict[OnWritten, BatchPart] = {}
         self.size = 0
         self.room = min(to.max_message_bytes, BATCH_BYTES_MAX)
@@ -90,6 +105,8 @@ class CopyBatch:
         self.error = ErrorCode.NONE
         """Why the last attempt has failed. `reason` may say more."""
         self.reason = ""
+        self.refused: Sequence[int] = ()
+        """The places of the copies for which the last attempt has found no room, unless that is all of them."""
         self.silent_leader: int | None = None
         """The leader that has left the last request with this batch unanswered."""
 
@@ -101,10 +118,37 @@ class CopyBatch:
             self.parts[on_written] = part
         part.numbers.append(number)
         part.size += copy.size
-        self.entries.append(copy.entry)
+        copy.on_written = on_written
+        copy.number = number
+        self.copies.append(copy)
         self.size += copy.size
         self.room -= copy.size
         self.came_s = now_s
+
+    def take_out(self, places: Container[int]) -> list[RecordCopy]:
+        """Remove and return the copies at these places. They end with the batch, unless the caller `disown`s them.
+
+        The batch keeps its first sequence number, so that a leader takes only one of its two forms."""
+        taken = [copy for place, copy in enumerate(self.copies) if place in places]
+        self.copies = [copy for place, copy in enumerate(self.copies) if place not in places]
+        self.size -= sum(copy.size for copy in taken)
+        return taken
+
+    def disown(self, copies: Iterable[RecordCopy]) -> dict[OnWritten, BatchPart]:
+        """Leave it to the caller to tell the publishers of copies that were taken out. Returns their parts."""
+        parts: dict[OnWritten, BatchPart] = {}
+        for copy in copies:
+            assert copy.on_written is not None, copy.to
+            part = parts.setdefault(copy.on_written, BatchPart())
+            part.numbers.append(copy.number)
+            part.size += copy.size
+        for on_written, part in parts.items():
+            kept = self.parts[on_written]
+            kept.numbers = [*(Counter(kept.numbers) - Counter(part.numbers)).elements()]
+            kept.size -= part.size
+            if not kept.numbers:
+                del self.parts[on_written]
+        return parts
 
     def seal(self, producer: tuple[int, int, int], timeout_s: float) -> None:
         """End the collecting. The timeout does not count the wait behind batches that were stored."""
@@ -117,7 +161,7 @@ class CopyBatch:
         assert self.producer is not None
         producer_id, epoch, sequence = self.producer
         return build_new_batch(
-            self.entries, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence
+            [*map(_ENTRY, self.copies)], producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence
         )
 
 

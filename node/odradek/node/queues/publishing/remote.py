@@ -15,7 +15,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Sequence
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
@@ -63,6 +63,7 @@ class _Answer(NamedTuple):
 
     error: ErrorCode
     reason: str
+    record_errors: Sequence[Any] = ()
 
 
 class RemoteAppender:
@@ -155,6 +156,8 @@ class RemoteAppender:
         for batch in batches:
             batch.silent_leader = leader if is_unanswered else None
             answer = answers.get((batch.to.topic, batch.to.partition), otherwise)
+            if answer.error:
+                batch.refused = [one.batch_index for one in answer.record_errors]
             self._on_answer(batch, answer.error, answer.reason)
 
 
@@ -172,7 +175,9 @@ def _request(batches: list[CopyBatch], wait_s: float) -> ProduceRequest:
 
 def _answers(response: ProduceResponse) -> dict[tuple[str, int], _Answer]:
     return {
-        (topic.name, one.index): _Answer(ErrorCode(one.error_code), one.error_message or "")
+        (topic.name, one.index): _Answer(
+            ErrorCode(one.error_code), one.error_message or "", one.record_errors
+        )
         for topic in response.responses
         for one in topic.partition_responses
     }

@@ -14,6 +14,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final
 
 from odradek.common.rate_limited_log import RateLimitedLog
@@ -27,12 +29,14 @@ from odradek.node.queues.publishing.batch import (
     BatchPart,
     CopyBatch,
     OnWritten,
+    QueueFull,
     RecordCopy,
 )
 from odradek.node.queues.publishing.budget import SendingBudget
 from odradek.node.queues.publishing.local import LocalAppender
 from odradek.node.queues.publishing.remote import RemoteAppender
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.record_batch import Entry
 from odradek.storage.producers.producer_entry import LETTER_PRODUCER_BITS
 
 WRITE_TIMEOUT_S: Final = 30.0
@@ -51,6 +55,9 @@ _REFUSED_BY_SETTINGS: Final = (
 )
 """The owner of a topic can cause these errors, so they do not fail an optional copy's message."""
 
+WriteRefused = Callable[[str, Sequence[Entry]], "asyncio.Task[None] | None"]
+"""Begins to write the dead letters of records that the queue of a topic has refused, if it asks for that."""
+
 _warnings: Final = RateLimitedLog(logging.getLogger(__name__))
 
 
@@ -61,7 +68,15 @@ def log_left_out(topic: str, reason: str) -> None:
 class MessageWriter:
     """Appends copies in the node's name. Its callers have checked the publisher's permissions and quotas."""
 
-    def __init__(self, ports: CallPorts, node_id: int, local: LocalAppender, producer_name: str) -> None:
+    def __init__(
+        self,
+        ports: CallPorts,
+        node_id: int,
+        local: LocalAppender,
+        producer_name: str,
+        write_refused: WriteRefused,
+    ) -> None:
+        self._write_refused = write_refused
         self._ports = ports
         self._node_id = node_id
         self._local = local
@@ -171,6 +186,9 @@ class MessageWriter:
 
     def _attempt(self, batch: CopyBatch, image: MetadataImage) -> None:
         """Begin the next attempt, unless the batch's queue or its time is gone."""
+        if not batch.copies:  # a full queue has refused them
+            self._end(batch, "")
+            return
         if batch.producer is None:
             self._seal(batch)
         to = batch.to
@@ -195,7 +213,7 @@ class MessageWriter:
         """Give a batch its place in the producer's sequence, before its first attempt."""
         bits = LETTER_PRODUCER_BITS if batch.is_dead else 0
         producer = NamedProducer(self._producer_id | bits, self._next_number)
-        self._next_number += len(batch.entries)
+        self._next_number += len(batch.copies)
         batch.seal(producer.at(0), WRITE_TIMEOUT_S)
 
     def _is_only_for_letters(self, batch: CopyBatch, partition: PartitionImage, image: MetadataImage) -> bool:
@@ -219,12 +237,47 @@ class MessageWriter:
         if not error:
             self._end(batch, "")
             return
+        if error is ErrorCode.POLICY_VIOLATION:
+            self._on_full(batch, QueueFull(reason))
+            return
         batch.error = error
         batch.reason = reason
         batch.failed_attempts += 1
         self._free_budget(batch)
         pause_s = min(_PAUSE_S_MIN * 2 ** (batch.failed_attempts - 1), _PAUSE_S_MAX)
         self._pauses[batch] = self._loop.call_later(pause_s, self._after_pause, batch)
+
+    def _on_full(self, batch: CopyBatch, failure: QueueFull) -> None:
+        """End the copies for which the queue has no room, and send the others again."""
+        self._free_budget(batch)
+        self._make_due(batch)
+        places = set(batch.refused or range(len(batch.copies)))
+        if batch.is_dead:
+            self._on_letters_refused(batch, places, failure)
+            return
+        refused = batch.take_out(places)
+        if batch.to.is_alias or batch.to.is_optional:  # a publisher may not hear of it
+            log_left_out(batch.to.topic, failure)
+        report = partial(_report, batch.disown(refused), "" if batch.to.is_optional else failure)
+        letters = self._write_refused(batch.to.topic, [copy.entry for copy in refused])
+        if letters is None:
+            report()
+        else:
+            letters.add_done_callback(lambda _: report())
+
+    def _on_letters_refused(self, batch: CopyBatch, places: set[int], failure: QueueFull) -> None:
+        """Fail the letters that wait for room, each with the later ones of its write. The others count as written."""
+        failed_writes: set[OnWritten | None] = set()
+        for place, copy in enumerate(batch.copies):
+            if copy.waits_for_room and (place in places or copy.on_written in failed_writes):
+                failed_writes.add(copy.on_written)
+                places.add(place)
+        refused = batch.take_out(places)
+        self._write_refused(batch.to.topic, [copy.entry for copy in refused if not copy.waits_for_room])
+        _report(batch.disown(copy for copy in refused if copy.waits_for_room), failure)
+        for later in [*self._lines[batch.to.topic, batch.to.partition, True]][1:]:
+            behind = {place for place, copy in enumerate(later.copies) if copy.on_written in failed_writes}
+            _report(later.disown(later.take_out(behind)), failure)
 
     def _after_pause(self, batch: CopyBatch) -> None:
         """Repeat a batch or let it fail. The pause also lets this node learn that the queue was deleted."""
@@ -266,6 +319,11 @@ class MessageWriter:
         for one in ended:
             for on_written, part in one.parts.items():
                 on_written(part.numbers, part.size, failure)
+
+
+def _report(parts: dict[OnWritten, BatchPart], failure: str) -> None:
+    for on_written, part in parts.items():
+        on_written(part.numbers, part.size, failure)
 
 
 class _AwaitedCopies:

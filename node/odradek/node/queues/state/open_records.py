@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import Final
 
+from odradek.node.queues.limits.ledger import ReadyLedger, Standing
 from odradek.node.queues.state.key_order import KeyOrder
 from odradek.proto.kafka.messages.between_nodes import ShareRange
 from odradek.storage.log.retention import NEVER
@@ -20,6 +21,8 @@ from odradek.storage.log.retention import NEVER
 READY, ACQUIRED, BACKING_OFF, ARCHIVING, REDRIVEN = range(5)
 """The states and the leases are plain numbers, which index `counts`. The package's docstring explains them."""
 NO_LEASE, UNSTORED, STORED, UNCLAIMED = range(4)
+STANDINGS: Final = (Standing.READY, Standing.BUSY, Standing.BUSY, Standing.BUSY, Standing.READY)
+"""What the records of each state are to a length limit."""
 _FIRST: Final = attrgetter("first")
 _END: Final = attrgetter("end")
 _DUE: Final = attrgetter("due_ms", "first")
@@ -73,6 +76,7 @@ class OpenRecords:
         "changed",
         "counts",
         "in_lane",
+        "ledger",
         "order",
         "ready",
         "reason_characters",
@@ -100,6 +104,8 @@ class OpenRecords:
         """The length of all reasons in `archiving`."""
         self.changed: list[tuple[int, int]] = []
         """The first and end offsets of what the next write must store."""
+        self.ledger: ReadyLedger | None = None
+        """The count of a limited queue, which is told of each change of state."""
         self.order: KeyOrder | None = None
         """The lines of an ordered queue. They have all records that are not REDRIVEN."""
         self.blocked = 0
@@ -143,6 +149,8 @@ class OpenRecords:
         at = 0 if self.spans[0] is span else bisect_left(self.spans, span.first, key=_FIRST)
         assert self.spans[at] is span, f"{span} is not open"
         del self.spans[at]
+        if self.ledger is not None:
+            self.ledger.mark(span.first, span.end, Standing.GONE)
         if self.order is not None and span.state != REDRIVEN:
             self.order.on_finished(span.first, span.end)
         self.changed.append((span.first, span.end))
@@ -185,6 +193,8 @@ class OpenRecords:
         self.acquired[span] = None
         self.counts[READY] -= size
         self.counts[ACQUIRED] += size
+        if self.ledger is not None:
+            self.ledger.mark(span.first, span.end, Standing.BUSY)
         self.acquired_in_lane[span.lane] += size
         return span
 
@@ -292,6 +302,8 @@ class OpenRecords:
         """List a span under its state, and count `size` more records."""
         state = span.state
         self.counts[state] += size
+        if self.ledger is not None and size:
+            self.ledger.mark(span.first, span.end, STANDINGS[state])
         if state != REDRIVEN:
             self.in_lane[span.lane] += size
         if span.is_blocked:

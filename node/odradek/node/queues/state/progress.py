@@ -92,6 +92,10 @@ class ShareProgress(Message, versions="0", flexible="0+"):
     """When a record was last rejected or used up its deliveries. Like the next two, it is wall ms, or 0 for never."""
     last_expiry_ms: int = int64("0+", tag=10)
     last_loss_ms: int = int64("0+", tag=11)
+    refused: int = int64("0+", tag=12)
+    """How many messages the full queue has refused. It is stored only together with other changes."""
+    dropped: int = int64("0+", tag=13)
+    """How many it has given up to stay within its length limit."""
     unsure: list[int] = array(int64, "0+", tag=20)
     """In the form of `cursors`, the records that a consumer may have had without a counted delivery."""
     horizon: list[int] = array(int64, "0+", tag=21)

@@ -61,6 +61,7 @@ from odradek.storage.queue.skipped import Skipped
 REJECTED: Final = "Offset rejected by client."
 EXCEEDED: Final = "Offset delivery count exceeded the threshold."
 EXPIRED: Final = "Offset expired."
+OVERFLOWED: Final = "Offset dropped for the length limit."
 LEASE_MS: Final = 30_000
 """The lock of a stream ends after so long if the stream has never mentioned it."""
 _TAKEN_AT_ONCE_MIN: Final = 32
@@ -687,6 +688,12 @@ class ShareQueue:
             self.progress.last_expiry_ms = now_ms
             self._give_up(span, EXPIRED)
 
+    def drop(self, first: int, end: int) -> None:
+        """Give up records for the queue's length limit."""
+        for span in self.open.isolate(first, end):
+            self.progress.dropped += span.end - span.first
+            self._give_up(span, OVERFLOWED)
+
     def _fail(self, span: Span, standard: str, reason: str, now_ms: int) -> None:
         self.progress.last_failure_ms = now_ms
         self._give_up(span, standard, reason)
@@ -702,7 +709,7 @@ class ShareQueue:
 
     def discard(self, span: Span, reason: str) -> None:
         """Finish records that would be dead letters if the group had a topic for them."""
-        if reason != EXPIRED:  # those have a count of their own
+        if reason not in (EXPIRED, OVERFLOWED):  # those have counts of their own
             self.progress.discarded += span.end - span.first
         self.open.remove(span)
 

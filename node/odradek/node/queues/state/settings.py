@@ -12,8 +12,9 @@ from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.image import MetadataImage, ResourceType
+from odradek.node.queues.limits.rule import LengthLimit, declared_limit, native_limit
 from odradek.node.queues.options import QueueArguments, options_of, queue_options
-from odradek.proto.queue_configs import ORDERED, is_queue
+from odradek.proto.queue_configs import LIMITED_TOPICS, MAX_BYTES, MAX_MESSAGES, ORDERED, is_queue
 from odradek.proto.routes import Bindings, parse_bindings
 
 COUNTED_DELIVERIES_MAX: Final = 32_767
@@ -43,6 +44,7 @@ class ShareSettings(NamedTuple):
     bindings: Mapping[str, Bindings]
     is_queue: bool
     is_ordered: bool = False
+    length_limit: LengthLimit | None = None
     # The rest is how RabbitMQ's queues behave. No config sets it.
     splits_bursts: bool = False
     """Whether a burst is dealt out to all waiting consumers, instead of filling the credit of the first."""
@@ -60,6 +62,11 @@ class ShareSettings(NamedTuple):
     """The declaration that names an exchange for the dead letters, which then takes the place of a topic."""
     sends_letters_to_exchange: bool = False
     """Whether dead letters go to no topic. If a policy takes `letter_exchange` away, they wait for another."""
+
+    def counts_like(self, other: ShareSettings) -> bool:
+        """Whether both have the same length limit, and count the same records for it."""
+        has_same_records = self.bindings == other.bindings and self.reads_committed == other.reads_committed
+        return self.length_limit == other.length_limit and has_same_records
 
 
 def share_settings(config: NodeConfig, image: MetadataImage, group_id: str) -> ShareSettings:
@@ -106,6 +113,7 @@ def _of_configs(
         bindings=bindings,
         is_queue=is_queue(own),
         is_ordered=value(ORDERED),
+        length_limit=native_limit(value(MAX_MESSAGES), value(MAX_BYTES), value(LIMITED_TOPICS) or ()),
     )
 
 
@@ -131,6 +139,7 @@ def _as_in_rabbitmq(settings: ShareSettings, amqp: AmqpQueueRecord, delivery_lim
     return settings._replace(
         max_deliveries=max_deliveries,
         max_locks=settings.max_open,
+        length_limit=declared_limit(amqp.topic, options_of(amqp)),
         splits_bursts=True,
         spares_awaited=True,
         lanes_are_priorities=True,

@@ -301,6 +301,12 @@ class ShareCounts(Message, versions="0", flexible="0+"):
     """As in `ShareProgress`, like the next two: 0 for none."""
     last_expiry_ms: int = int64("0+", tag=2)
     last_loss_ms: int = int64("0+", tag=3)
+    is_full: bool = boolean("0+", tag=4)
+    """Whether the partition has reached its part of the queue's length limit."""
+    refused: int = int64("0+", tag=5)
+    """How many messages were ever refused for that limit. A change of leader may lose the latest."""
+    dropped: int = int64("0+", tag=6)
+    """How many were ever given up for it, with or without a dead letter."""
 
     @property
     def lag(self) -> int:

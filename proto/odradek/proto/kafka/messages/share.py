@@ -108,6 +108,7 @@ class ShareFetchRequest(Message, key=78, versions="1-2", flexible="0+"):
     stream_number: int = int64("2+", tag=10001)
     caution: int = int8("2+", tag=10002)
     is_counted: bool = boolean("2+", tag=10003)
+    capacity: int = int32("2+", tag=10004, default=-1)
 
     class FetchTopic(Struct):
         topic_id: bytes = uuid("0+")

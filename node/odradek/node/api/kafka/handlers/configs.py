@@ -30,9 +30,11 @@ from odradek.node.config.node_config import OFFSETS_PARTITIONS, SHARDS, ConfigSo
 from odradek.node.controller.configs import AlterConfigOp, ConfigAlteration, ConfigOperation, ConfigOutcome
 from odradek.node.controller.features import RULES_LEVEL
 from odradek.node.controller.resource_definitions import client_metrics_definitions
+from odradek.node.gateway.call import CallError
 from odradek.node.metadata.image import Configs, ResourceType
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.node import Node
+from odradek.node.queues.limits.consent import with_consent
 from odradek.node.requests.context import RequestContext
 from odradek.node.security import findings
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType
@@ -51,6 +53,7 @@ from odradek.proto.kafka.schema import Message
 from odradek.proto.queue_configs import RULES
 
 SHARED_ENTRIES_MAX: Final = 256
+_GROUPS_PER_TURN: Final = 64
 _WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
 """The name by which `odradek doctor` asks why a node runs in pure Python. It is described only if asked for alone."""
 _HTTP_ACCESS: Final = "odradek.http.access"
@@ -203,6 +206,8 @@ async def alter_configs(
     response = AlterConfigsResponse() if replaces else IncrementalAlterConfigsResponse()
     alterations, results = await slices.run(_alterations(asked_node, context, request, response))
     if await slices.run(_sets_queue_rule(alterations)):
+        if not context.is_node:
+            alterations, results = await _with_consent(node, context, alterations, results)
         await node.data_format.require_level(RULES_LEVEL, validate_only=request.validate_only)
     alter = node.controller.alter_configs if replaces else node.controller.incremental_alter_configs
     outcomes = await alter(alterations, validate_only=request.validate_only)
@@ -253,6 +258,25 @@ def _sets_queue_rule(alterations: list[ConfigAlteration]) -> Steps[bool]:
                 return True
         yield
     return False
+
+
+async def _with_consent(
+    node: Node, context: RequestContext, alterations: list[ConfigAlteration], results: list[Any]
+) -> tuple[list[ConfigAlteration], list[Any]]:
+    """Return the changes, and their results, without those that set a length limit which the client may not set."""
+    allowed = []
+    open_results = []
+    pace = slices.Limiter(_GROUPS_PER_TURN)
+    for asked, result in zip(alterations, results, strict=True):
+        await pace.turn()
+        try:
+            is_group = asked.resource_type == ResourceType.GROUP
+            allowed.append(await with_consent(node.call_ports, context, asked) if is_group else asked)
+            open_results.append(result)
+        except CallError as refusal:
+            result.error_code = refusal.error
+            result.error_message = refusal.message
+    return allowed, open_results
 
 
 def _fill_in(results: list[Any], outcomes: list[ConfigOutcome]) -> Steps[None]:

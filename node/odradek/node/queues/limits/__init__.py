@@ -1,0 +1,15 @@
+"""Keeps a queue within its length limit. The leader of each partition decides, wherever a publisher is connected.
+
+Only *ready* messages count: not those that a consumer holds, that are delayed, or that wait for a retry. In a declared
+queue, neither do those for which a consumer has `credit`, because they are on their way to it.
+
+Start at `rule`, which says what a limit refuses. Then:
+
+* `ledger` has the running count of one queue in one partition, and `log_reading` adds the log's records to it.
+* `length` keeps that count beside a loaded share partition, and has `dropping` give up the oldest messages.
+* `gate` decides on each batch for a limited topic before it is appended. `limited_topics` knows these topics.
+* `refused_letters` writes the dead letters of refused messages, on the publisher's node.
+* `consent` lets a native queue hold up a topic's publishers only if a user who may configure that topic has said so.
+
+A queue without a limit has none of these objects. The count is not stored: a leader builds it as it loads the queue.
+"""

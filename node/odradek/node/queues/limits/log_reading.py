@@ -1,0 +1,130 @@
+"""Brings a `ledger` up to date with its partition's log, and with the time.
+
+The queue index says which records are messages of the queue. The log itself is read only for their sizes. What becomes
+of a record once it is open, `state/open_records` tells the ledger.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from odradek.common.slices import Steps, Wait
+from odradek.node.queues.leader.partition import SharePartition
+from odradek.node.queues.leader.reader import BatchReader, decode_batches
+from odradek.node.queues.leader.sweeping import selection_of
+from odradek.node.queues.limits.ledger import ReadyLedger, Standing, Stretch
+from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.state.open_records import STANDINGS
+from odradek.node.queues.state.queue import ShareQueue
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.queue.index import QueueIndex
+from odradek.storage.queue.marks import LIVE
+from odradek.storage.queue.run import ranges_of
+
+_WINDOW: Final = 1024
+"""The most offsets that one step adds or removes."""
+_DELAYS_PER_STEP: Final = 64
+
+
+class LogReading:
+    """Fills the ledger of one loaded queue. Only one `catch_up` may run at a time."""
+
+    __slots__ = ("_counts_sizes", "_passed", "_queue", "_share", "ledger")
+
+    def __init__(self, share: SharePartition, queue: ShareQueue, *, counts_sizes: bool) -> None:
+        self._share = share
+        self._queue = queue
+        self._counts_sizes = counts_sizes
+        self._passed = queue.start_offset
+        """The ledger has no untaken record below it."""
+        self.ledger = ReadyLedger(queue.start_offset, counts_sizes=counts_sizes)
+
+    def catch_up(self) -> Steps[None]:
+        """Count all that a consumer could get now. Raises ShareError and DiskError."""
+        log = self._share.partition.log
+        while self.ledger.end < self._visible_end():
+            if log.queue is not None and log.queue.end_offset <= self.ledger.end:
+                yield from log.queue.catch_up()
+            if not (yield from self._add_window()):
+                break  # the index ends at damage, behind which nothing is delivered either
+            yield
+        yield from self._forget_passed()
+        yield from self._end_delays()
+
+    def _visible_end(self) -> int:
+        offsets = self._share.partition.log.offsets
+        return offsets.last_stable if self._queue.settings.reads_committed else offsets.high_watermark
+
+    def _add_window(self) -> Steps[bool]:
+        """Add the next offsets to the ledger. False if the index does not have them."""
+        log = self._share.partition.log
+        first = max(self.ledger.end, log.offsets.log_start)
+        end = max(min(first + _WINDOW, self._visible_end()), first)
+        sizes = (yield from self._read_sizes(first, end)) if self._counts_sizes else {}
+        if log.queue is None or first == end:
+            stretches = [Stretch(max(first, self._queue.progress.first_offset), end, Standing.READY)]
+        elif found := (yield from self._untaken(log.queue, first, end)):
+            end, stretches = found
+        else:
+            return False
+        for span in self._queue.open.overlapping(first, end):
+            stretches.append(Stretch(max(span.first, first), min(span.end, end), STANDINGS[span.state]))
+        self.ledger.extend(end, stretches, sizes)
+        return True
+
+    def _untaken(self, index: QueueIndex, first: int, end: int) -> Steps[tuple[int, list[Stretch]] | None]:
+        """Return how far the index has looked, and the untaken messages up to there, as they are at the return."""
+        now_ms = self._share.ports.wall_ms()
+        untaken = yield from index.untaken(lambda: selection_of(self._queue), first, end, now_ms, LIVE)
+        if untaken is None:
+            return None
+        offsets = {offset for of_lane in untaken.by_lane.values() for offset in of_lane}
+        stretches = []
+        for offset, due_ms in index.delayed(first, untaken.end, now_ms):
+            if offset in offsets:
+                offsets.remove(offset)
+                stretches.append(Stretch(offset, offset + 1, Standing.DELAYED, due_ms))
+        stretches += [Stretch(low, high, Standing.READY) for low, high in ranges_of(sorted(offsets))]
+        return min(untaken.end, end), stretches
+
+    def _read_sizes(self, first: int, end: int) -> Steps[dict[int, int]]:
+        """Return the sizes of the values by offset. Those of damaged records are missing."""
+        reader = BatchReader(self._share.partition, self._queue.settings.reads_committed)
+        sizes: dict[int, int] = {}
+        try:
+            while first < end:
+                is_cached = Wait()
+                batch = reader.batch_at(first, end, is_cached.end)
+                if batch is None:
+                    while not is_cached.is_over:
+                        yield is_cached
+                    continue
+                records = yield from decode_batches(batch.data)
+                sizes.update({record.offset: len(record.value or b"") for record in records})
+                first = batch.end
+        except ShareError as failure:
+            if failure.error is not ErrorCode.CORRUPT_MESSAGE:
+                raise
+        return sizes
+
+    def _forget_passed(self) -> Steps[None]:
+        """Remove the records that were never open, and that a purge or the start of the log has passed."""
+        log = self._share.partition.log
+        while self._passed < (passed := max(self._queue.progress.first_offset, log.offsets.log_start)):
+            end = passed if self._passed >= self.ledger.end else min(passed, self._passed + _WINDOW)
+            at = self._passed
+            for span in self._queue.open.overlapping(at, end):
+                self.ledger.mark(at, span.first, Standing.GONE)
+                at = span.end
+            self.ledger.mark(at, end, Standing.GONE)
+            self._passed = end
+            yield
+
+    def _end_delays(self) -> Steps[None]:
+        now_ms = self._share.ports.wall_ms()
+        ended = 0
+        while self.ledger.next_due_ms <= now_ms:
+            self.ledger.end_next_delay()
+            ended += 1
+            if not ended % _DELAYS_PER_STEP:
+                yield

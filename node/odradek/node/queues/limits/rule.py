@@ -1,0 +1,124 @@
+"""Defines a queue's length limit, and which messages it refuses. Pure.
+
+Source: RabbitMQ's "Queue Length Limit", and RabbitMQ 4.2, observed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+from odradek.node.queues.options import Overflow, QueueArguments
+
+NO_LIMIT: Final = 1 << 63
+UNCOUNTED: Final = -1
+"""Stands for the size of a message that would not be ready in the queue, and so is never refused."""
+
+
+class Amount(NamedTuple):
+    """A number of messages, and the size of their bodies in bytes."""
+
+    messages: int = 0
+    size: int = 0
+
+    def plus(self, other: Amount) -> Amount:
+        return Amount(self.messages + other.messages, self.size + other.size)
+
+    def minus(self, other: Amount) -> Amount:
+        return Amount(self.messages - other.messages, self.size - other.size)
+
+    def without(self, count: int) -> Amount:
+        """Return what is left without so many messages of the average size."""
+        if count >= self.messages:
+            return Amount()
+        left = self.messages - count
+        return Amount(left, self.size * left // self.messages)
+
+    def exceeds(self, most: Amount) -> bool:
+        return self.messages > most.messages or self.size > most.size
+
+    def reaches(self, most: Amount) -> bool:
+        return self.messages >= most.messages or self.size >= most.size
+
+
+class Refusing(Enum):
+    """When a queue that does not drop its oldest messages refuses a new one."""
+
+    WOULD_EXCEED = auto()
+    """If the message does not fit, as in RabbitMQ's classic queues."""
+    IS_EXCEEDED = auto()
+    """If the queue is over its limit already, as in RabbitMQ's quorum queues."""
+    IS_REACHED = auto()
+    """If the queue is at its limit. Until then it takes whole batches, which Kafka's producers cannot divide."""
+
+
+class LengthLimit(NamedTuple):
+    """How many ready messages a queue may have, and what becomes of further ones."""
+
+    most: Amount
+    overflow: Overflow
+    refusing: Refusing
+    topics: frozenset[str]
+    """The topics that it applies to. All their partitions get equal parts of it."""
+
+    @property
+    def drops_head(self) -> bool:
+        return self.overflow is Overflow.DROP_HEAD
+
+    @property
+    def counts_sizes(self) -> bool:
+        return self.most.size < NO_LIMIT
+
+    def part(self, partitions: int) -> Amount:
+        """Return the limit of one of so many partitions, rounded up."""
+        return Amount(*(one if one == NO_LIMIT else -(-one // partitions) for one in self.most))
+
+    def refused(self, most: Amount, ready: Amount, credit: int, sizes: Sequence[int]) -> list[int]:
+        """Return the places of the messages that a partition refuses, of new ones with these sizes.
+
+        `most` is its part of the limit, and `credit` how many messages its consumers would take at once."""
+        assert self.refusing is not Refusing.IS_REACHED, "such a queue decides on a whole batch"
+        waiting = ready.without(credit)
+        credit -= ready.messages
+        refused = []
+        for place, size in enumerate(sizes):
+            if size == UNCOUNTED:
+                continue
+            with_it = waiting.plus(Amount(1, size))
+            if (with_it if self.refusing is Refusing.WOULD_EXCEED else waiting).exceeds(most):
+                refused.append(place)
+            elif credit > 0:
+                credit -= 1
+            else:
+                waiting = with_it
+        return refused
+
+
+def amount_of(sizes: Sequence[int]) -> Amount:
+    uncounted = sizes.count(UNCOUNTED)
+    return Amount(len(sizes) - uncounted, sum(sizes) - uncounted * UNCOUNTED)
+
+
+def declared_limit(topic: str, options: QueueArguments) -> LengthLimit | None:
+    """Return the limit that the options of a declared queue ask for."""
+    if not options.has_length_limit:
+        return None
+    most = Amount(
+        NO_LIMIT if options.max_length is None else options.max_length,
+        NO_LIMIT if options.max_length_bytes is None else options.max_length_bytes,
+    )
+    topics = frozenset([topic])
+    if not options.is_quorum:
+        return LengthLimit(most, options.overflow, Refusing.WOULD_EXCEED, topics)
+    # RabbitMQ's quorum queues do not know reject-publish-dlx, and use their default.
+    overflow = Overflow.REJECT if options.overflow is Overflow.REJECT else Overflow.DROP_HEAD
+    return LengthLimit(most, overflow, Refusing.IS_EXCEEDED, topics)
+
+
+def native_limit(max_messages: int, max_bytes: int, topics: Sequence[str]) -> LengthLimit | None:
+    """Return the limit that the configs of a group ask for. There 0 stands for none."""
+    if not (topics and (max_messages or max_bytes)):
+        return None
+    most = Amount(max_messages or NO_LIMIT, max_bytes or NO_LIMIT)
+    return LengthLimit(most, Overflow.REJECT, Refusing.IS_REACHED, frozenset(topics))

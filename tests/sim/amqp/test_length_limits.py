@@ -1,0 +1,299 @@
+"""The length limits of declared queues, in virtual time. The body of each message is a number."""
+
+import pytest
+from tests.sim.amqp.client import Closed
+from tests.sim.amqp.letters import AT_LEAST_ONCE, at_once, led_by, letters_to, three_nodes
+from tests.sim.amqp.policies import StagedPolicies
+from tests.sim.amqp.staged import StagedClient, listening
+from tests.sim.health.checks import CheckedStage
+
+from odradek.node.queues.limits.log_reading import LogReading
+from odradek.node.queues.publishing.remote import RemoteAppender
+from odradek.proto.kafka.errors import ErrorCode
+
+REJECT = {"x-overflow": "reject-publish"}
+OVERFLOWS = pytest.mark.parametrize("overflow", [{}, REJECT], ids=["drop-head", "reject-publish"])
+
+
+@pytest.fixture(scope="module")
+def stage():
+    with listening(CheckedStage()) as stage:
+        yield stage
+
+
+@pytest.fixture
+def client(stage):
+    """A client that has declared the queue `dead`. All queues go with the test."""
+    client = StagedClient(stage, pause_s=0.1)
+    client.declare("dead")
+    yield client
+    cleaner = StagedClient(stage)
+    for queue in ("q", "other", "dead"):
+        cleaner.delete(queue)
+
+
+def confirmed(stage, client, numbers, *, to=("", "q"), size=0, **properties):
+    """Publish a burst, and return the numbers that get an ack."""
+
+    def publish(raw):
+        return {one: raw.publish(*to, str(one).encode().ljust(size), **properties) for one in numbers}
+
+    confirms = at_once(stage, client, publish)
+    stage.until(lambda: all(one.done() for one in confirms.values()))
+    assert all(one.result() is not None for one in confirms.values()), client.closed
+    return [number for number, confirm in confirms.items() if confirm.result()]
+
+
+def taken(client, queue="q"):
+    return [int(one.body) for one in iter(lambda: client.get(queue, no_ack=True), None)]
+
+
+def letters(stage, client):
+    stage.wait(1)
+    return taken(client, "dead")
+
+
+def received(stage, consumer):
+    stage.wait(2)
+    return [int(one.body) for one in consumer.deliveries]
+
+
+def counts(stage, queue="q"):
+    return stage.admin("describe_queue", f"amqp.{queue}").counts
+
+
+def test_the_oldest_messages_become_dead_letters_and_one_in_progress_does_not_count(stage, client):
+    client.declare("q", {"x-max-length": 3} | letters_to("dead"))
+    confirmed(stage, client, [0])
+    held = client.get("q")
+    assert confirmed(stage, client, range(1, 7)) == [1, 2, 3, 4, 5, 6]
+    assert client.declare("q", passive=True).message_count == 3
+    client.nack(held)
+    stage.wait(1)
+    assert client.get("dead", no_ack=True).properties["headers"]["x-death"][0]["reason"] == "maxlen"
+    assert letters(stage, client) == [2, 3, 0]
+    assert taken(client) == [4, 5, 6]
+
+
+def test_the_highest_priority_is_dropped_first(stage, client):
+    client.declare("q", {"x-max-length": 2, "x-max-priority": 5} | letters_to("dead"))
+    for number, priority in enumerate([1, 5, 0, 3]):
+        confirmed(stage, client, [number], priority=priority)
+    assert (letters(stage, client), taken(client)) == ([1, 3], [0, 2])
+
+
+def test_bodies_count_for_the_bytes_and_an_oversized_message_empties_the_queue(stage, client):
+    client.declare("q", {"x-max-length-bytes": 30} | letters_to("dead"))
+    confirmed(stage, client, range(5), size=10, headers={"long": "x" * 100})
+    assert letters(stage, client) == [0, 1]
+    confirmed(stage, client, [5], size=31)
+    assert (letters(stage, client), taken(client)) == ([2, 3, 4, 5], [])
+
+
+@pytest.mark.parametrize(("kind", "room"), [("classic", 3), ("quorum", 4)])
+def test_a_full_queue_nacks_until_a_get_or_a_purge_makes_room(stage, client, kind, room):
+    client.declare("q", {"x-max-length": 3, "x-queue-type": kind} | REJECT)
+    assert confirmed(stage, client, range(10)) == list(range(room))
+    held = client.get("q")
+    assert confirmed(stage, client, [10, 11]) == [10]
+    client.nack(held)  # a requeue may exceed the limit
+    assert client.call("Queue.Purge", queue="q").message_count == room + 1
+    assert confirmed(stage, client, range(10)) == list(range(room))
+    assert taken(client) == list(range(room))
+
+
+def test_a_small_message_passes_a_refused_large_one(stage, client):
+    client.declare("q", {"x-max-length-bytes": 5} | REJECT)
+    assert confirmed(stage, client, [100, 200, 3, 40, 5, 6]) == [100, 3, 5]
+    assert taken(client) == [100, 3, 5]
+
+
+def test_a_refused_message_becomes_a_dead_letter_if_the_queue_asks_for_that(stage, client):
+    client.declare("q", {"x-max-length": 2, "x-overflow": "reject-publish-dlx"} | letters_to("dead"))
+    assert confirmed(stage, client, range(6)) == [0, 1]
+    assert client.get("dead", no_ack=True).properties["headers"]["x-death"][0]["reason"] == "maxlen"
+    assert (taken(client, "dead"), taken(client)) == ([3, 4, 5], [0, 1])
+
+
+def test_the_other_queues_of_a_fanout_keep_their_copies(stage, client):
+    client.declare("q", {"x-max-length": 1} | REJECT)
+    client.declare("other")
+    for queue in ("q", "other"):
+        client.bind(queue, "amq.fanout")
+    assert confirmed(stage, client, range(3), to=("amq.fanout", "")) == [0]
+    assert (taken(client), taken(client, "other")) == ([0], [0, 1, 2])
+
+
+def test_a_publisher_without_confirms_stays_connected_and_a_commit_fails(stage, client):
+    client.declare("q", {"x-max-length": 1} | REJECT)
+    plain = StagedClient(stage, confirms=False)
+    for body in (b"0", b"1"):
+        plain.publish("", "q", body)
+    plain.call("Tx.Select")
+    plain.publish("", "q", b"2")
+    with pytest.raises(Closed, match=r"the queue 'amqp\.q' is full: its limit is 1 message") as closed:
+        plain.call("Tx.Commit")
+    assert (closed.value.code, taken(client)) == (406, [0])
+
+
+@OVERFLOWS
+def test_expiry_makes_room(stage, client, overflow):
+    client.declare("q", {"x-max-length": 2} | overflow)
+    confirmed(stage, client, [0])
+    confirmed(stage, client, [1], expiration="200")
+    stage.wait(0.5)
+    assert confirmed(stage, client, [2]) == [2]
+    assert taken(client) == [0, 2]
+
+
+def test_delayed_messages_count_only_once_they_are_due(stage, client):
+    client.declare_exchange("later", "x-delayed-message", arguments={"x-delayed-type": "fanout"})
+    client.declare("q", {"x-max-length": 2} | letters_to("dead"))
+    client.declare("other", {"x-max-length": 2} | REJECT)
+    for queue in ("q", "other"):
+        client.bind(queue, "later")
+    assert confirmed(stage, client, [0, 1, 2], to=("later", ""), headers={"x-delay": 400_000}) == [0, 1, 2]
+    assert confirmed(stage, client, [3], to=("later", "")) == [3]
+    assert letters(stage, client) == []
+    stage.wait(400)
+    assert len(letters(stage, client)) == 2
+    assert confirmed(stage, client, [4], to=("", "other")) == []
+
+
+@pytest.mark.parametrize(
+    "arguments", [{"x-max-length": 0}, {"x-max-length-bytes": 4}, {"x-max-length": 1} | REJECT], ids=str
+)
+def test_a_waiting_consumer_gets_a_whole_burst_and_nothing_is_kept_for_it_once_it_has_left(
+    stage, client, arguments
+):
+    client.declare("q", arguments)
+    consumer = StagedClient(stage)
+    tag = consumer.consume("q")
+    assert confirmed(stage, client, range(700)) == list(range(700))
+    assert received(stage, consumer) == list(range(700))
+    consumer.cancel(tag)
+    confirmed(stage, client, range(1000, 1005))
+    assert len(taken(client)) == arguments.get("x-max-length", 1)
+
+
+def test_a_consumer_gets_the_first_messages_of_a_burst_as_far_as_its_credit_goes(stage, client):
+    client.declare("q", {"x-max-length": 2} | letters_to("dead"))
+    consumer = StagedClient(stage)
+    consumer.consume("q", prefetch=20)
+    confirmed(stage, client, range(25))
+    assert received(stage, consumer) == list(range(20))
+    assert (letters(stage, client), taken(client)) == ([20, 21, 22], [23, 24])
+
+
+def test_a_full_queue_drops_a_dead_letter_unless_that_must_arrive(stage, client):
+    client.declare("other", {"x-max-length": 2} | REJECT)
+    for strategy, arrives in (({}, [0, 1]), (AT_LEAST_ONCE, [0, 1, 2, 3])):
+        client.declare("q", {"x-message-ttl": 50} | letters_to("other") | strategy)
+        confirmed(stage, client, range(4))
+        stage.wait(3)
+        assert counts(stage).dead_pending == len(arrives) - 2
+        first = taken(client, "other")
+        stage.wait(3)
+        assert first + taken(client, "other") == arrives
+        client.delete("q")
+
+
+@pytest.mark.parametrize("overflow", ["drop-head", "reject-publish-dlx"])
+def test_two_full_queues_do_not_pass_a_letter_back_and_forth(stage, client, overflow):
+    for queue, other in (("q", "other"), ("other", "q")):
+        client.declare(queue, {"x-max-length": 1, "x-overflow": overflow} | letters_to(other))
+    confirmed(stage, client, range(5))
+    stage.wait(2)
+    overflows = stage.node.broker._node.queues.limits.overflows
+    before = overflows.refused + overflows.dropped
+    stage.wait(5)
+    assert overflows.refused + overflows.dropped == before
+    assert [(one.ready, one.dead_pending) for one in (counts(stage), counts(stage, "other"))] == [(1, 0)] * 2
+
+
+def test_a_policy_that_lowers_the_limit_trims_at_once_also_a_queue_that_is_not_loaded(stage, client):
+    client.declare("q", letters_to("dead"))
+    confirmed(stage, client, range(6))
+    stage.wait(400)
+    policies = StagedPolicies(stage)
+    for most, dropped in ((4, [0, 1]), (1, [2, 3, 4])):
+        policies.put("short", "^q$", {"max-length": most})
+        assert letters(stage, client) == dropped
+    policies.delete("short")
+    confirmed(stage, client, [6])
+    assert taken(client) == [5, 6]
+
+
+def test_a_publish_does_not_count_the_backlog_again(stage, client, monkeypatch):
+    client.declare("q", {"x-max-length-bytes": 3000 * 8, "x-message-ttl": 3_600_000})
+    confirmed(stage, client, range(3000), size=8)
+    stage.wait(1)
+    read = []
+    read_sizes = LogReading._read_sizes
+    monkeypatch.setattr(
+        LogReading, "_read_sizes", lambda *given: read.append(given[1:]) or read_sizes(*given)
+    )
+    confirmed(stage, client, [3000], size=8)
+    assert int(client.get("q").body) == 1
+    assert read == [(3000, 3001)]
+
+
+def test_dropped_messages_leave_the_disk(stage, client):
+    client.declare("q", {"x-max-length": 2})
+    for first in range(0, 30, 3):
+        confirmed(stage, client, range(first, first + 3), size=100_000)
+    stage.wait(70)
+    assert sum(stage.files("amqp.q", ".log")) < 1_000_000
+
+
+def test_the_count_is_built_again_after_a_restart():
+    with listening(CheckedStage()) as stage:
+        client = StagedClient(stage)
+        client.declare("q", {"x-max-length-bytes": 30} | REJECT)
+        confirmed(stage, client, range(3), size=10)
+        client.get("q", no_ack=True)
+        stage.wait(1)
+        stage.restart()
+        client = StagedClient(stage)
+        assert confirmed(stage, client, [3, 4], size=10) == [3]
+        assert taken(client) == [1, 2, 3]
+
+
+@pytest.mark.ci
+@OVERFLOWS
+def test_a_consumer_at_another_node_gets_a_whole_burst_also_after_a_failover(overflow):
+    with three_nodes() as stage:
+        client = StagedClient(stage)
+        client.declare("q", {"x-max-length": 1} | overflow)
+        leader = led_by(stage, "q", 2)
+        consumer = StagedClient(stage, stage.cluster.brokers[2])
+        consumer.consume("q", prefetch=1500)
+        stage.wait(5)  # it sleeps
+        assert confirmed(stage, client, range(700)) == list(range(700))
+        assert received(stage, consumer) == list(range(700))
+        leader.kill()
+        stored = confirmed(stage, client, range(700, 1510))
+        assert received(stage, consumer) == list(range(1500))
+        assert (stored[-1], taken(client)) == ((1500, [1500]) if overflow else (1509, [1509]))
+
+
+@pytest.mark.ci
+def test_a_stored_batch_that_is_repeated_at_a_new_leader_is_confirmed(monkeypatch):
+    with three_nodes() as stage:
+        client = StagedClient(stage)
+        client.declare("q", {"x-max-length": 3} | REJECT)
+        leader = led_by(stage, "q", 2)
+        send = RemoteAppender._send
+
+        async def lose_the_answer(appender, batches, *rest):
+            monkeypatch.undo()
+            on_answer = appender._on_answer
+            appender._on_answer = lambda batch, *_: on_answer(batch, ErrorCode.REQUEST_TIMED_OUT, "")
+            await send(appender, batches, *rest)
+            appender._on_answer = on_answer
+            leader.kill()
+
+        monkeypatch.setattr(RemoteAppender, "_send", lose_the_answer)
+        assert confirmed(stage, client, range(3)) == [0, 1, 2]
+        assert confirmed(stage, client, [3]) == []
+        assert taken(client) == [0, 1, 2]
