@@ -65,3 +65,5 @@ class Scenario(NamedTuple):
     nodes: int = 1
     properties: Mapping[str, str] = {}
     cluster: type[Cluster] = Cluster
+    has_http: bool = False
+    """Whether each node has an HTTP listener, which for RabbitMQ is its management plugin."""

@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 
 import pika
+from tests.bench import queue_listing
 from tests.bench.amqp import AmqpCluster, amqp_ports
 from tests.bench.definitions import RABBITMQ, Line, Load, Runs, Scenario
 from tests.bench.stage import PATIENCE_S
@@ -163,10 +164,12 @@ SCENARIOS = [
         [*_costs("many-one"), _idle_load("many-one", 10_000, bound=2)],
         cluster=AmqpCluster,
     ),
+    queue_listing.scenario("A list of many queues on one node", "many-one-listing", nodes=1),
     Scenario(
         "Many queues on three nodes",
         [*_costs("many-three"), _idle_load("many-three", 10_000)],
         3,
         cluster=AmqpCluster,
     ),
+    queue_listing.scenario("A list of many queues on three nodes", "many-three-listing", nodes=3),
 ]

@@ -122,7 +122,7 @@ Figures are medians of {rounds} alternating rounds. The [method](benchmark-metho
 """
 OWN_SECTIONS = {
     "amqp": ("\n## AMQP and Celery\n", _AMQP, amqp.SCENARIOS),
-    "many": ("\n## Many queues\n", _MANY, many_queues.SCENARIOS[:1]),
+    "many": ("\n## Many queues\n", _MANY, many_queues.SCENARIOS[:2]),
     "pauses": ("\n## Pauses and other faults\n", _PAUSES, cluster_scenarios.PAUSE_SCENARIOS),
     "groups": ("\n## Consumer groups\n", _GROUPS, groups.SCENARIOS),
     "console": ("\n## The console\n", _CONSOLE, ()),

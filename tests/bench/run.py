@@ -205,6 +205,8 @@ def started(scenario, options):
             (own := folder / column.split()[0]).mkdir(parents=True)
             kind = Rival if column in _QUEUE_RIVALS else scenario.cluster
             cluster = kind(flavour, own, scenario.nodes, {**scenario.properties, **given})
+            for server in cluster.nodes.values() if scenario.has_http else ():
+                server.configure({"odradek.http.listener": f"{HOST}:{free_port()}"})
             stages[column] = Stage(held.enter_context(cluster), options.scale)
             if column in (ODRADEK, OTHER):
                 for node in getattr(cluster, "brokers", cluster.nodes):

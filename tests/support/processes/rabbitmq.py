@@ -45,8 +45,14 @@ class RabbitMq:
         self._cookie = secrets.token_hex()
 
     def prepare(self, folder, port, properties):
-        """`properties` are those that `Cluster` makes for Kafka. They say which nodes there are."""
+        """`properties` are those that `Cluster` makes for Kafka. They say which nodes there are.
+
+        If they have Odradek's HTTP listener, the management plugin listens there."""
         lines = [f"listeners.tcp.1 = {HOST}:{port}", *self._settings]
+        plugins = list(self._plugins)
+        if http := properties.get("odradek.http.listener"):
+            plugins.append("rabbitmq_management")
+            lines += f"management.tcp.ip = {HOST}", f"management.tcp.port = {http.rpartition(':')[2]}"
         ids = [voter.partition("@")[0] for voter in properties["controller.quorum.voters"].split(",")]
         if len(ids) > 1:
             lines.append("cluster_formation.peer_discovery_backend = classic_config")
@@ -55,7 +61,7 @@ class RabbitMq:
         cookie = folder / ".erlang.cookie"
         cookie.touch(0o600)
         cookie.write_text(self._cookie)
-        (folder / "enabled_plugins").write_text(f"[{','.join(self._plugins)}].\n")
+        (folder / "enabled_plugins").write_text(f"[{','.join(plugins)}].\n")
 
     def command(self, folder, port, properties):
         loopback = "{" + HOST.replace(".", ",") + "}"
