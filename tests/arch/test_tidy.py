@@ -315,6 +315,8 @@ def test_the_node_asks_no_timer_when_it_is_due() -> None:
 OPEN_FILES = {
     "client/odradek/client/backup/lock.py": "a file of the kernel",
     "client/odradek/client/backup/store.py": "backups, which are no text of a person",
+    "client/odradek/client/cli/commands/definitions.py": "a file that the node decodes",
+    "client/odradek/client/definitions.py": "a file that the node decodes",
     "client/odradek/client/security.py": "whether OpenSSL can read a file as it is",
     "node/odradek/node/runtime/machine_limits.py": "files of the kernel",
     "node/odradek/node/security/tls/make_secrets.py": "the key that it wrote itself",

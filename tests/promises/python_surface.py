@@ -13,6 +13,7 @@ from typing import Protocol
 MODULES = [
     "odradek.client",
     "odradek.client.consumer",
+    "odradek.client.definitions",
     "odradek.client.descriptions",
     "odradek.client.errors",
     "odradek.client.patterns",

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Final
 
-from odradek.client.admin_calls import AdminCalls, AdminTransport
+from odradek.client.admin_calls import AdminTransport
 from odradek.client.admin_messages import (
     acl_message,
     acl_of,
@@ -23,6 +23,7 @@ from odradek.client.admin_messages import (
     resource_message,
 )
 from odradek.client.connection import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS, ClusterConnection
+from odradek.client.definitions import DefinitionsCalls
 from odradek.client.descriptions import (
     Acl,
     Cluster,
@@ -91,7 +92,7 @@ from odradek.v1 import transaction_service_pb2 as transaction_pb
 PAGE_SIZE: Final = 500
 
 
-class Admin(AdminCalls):
+class Admin(DefinitionsCalls):
     """Manages topics, groups, queues, nodes and users: `async with Admin("localhost:50051") as admin`.
 
     `bootstrap` has the gRPC addresses of one or more nodes. `timeout_ms` limits each call, including its retries.

@@ -7,6 +7,7 @@ nothing behind when it stops.
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 from collections.abc import Mapping
 from dataclasses import replace
@@ -46,6 +47,7 @@ if TYPE_CHECKING:
 HOST: Final = "127.0.0.1"
 Setting = str | int | float | bool
 Settings = Mapping[str, Setting]
+Definitions = str | os.PathLike[str] | Mapping[str, Any]
 _NO_SETTINGS: Final[Settings] = MappingProxyType({})
 
 DEFAULTS: Final[Mapping[str, str]] = {
@@ -75,6 +77,8 @@ class Broker:
     * `settings`: broker settings, such as `{"num.partitions": 3}`. An unknown or invalid setting raises ValueError.
     * `data`: a directory for the data. By default the data is in memory, where it also survives `restart`.
       On Windows, `data` raises ValueError.
+    * `definitions`: queues, exchanges and topics that exist from the start. Give the path of a definitions file or
+      folder, or a file's content as a dict. `start` raises ValueError if an entry cannot be served.
     * `grpc`: whether to open the gRPC listener, which `odradek.client` needs.
     * `port`, `grpc_port`, `amqp_port`: the ports for Kafka, gRPC and AMQP clients. 0 picks a free port.
 
@@ -87,6 +91,7 @@ class Broker:
         *,
         settings: Settings = _NO_SETTINGS,
         data: str | os.PathLike[str] | None = None,
+        definitions: Definitions | None = None,
         grpc: bool = True,
         port: int = 0,
         grpc_port: int = 0,
@@ -97,6 +102,11 @@ class Broker:
                 "on Windows the test broker keeps its data only in memory: leave out `data`, or use WSL or Docker"
             )
         self._given = settings_as_text(settings)
+        self._definitions: bytes | None = None
+        if isinstance(definitions, Mapping):
+            self._definitions = json.dumps(dict(definitions), indent=1).encode()
+        elif definitions is not None:
+            self._given["odradek.definitions"] = os.path.abspath(definitions)
         self._data = None if data is None else os.path.abspath(os.fspath(data))
         self._disk = VolatileDisk()
         self._has_grpc = grpc
@@ -136,9 +146,11 @@ class Broker:
             lambda topic_id: server.node.topic_name(topic_id),
             lambda topic, index: server.node.replicas.find(topic, index),
         )
-        server: AdvancedServer = AdvancedServer(self._config(), ports, interceptor)
-        server.node.internal_topics.hide_until_used()
         try:
+            server: AdvancedServer = AdvancedServer(
+                self._config(), ports, interceptor, definitions=self._definitions
+            )
+            server.node.internal_topics.hide_until_used()
             await server.start()
         except ConfigError as error:
             raise ValueError(str(error)) from error

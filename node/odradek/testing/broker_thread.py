@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, Unpack
 
 from odradek.client.records import ConsumerRecord, K, V
 from odradek.common.windows import IS_WINDOWS
-from odradek.testing.broker import _NO_SETTINGS, Broker, Setting, Settings
+from odradek.testing.broker import _NO_SETTINGS, Broker, Definitions, Setting, Settings
 from odradek.testing.faults import Faults
 
 if TYPE_CHECKING:
@@ -44,13 +44,20 @@ class BrokerThread:
         *,
         settings: Settings = _NO_SETTINGS,
         data: str | os.PathLike[str] | None = None,
+        definitions: Definitions | None = None,
         grpc: bool = False,
         port: int = 0,
         grpc_port: int = 0,
         amqp_port: int = 0,
     ) -> None:
         self.broker: Final = Broker(
-            settings=settings, data=data, grpc=grpc, port=port, grpc_port=grpc_port, amqp_port=amqp_port
+            settings=settings,
+            data=data,
+            definitions=definitions,
+            grpc=grpc,
+            port=port,
+            grpc_port=grpc_port,
+            amqp_port=amqp_port,
         )
         """The broker itself. Use it only on its event loop."""
         self.faults: Final[Faults] = self.broker.faults

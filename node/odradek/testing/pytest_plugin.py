@@ -1,16 +1,17 @@
 """Installing Odradek registers these fixtures with pytest. They work in both `def` and `async def` tests.
 
-The marker `@pytest.mark.odradek(...)` configures the fixtures. Its arguments `settings`, `grpc` and `data` are passed
-to the test's `BrokerThread`. If a test uses several broker fixtures, the marker configures only one: `odradek_broker`
-if the test uses it, and otherwise `odradek_module_broker`. The arguments `partitions` and `configs` give the partition
-count and settings of the topic that `odradek_topic` creates.
+The marker `@pytest.mark.odradek(...)` configures the fixtures. Its arguments `settings`, `grpc`, `data` and
+`definitions` are passed to the test's `BrokerThread`. If a test uses several broker fixtures, the marker configures
+only one: `odradek_broker` if the test uses it, and otherwise `odradek_module_broker`. The arguments `partitions` and
+`configs` give the partition count and settings of the topic that `odradek_topic` creates.
 
 A broker that several tests share starts with the combined settings from all their markers. If two of these tests give
 the same setting different values, the later test fails. Errors and delays that a test sets with `faults` are removed
 after that test.
 
 In pytest's configuration file, `odradek_settings` takes lines of name=value for every broker, and `odradek_grpc = true`
-opens the gRPC listener. The plugin imports the broker only when a test uses a fixture.
+opens the gRPC listener. `odradek_definitions` names the definitions file of every broker whose marker has none. The
+plugin imports the broker only when a test uses a fixture.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ import pytest
 if TYPE_CHECKING:
     from odradek.testing.broker_thread import BrokerThread
 
-_BROKER_ARGUMENTS = frozenset({"settings", "grpc", "data"})
+_BROKER_ARGUMENTS = frozenset({"settings", "grpc", "data", "definitions"})
 _TOPIC_ARGUMENTS = frozenset({"partitions", "configs"})
 _BROKERS = ("odradek_broker", "odradek_module_broker", "odradek_session_broker")
 _running = pytest.StashKey[list["BrokerThread"]]()
@@ -40,13 +41,18 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini(
         "odradek_grpc", "whether the brokers of the fixtures have a gRPC listener", type="bool", default=False
     )
+    parser.addini(
+        "odradek_definitions",
+        "the definitions file of the fixtures' brokers, relative to this file",
+        type="string",
+    )
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers",
-        "odradek(settings={}, grpc=False, data=None, partitions=1, configs={}): settings of the broker"
-        " that the test uses, and of the topic that odradek_topic creates",
+        "odradek(settings={}, grpc=False, data=None, definitions=None, partitions=1, configs={}): settings of the"
+        " broker that the test uses, and of the topic that odradek_topic creates",
     )
 
 
@@ -107,7 +113,7 @@ def _users(request: pytest.FixtureRequest) -> list[pytest.Item]:
 def _broker(config: pytest.Config, users: Sequence[pytest.Item]) -> Iterator[BrokerThread]:
     from odradek.testing.broker_thread import BrokerThread
 
-    chosen: dict[str, str] = {}
+    chosen: dict[str, Any] = {}
     wants_grpc = []
     for item in users:
         try:
@@ -121,24 +127,30 @@ def _broker(config: pytest.Config, users: Sequence[pytest.Item]) -> Iterator[Bro
             wants_grpc.append(given.get("grpc", config.getini("odradek_grpc")))
     grpc = any(wants_grpc or [config.getini("odradek_grpc")])
     data = chosen.pop("data", None)
+    definitions = chosen.pop("definitions", _ini_definitions(config))
+    settings = _ini_settings(config) | chosen
     running = config.stash.setdefault(_running, [])
-    with BrokerThread(settings=_ini_settings(config) | chosen, grpc=grpc, data=data) as broker:
+    with BrokerThread(settings=settings, grpc=grpc, data=data, definitions=definitions) as broker:
         running.append(broker)
         yield broker
         running.remove(broker)
 
 
-def _merged(chosen: dict[str, str], given: dict[str, Any]) -> dict[str, str]:
-    """Merge one marker's broker settings and data directory into the earlier ones. Raises UsageError on a conflict."""
+def _merged(chosen: dict[str, Any], given: dict[str, Any]) -> dict[str, Any]:
+    """Merge one marker's settings, data and definitions into the earlier ones. Raises UsageError on a conflict."""
     from odradek.testing.broker import settings_as_text
 
-    wanted = settings_as_text(dict(given.get("settings") or {}))
+    wanted: dict[str, Any] = settings_as_text(dict(given.get("settings") or {}))
     if (data := given.get("data")) is not None:
         if not isinstance(data, str | os.PathLike):
             raise pytest.UsageError(
                 f"@pytest.mark.odradek: data must be the path of a directory, not {data!r}"
             )
         wanted["data"] = os.fspath(data)
+    if (definitions := given.get("definitions")) is not None:
+        wanted["definitions"] = (
+            os.fspath(definitions) if isinstance(definitions, os.PathLike) else definitions
+        )
     for name, value in wanted.items():
         if chosen.get(name, value) != value:
             raise pytest.UsageError(
@@ -169,6 +181,12 @@ def _ini_settings(config: pytest.Config) -> dict[str, Any]:
             raise pytest.UsageError(f"odradek_settings: {line}: expected name=value")
         settings[name.strip()] = value.strip()
     return settings
+
+
+def _ini_definitions(config: pytest.Config) -> str | None:
+    path = config.getini("odradek_definitions")
+    folder = config.inipath.parent if config.inipath else config.rootpath
+    return str(folder / path) if path else None
 
 
 def _plain(name: str) -> str:

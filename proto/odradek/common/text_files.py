@@ -39,6 +39,11 @@ def decode(data: bytes) -> str:
     return data.decode(encoding, "replace").replace("\ufffd", "\udcff").lstrip(MARK)
 
 
+def encoding_of(data: bytes) -> str:
+    """The encoding in which `decode` reads a file's content."""
+    return marked_encoding(data) or _unmarked_encoding(data) or "utf-8"
+
+
 def marked_encoding(start: bytes | bytearray) -> str | None:
     """The form of UTF-16 or UTF-32 whose byte-order mark the bytes begin with."""
     return next((encoding for encoding in _WIDE if start.startswith(MARK.encode(encoding))), None)

@@ -22,6 +22,27 @@ _SIZE_UNITS: Final = {
     **{letter: 1024 ** (power + 1) for power, letter in enumerate("kmgt")},
     **{f"{letter}b": 1000 ** (power + 1) for power, letter in enumerate("kmgt")},
 }
+_DURATION_PART: Final = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d|w)")
+
+
+def parse_duration_ms(text: str) -> int:
+    """Parse a duration such as `250ms`, `90s`, `1h30m` or `7d` into ms. A bare number is ms."""
+    if text.isdecimal():
+        return int(text)
+    parts = _DURATION_PART.findall(text)
+    if not parts or "".join(number + unit for number, unit in parts) != text:
+        raise ValueError(
+            f"{text!r} is not a duration: write a number with ms, s, m, h, d or w, such as 90s or 1h30m"
+        )
+    total: float = sum(float(number) * DURATION_UNITS_MS[unit] for number, unit in parts)
+    return round(total)
+
+
+def parse_duration_with_unit_ms(text: str) -> int:
+    """Parse a duration like `parse_duration_ms`, but refuse a bare number other than 0."""
+    if text.isdecimal() and int(text):
+        raise ValueError(f"{text!r} is ambiguous: write {text}s for seconds, or {text}ms for milliseconds")
+    return parse_duration_ms(text)
 
 
 def parse_size_bytes(text: str) -> int:

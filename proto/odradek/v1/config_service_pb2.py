@@ -15,7 +15,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fodradek/v1/config_service.proto\x12\nodradek.v1\"L\n\x0e\x43onfigResource\x12,\n\x04type\x18\x01 \x01(\x0e\x32\x1e.odradek.v1.ConfigResourceType\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x9b\x01\n\x06\x43onfig\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\x05value\x18\x02 \x01(\tH\x00\x88\x01\x01\x12(\n\x06source\x18\x03 \x01(\x0e\x32\x18.odradek.v1.ConfigSource\x12\x11\n\tread_only\x18\x04 \x01(\x08\x12\x11\n\tsensitive\x18\x05 \x01(\x08\x12\x15\n\rdocumentation\x18\x06 \x01(\tB\x08\n\x06_value\"x\n\x12ListConfigsRequest\x12,\n\x08resource\x18\x01 \x01(\x0b\x32\x1a.odradek.v1.ConfigResource\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\x12\r\n\x05names\x18\x04 \x03(\t\"S\n\x13ListConfigsResponse\x12#\n\x07\x63onfigs\x18\x01 \x03(\x0b\x32\x12.odradek.v1.Config\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"[\n\x0c\x43onfigChange\x12\x0c\n\x04name\x18\x01 \x01(\t\x12.\n\toperation\x18\x02 \x01(\x0e\x32\x1b.odradek.v1.ConfigOperation\x12\r\n\x05value\x18\x03 \x01(\t\"\x86\x01\n\x14UpdateConfigsRequest\x12,\n\x08resource\x18\x01 \x01(\x0b\x32\x1a.odradek.v1.ConfigResource\x12)\n\x07\x63hanges\x18\x02 \x03(\x0b\x32\x18.odradek.v1.ConfigChange\x12\x15\n\rvalidate_only\x18\x03 \x01(\x08\"\x17\n\x15UpdateConfigsResponse*\xe4\x01\n\x12\x43onfigResourceType\x12$\n CONFIG_RESOURCE_TYPE_UNSPECIFIED\x10\x00\x12\x1e\n\x1a\x43ONFIG_RESOURCE_TYPE_TOPIC\x10\x01\x12\x1d\n\x19\x43ONFIG_RESOURCE_TYPE_NODE\x10\x02\x12\x1e\n\x1a\x43ONFIG_RESOURCE_TYPE_GROUP\x10\x03\x12 \n\x1c\x43ONFIG_RESOURCE_TYPE_LOGGERS\x10\x04\x12\'\n#CONFIG_RESOURCE_TYPE_CLIENT_METRICS\x10\x05*\x83\x02\n\x0c\x43onfigSource\x12\x1d\n\x19\x43ONFIG_SOURCE_UNSPECIFIED\x10\x00\x12\x17\n\x13\x43ONFIG_SOURCE_TOPIC\x10\x01\x12\x16\n\x12\x43ONFIG_SOURCE_NODE\x10\x02\x12\x19\n\x15\x43ONFIG_SOURCE_CLUSTER\x10\x03\x12\x18\n\x14\x43ONFIG_SOURCE_STATIC\x10\x04\x12\x19\n\x15\x43ONFIG_SOURCE_DEFAULT\x10\x05\x12\x17\n\x13\x43ONFIG_SOURCE_GROUP\x10\x06\x12\x18\n\x14\x43ONFIG_SOURCE_LOGGER\x10\x07\x12 \n\x1c\x43ONFIG_SOURCE_CLIENT_METRICS\x10\x08*\xa6\x01\n\x0f\x43onfigOperation\x12 \n\x1c\x43ONFIG_OPERATION_UNSPECIFIED\x10\x00\x12\x18\n\x14\x43ONFIG_OPERATION_SET\x10\x01\x12\x1b\n\x17\x43ONFIG_OPERATION_DELETE\x10\x02\x12\x1b\n\x17\x43ONFIG_OPERATION_APPEND\x10\x03\x12\x1d\n\x19\x43ONFIG_OPERATION_SUBTRACT\x10\x04\x32\xb5\x01\n\rConfigService\x12N\n\x0bListConfigs\x12\x1e.odradek.v1.ListConfigsRequest\x1a\x1f.odradek.v1.ListConfigsResponse\x12T\n\rUpdateConfigs\x12 .odradek.v1.UpdateConfigsRequest\x1a!.odradek.v1.UpdateConfigsResponseB:\n\x0e\x64\x65v.odradek.v1P\x01Z&odradek.dev/proto/odradek/v1;odradekv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fodradek/v1/config_service.proto\x12\nodradek.v1\"L\n\x0e\x43onfigResource\x12,\n\x04type\x18\x01 \x01(\x0e\x32\x1e.odradek.v1.ConfigResourceType\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x9b\x01\n\x06\x43onfig\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\x05value\x18\x02 \x01(\tH\x00\x88\x01\x01\x12(\n\x06source\x18\x03 \x01(\x0e\x32\x18.odradek.v1.ConfigSource\x12\x11\n\tread_only\x18\x04 \x01(\x08\x12\x11\n\tsensitive\x18\x05 \x01(\x08\x12\x15\n\rdocumentation\x18\x06 \x01(\tB\x08\n\x06_value\"x\n\x12ListConfigsRequest\x12,\n\x08resource\x18\x01 \x01(\x0b\x32\x1a.odradek.v1.ConfigResource\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\x12\r\n\x05names\x18\x04 \x03(\t\"S\n\x13ListConfigsResponse\x12#\n\x07\x63onfigs\x18\x01 \x03(\x0b\x32\x12.odradek.v1.Config\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"[\n\x0c\x43onfigChange\x12\x0c\n\x04name\x18\x01 \x01(\t\x12.\n\toperation\x18\x02 \x01(\x0e\x32\x1b.odradek.v1.ConfigOperation\x12\r\n\x05value\x18\x03 \x01(\t\"\x86\x01\n\x14UpdateConfigsRequest\x12,\n\x08resource\x18\x01 \x01(\x0b\x32\x1a.odradek.v1.ConfigResource\x12)\n\x07\x63hanges\x18\x02 \x03(\x0b\x32\x18.odradek.v1.ConfigChange\x12\x15\n\rvalidate_only\x18\x03 \x01(\x08\"\x17\n\x15UpdateConfigsResponse\"i\n\x18ImportDefinitionsRequest\x12\x0f\n\x07\x63ontent\x18\x01 \x01(\x0c\x12\x14\n\x0cvirtual_host\x18\x02 \x01(\t\x12\x15\n\rvalidate_only\x18\x03 \x01(\x08\x12\x0f\n\x07partial\x18\x04 \x01(\x08\"W\n\x19ImportDefinitionsResponse\x12)\n\x05items\x18\x01 \x03(\x0b\x32\x1a.odradek.v1.DefinitionItem\x12\x0f\n\x07\x61pplied\x18\x02 \x01(\x08\"\x7f\n\x0e\x44\x65\x66initionItem\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x14\n\x0cvirtual_host\x18\x03 \x01(\t\x12\r\n\x05place\x18\x04 \x01(\t\x12\x0f\n\x07outcome\x18\x05 \x01(\t\x12\x0c\n\x04note\x18\x06 \x01(\t\x12\r\n\x05\x63\x61use\x18\x07 \x01(\t\"0\n\x18\x45xportDefinitionsRequest\x12\x14\n\x0cvirtual_host\x18\x01 \x01(\t\",\n\x19\x45xportDefinitionsResponse\x12\x0f\n\x07\x63ontent\x18\x01 \x01(\t*\xe4\x01\n\x12\x43onfigResourceType\x12$\n CONFIG_RESOURCE_TYPE_UNSPECIFIED\x10\x00\x12\x1e\n\x1a\x43ONFIG_RESOURCE_TYPE_TOPIC\x10\x01\x12\x1d\n\x19\x43ONFIG_RESOURCE_TYPE_NODE\x10\x02\x12\x1e\n\x1a\x43ONFIG_RESOURCE_TYPE_GROUP\x10\x03\x12 \n\x1c\x43ONFIG_RESOURCE_TYPE_LOGGERS\x10\x04\x12\'\n#CONFIG_RESOURCE_TYPE_CLIENT_METRICS\x10\x05*\x83\x02\n\x0c\x43onfigSource\x12\x1d\n\x19\x43ONFIG_SOURCE_UNSPECIFIED\x10\x00\x12\x17\n\x13\x43ONFIG_SOURCE_TOPIC\x10\x01\x12\x16\n\x12\x43ONFIG_SOURCE_NODE\x10\x02\x12\x19\n\x15\x43ONFIG_SOURCE_CLUSTER\x10\x03\x12\x18\n\x14\x43ONFIG_SOURCE_STATIC\x10\x04\x12\x19\n\x15\x43ONFIG_SOURCE_DEFAULT\x10\x05\x12\x17\n\x13\x43ONFIG_SOURCE_GROUP\x10\x06\x12\x18\n\x14\x43ONFIG_SOURCE_LOGGER\x10\x07\x12 \n\x1c\x43ONFIG_SOURCE_CLIENT_METRICS\x10\x08*\xa6\x01\n\x0f\x43onfigOperation\x12 \n\x1c\x43ONFIG_OPERATION_UNSPECIFIED\x10\x00\x12\x18\n\x14\x43ONFIG_OPERATION_SET\x10\x01\x12\x1b\n\x17\x43ONFIG_OPERATION_DELETE\x10\x02\x12\x1b\n\x17\x43ONFIG_OPERATION_APPEND\x10\x03\x12\x1d\n\x19\x43ONFIG_OPERATION_SUBTRACT\x10\x04\x32\xf9\x02\n\rConfigService\x12N\n\x0bListConfigs\x12\x1e.odradek.v1.ListConfigsRequest\x1a\x1f.odradek.v1.ListConfigsResponse\x12T\n\rUpdateConfigs\x12 .odradek.v1.UpdateConfigsRequest\x1a!.odradek.v1.UpdateConfigsResponse\x12`\n\x11ImportDefinitions\x12$.odradek.v1.ImportDefinitionsRequest\x1a%.odradek.v1.ImportDefinitionsResponse\x12`\n\x11\x45xportDefinitions\x12$.odradek.v1.ExportDefinitionsRequest\x1a%.odradek.v1.ExportDefinitionsResponseB:\n\x0e\x64\x65v.odradek.v1P\x01Z&odradek.dev/proto/odradek/v1;odradekv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -23,12 +23,12 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'odradek.v1.config_service_p
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\016dev.odradek.v1P\001Z&odradek.dev/proto/odradek/v1;odradekv1'
-  _globals['_CONFIGRESOURCETYPE']._serialized_start=746
-  _globals['_CONFIGRESOURCETYPE']._serialized_end=974
-  _globals['_CONFIGSOURCE']._serialized_start=977
-  _globals['_CONFIGSOURCE']._serialized_end=1236
-  _globals['_CONFIGOPERATION']._serialized_start=1239
-  _globals['_CONFIGOPERATION']._serialized_end=1405
+  _globals['_CONFIGRESOURCETYPE']._serialized_start=1167
+  _globals['_CONFIGRESOURCETYPE']._serialized_end=1395
+  _globals['_CONFIGSOURCE']._serialized_start=1398
+  _globals['_CONFIGSOURCE']._serialized_end=1657
+  _globals['_CONFIGOPERATION']._serialized_start=1660
+  _globals['_CONFIGOPERATION']._serialized_end=1826
   _globals['_CONFIGRESOURCE']._serialized_start=47
   _globals['_CONFIGRESOURCE']._serialized_end=123
   _globals['_CONFIG']._serialized_start=126
@@ -43,6 +43,16 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_UPDATECONFIGSREQUEST']._serialized_end=718
   _globals['_UPDATECONFIGSRESPONSE']._serialized_start=720
   _globals['_UPDATECONFIGSRESPONSE']._serialized_end=743
-  _globals['_CONFIGSERVICE']._serialized_start=1408
-  _globals['_CONFIGSERVICE']._serialized_end=1589
+  _globals['_IMPORTDEFINITIONSREQUEST']._serialized_start=745
+  _globals['_IMPORTDEFINITIONSREQUEST']._serialized_end=850
+  _globals['_IMPORTDEFINITIONSRESPONSE']._serialized_start=852
+  _globals['_IMPORTDEFINITIONSRESPONSE']._serialized_end=939
+  _globals['_DEFINITIONITEM']._serialized_start=941
+  _globals['_DEFINITIONITEM']._serialized_end=1068
+  _globals['_EXPORTDEFINITIONSREQUEST']._serialized_start=1070
+  _globals['_EXPORTDEFINITIONSREQUEST']._serialized_end=1118
+  _globals['_EXPORTDEFINITIONSRESPONSE']._serialized_start=1120
+  _globals['_EXPORTDEFINITIONSRESPONSE']._serialized_end=1164
+  _globals['_CONFIGSERVICE']._serialized_start=1829
+  _globals['_CONFIGSERVICE']._serialized_end=2206
 # @@protoc_insertion_point(module_scope)

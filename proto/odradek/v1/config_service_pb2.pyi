@@ -123,3 +123,53 @@ class UpdateConfigsRequest(_message.Message):
 class UpdateConfigsResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
+
+class ImportDefinitionsRequest(_message.Message):
+    __slots__ = ("content", "virtual_host", "validate_only", "partial")
+    CONTENT_FIELD_NUMBER: _ClassVar[int]
+    VIRTUAL_HOST_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    PARTIAL_FIELD_NUMBER: _ClassVar[int]
+    content: bytes
+    virtual_host: str
+    validate_only: bool
+    partial: bool
+    def __init__(self, content: _Optional[bytes] = ..., virtual_host: _Optional[str] = ..., validate_only: _Optional[bool] = ..., partial: _Optional[bool] = ...) -> None: ...
+
+class ImportDefinitionsResponse(_message.Message):
+    __slots__ = ("items", "applied")
+    ITEMS_FIELD_NUMBER: _ClassVar[int]
+    APPLIED_FIELD_NUMBER: _ClassVar[int]
+    items: _containers.RepeatedCompositeFieldContainer[DefinitionItem]
+    applied: bool
+    def __init__(self, items: _Optional[_Iterable[_Union[DefinitionItem, _Mapping]]] = ..., applied: _Optional[bool] = ...) -> None: ...
+
+class DefinitionItem(_message.Message):
+    __slots__ = ("kind", "name", "virtual_host", "place", "outcome", "note", "cause")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    VIRTUAL_HOST_FIELD_NUMBER: _ClassVar[int]
+    PLACE_FIELD_NUMBER: _ClassVar[int]
+    OUTCOME_FIELD_NUMBER: _ClassVar[int]
+    NOTE_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    name: str
+    virtual_host: str
+    place: str
+    outcome: str
+    note: str
+    cause: str
+    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., virtual_host: _Optional[str] = ..., place: _Optional[str] = ..., outcome: _Optional[str] = ..., note: _Optional[str] = ..., cause: _Optional[str] = ...) -> None: ...
+
+class ExportDefinitionsRequest(_message.Message):
+    __slots__ = ("virtual_host",)
+    VIRTUAL_HOST_FIELD_NUMBER: _ClassVar[int]
+    virtual_host: str
+    def __init__(self, virtual_host: _Optional[str] = ...) -> None: ...
+
+class ExportDefinitionsResponse(_message.Message):
+    __slots__ = ("content",)
+    CONTENT_FIELD_NUMBER: _ClassVar[int]
+    content: str
+    def __init__(self, content: _Optional[str] = ...) -> None: ...

@@ -29,6 +29,16 @@ class ConfigServiceStub:
                 request_serializer=odradek_dot_v1_dot_config__service__pb2.UpdateConfigsRequest.SerializeToString,
                 response_deserializer=odradek_dot_v1_dot_config__service__pb2.UpdateConfigsResponse.FromString,
                 _registered_method=True)
+        self.ImportDefinitions = channel.unary_unary(
+                '/odradek.v1.ConfigService/ImportDefinitions',
+                request_serializer=odradek_dot_v1_dot_config__service__pb2.ImportDefinitionsRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_config__service__pb2.ImportDefinitionsResponse.FromString,
+                _registered_method=True)
+        self.ExportDefinitions = channel.unary_unary(
+                '/odradek.v1.ConfigService/ExportDefinitions',
+                request_serializer=odradek_dot_v1_dot_config__service__pb2.ExportDefinitionsRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_config__service__pb2.ExportDefinitionsResponse.FromString,
+                _registered_method=True)
 
 
 class ConfigServiceServicer:
@@ -53,6 +63,23 @@ class ConfigServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ImportDefinitions(self, request, context):
+        """Creates what a definitions file declares: an export of RabbitMQ, which may also have topics and native queues. The
+        node checks every entry first, with the permissions that its change needs. If an entry is blocking, the call
+        succeeds and changes nothing. Fails with INVALID_ARGUMENT if the file cannot be read. The call can be repeated, and
+        deletes nothing. docs/use/definitions.md describes the file.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ExportDefinitions(self, request, context):
+        """Returns the definitions that the caller may see, without users and permissions.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ConfigServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -65,6 +92,16 @@ def add_ConfigServiceServicer_to_server(servicer, server):
                     servicer.UpdateConfigs,
                     request_deserializer=odradek_dot_v1_dot_config__service__pb2.UpdateConfigsRequest.FromString,
                     response_serializer=odradek_dot_v1_dot_config__service__pb2.UpdateConfigsResponse.SerializeToString,
+            ),
+            'ImportDefinitions': grpc.unary_unary_rpc_method_handler(
+                    servicer.ImportDefinitions,
+                    request_deserializer=odradek_dot_v1_dot_config__service__pb2.ImportDefinitionsRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_config__service__pb2.ImportDefinitionsResponse.SerializeToString,
+            ),
+            'ExportDefinitions': grpc.unary_unary_rpc_method_handler(
+                    servicer.ExportDefinitions,
+                    request_deserializer=odradek_dot_v1_dot_config__service__pb2.ExportDefinitionsRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_config__service__pb2.ExportDefinitionsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -124,6 +161,60 @@ class ConfigService:
             '/odradek.v1.ConfigService/UpdateConfigs',
             odradek_dot_v1_dot_config__service__pb2.UpdateConfigsRequest.SerializeToString,
             odradek_dot_v1_dot_config__service__pb2.UpdateConfigsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ImportDefinitions(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.ConfigService/ImportDefinitions',
+            odradek_dot_v1_dot_config__service__pb2.ImportDefinitionsRequest.SerializeToString,
+            odradek_dot_v1_dot_config__service__pb2.ImportDefinitionsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ExportDefinitions(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.ConfigService/ExportDefinitions',
+            odradek_dot_v1_dot_config__service__pb2.ExportDefinitionsRequest.SerializeToString,
+            odradek_dot_v1_dot_config__service__pb2.ExportDefinitionsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -1,5 +1,6 @@
 """The calls of the table. Each takes a `Target`, and raises `Refused` if it gets an error."""
 
+import json
 from collections.abc import Callable
 from typing import Any
 
@@ -499,6 +500,25 @@ def manage_other_queue(target: Target) -> None:
         target.clients.manage(route, policy if "policies" in route else None, **parts)
 
 
+def _other_definitions(target: Target) -> dict[str, Any]:
+    """Return definitions that differ from the target's topic, and give its queue other bindings."""
+    return {
+        "topics": [{"name": target.topic, "partitions": 2, "config": {"retention.ms": 1}}],
+        "native_queues": [{"name": target.group, "topic": target.topic, "bind": "other"}],
+    }
+
+
+def import_definitions(target: Target) -> None:
+    content = json.dumps(_other_definitions(target)).encode()
+    target.clients.grpc("ImportDefinitions", content=content)
+
+
+def post_definitions(target: Target) -> None:
+    for route in DEFINITIONS_ROUTES:
+        target.clients.manage(route, {"topics": _other_definitions(target)["topics"]}, VHOST="other")
+
+
+DEFINITIONS_ROUTES = ("POST /api/definitions", "POST /api/definitions/VHOST")
 OTHER_VHOST_ROUTES = (
     "PUT /api/vhosts/VHOST",
     "PUT /api/queues/VHOST/NAME",

@@ -245,6 +245,8 @@ TABLE = (
     # HTTP: the management API
     Row(DELETE_QUEUE, "", calls.manage(DELETE_QUEUE),                           AMQP_GONE, NO_OBJECT, NO_OBJECT),
     Row(PURGE_QUEUE, "", calls.manage(PURGE_QUEUE),                             EMPTIED, NO_OBJECT, NO_OBJECT),
+    Row("ImportDefinitions", "", calls.import_definitions,                      SAME, SAME, SAME),
+    Row(", ".join(calls.DEFINITIONS_ROUTES), "", calls.post_definitions,        SAME, SAME, SAME),
     Row(", ".join(calls.OTHER_VHOST_ROUTES), "", calls.manage_other_queue,      SAME, SAME, SAME),
 )
 # fmt: on

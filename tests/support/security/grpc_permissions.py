@@ -66,6 +66,8 @@ ROWS = [
     ("DescribeQueue", "DESCRIBE GROUP q", Q),
     ("ListQueues", "", {}),
     ("ListExchanges", "", {}),
+    ("ExportDefinitions", "", {}),
+    ("ImportDefinitions", "", {"content": "e30="}),  # each entry needs permissions of its own
     ("ListPolicies", "", {}),
     ("ListPolicies", "DESCRIBE TOPIC amqp.*", {"virtual_host": "/"}),
     ("SetPolicy", OWN_VHOST, {"policy": {"name": "p", "pattern": "^p$", "definition": '{"expires": 9}'}}),

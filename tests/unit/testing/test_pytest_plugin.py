@@ -87,7 +87,7 @@ def test_tests_that_block_need_no_other_plugin_and_wrong_marks_are_explained(tmp
     folder = written(tmp_path, FIRST + TESTS + WRONG_MARKS)
     done = run_pytest(folder, "--strict-markers", "-W", "error", "--tb=short", plugins=False)
     assert "7 passed, 3 errors" in done.stdout, done.stdout + done.stderr
-    assert "setings; it takes configs, data, grpc, partitions, settings" in done.stdout
+    assert "setings; it takes configs, data, definitions, grpc, partitions, settings" in done.stdout
     assert "an argument without a name" in done.stdout
     assert "did you mean num.partitions" in done.stdout
 

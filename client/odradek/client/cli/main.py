@@ -34,6 +34,7 @@ COMMANDS: Final = (
     ("consume", "read records (the same as `topic consume`)"),
     ("schema", "list, get, register and check schemas, and import another registry"),
     ("queue", "create, describe and delete queues; view, drop and retry their messages"),
+    ("definitions", "import and export queues, exchanges and topics as a RabbitMQ definitions file"),
     ("worker", "run a worker (code that processes messages) from a Python module"),
     ("group", "list, describe and delete consumer groups, and change their offsets"),
     ("transaction", "list, describe and abort transactions"),

@@ -32,6 +32,8 @@ class Admin(BlockingClient[admin.Admin]):
     delete_records = blocking(admin.Admin.delete_records)
     list_configs = blocking(admin.Admin.list_configs)
     update_configs = blocking(admin.Admin.update_configs)
+    import_definitions = blocking(admin.Admin.import_definitions)
+    export_definitions = blocking(admin.Admin.export_definitions)
     list_groups = blocking(admin.Admin.list_groups)
     get_group = blocking(admin.Admin.get_group)
     delete_group = blocking(admin.Admin.delete_group)

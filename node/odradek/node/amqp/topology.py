@@ -14,6 +14,7 @@ from typing import Final
 from odradek.common import slices
 from odradek.node.amqp import arguments
 from odradek.node.amqp.errors import AmqpError, ReplyCode, named, not_found, precondition_failed, translated
+from odradek.node.amqp.json_forms import as_from_json
 from odradek.node.amqp.permissions import checks_each_queue, declarer_of
 from odradek.node.amqp.routing import find_exchange, routing_type
 from odradek.node.amqp.service import AmqpService
@@ -23,8 +24,10 @@ from odradek.node.metadata.amqp_tables import (
     AmqpExchangeRecord,
     AmqpQueueRecord,
 )
+from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.metadata.tables import AmqpRow
+from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.errors import ErrorKind, QueueError
 from odradek.node.queues.options import QueueArguments, queue_options
 from odradek.node.quotas.rules import QuotaType
@@ -44,15 +47,22 @@ _EXCHANGE_FLAGS: Final = {"type": "kind", **_QUEUE_FLAGS, "internal": "is_intern
 class ClientTopology:
     """The queues, exchanges and bindings of one virtual host, as one connection may see and change them.
 
-    All methods raise AmqpError."""
+    All methods raise AmqpError. `catalog` replaces the node's."""
 
-    def __init__(self, service: AmqpService, context: RequestContext, vhost: str, owner: str) -> None:
+    def __init__(
+        self,
+        service: AmqpService,
+        context: RequestContext,
+        vhost: str,
+        owner: str,
+        catalog: QueueCatalog | None = None,
+    ) -> None:
         self.service = service
         self.context = context
         self.vhost = vhost
         self.owner = owner
         self._ports = service.ports
-        self._catalog = service.queues.catalog
+        self._catalog = catalog or service.queues.catalog
         self._owned: dict[str, bool] = {}
         """The keys of its exclusive queues, each with whether the outcome of its creation is known."""
         self._owned_max = 0
@@ -104,6 +114,24 @@ class ClientTopology:
         """Return what a declaration needs. Repeating one changes nothing, so a client that may only use it can."""
         may_describe = self._ports.access.allows(self.context, Operation.DESCRIBE, Resource.TOPIC, key)
         return Operation.DESCRIBE if exists and may_describe else Operation.CREATE
+
+    def require_declaration(self, method: str, key: str, *, exists: bool) -> None:
+        self.require(method, self._to_declare(key, exists), key)
+
+    def require_dead_letters(self, queue: AmqpQueueRecord) -> None:
+        """Check the ACLs that the dead-letter exchange of a new queue needs, if it has one."""
+        exchange = queue_options(queue.arguments).dead_letter_exchange
+        if exchange is None:
+            return
+        self.require("queue.declare", Operation.WRITE, _letters_key(queue))
+        named_queue = self._ports.image().amqp_queues.get(_letters_key(queue))
+        if named_queue and named_queue.target_topic and not exchange:
+            self.require("queue.declare", Operation.WRITE, named_queue.target_topic)
+
+    def require_alternate(self, exchange: AmqpExchangeRecord) -> None:
+        """Check the ACL that the alternate of a new exchange needs, if it has one. It is like a binding."""
+        if alternate := arguments.exchange_options(exchange.arguments).alternate:
+            self.require("exchange.declare", Operation.WRITE, resource_name(self.vhost, alternate))
 
     async def readable_topics(self, method: str, queue: AmqpQueueRecord) -> list[str]:
         if not queue.group:
@@ -162,7 +190,7 @@ class ClientTopology:
         key, name, what = asked.key, asked.name, named("queue", asked.name, self.vhost)
         current = self._ports.image().amqp_queues.get(key)
         exists = current is not None and not has_ended_with_node(self._ports.image(), current.owner)
-        self.require("queue.declare", self._to_declare(key, exists), key)
+        self.require_declaration("queue.declare", key, exists=exists)
         asked.arguments = arguments.of_queue(table, what)
         if not exists:
             if current is not None:
@@ -173,9 +201,7 @@ class ClientTopology:
             return asked, False
         if current.owner != asked.owner:
             raise self._locked(name)
-        _check_flags(asked, current, _QUEUE_FLAGS, what)
-        compared = arguments.compared_of_queue
-        arguments.check_equivalent(compared(asked.arguments), compared(current.arguments), what)
+        check_same_queue(asked, current)
         if current.has_dead_letters and checks_each_queue(self._ports):
             await self._replace_declarer(copy(current))
         return current, not exists and not current.target_topic
@@ -209,11 +235,7 @@ class ClientTopology:
         )
         options = queue_options(queue.arguments)
         queue.has_dead_letters = options.dead_letter_exchange is not None
-        if queue.has_dead_letters:
-            self.require("queue.declare", Operation.WRITE, _letters_key(queue))
-            named_queue = self._ports.image().amqp_queues.get(_letters_key(queue))
-            if named_queue and named_queue.target_topic and not options.dead_letter_exchange:
-                self.require("queue.declare", Operation.WRITE, named_queue.target_topic)
+        self.require_dead_letters(queue)
         await self._note_declarer(queue)
         if options.target_topic is not None or options.target_group is not None:
             await self._find_target(queue, options, what)
@@ -233,23 +255,8 @@ class ClientTopology:
         self._owned_max = 2 * len(self._owned)
 
     async def _find_target(self, alias: AmqpQueueRecord, options: QueueArguments, what: str) -> None:
-        plain = queue_options(b"")
-        others = options._replace(
-            target_topic=None,
-            target_group=None,
-            is_quorum=False,
-            overflow=plain.overflow,
-            consumer_timeout_ms=None,
-        )
-        is_both = options.target_topic is not None and options.target_group is not None
-        if is_both or alias.owner or alias.is_auto_delete or others != plain:
-            raise precondition_failed(
-                f"{what} only stands for a topic or a queue, so it takes one of x-odradek-topic and x-odradek-queue,"
-                " no other argument, and is neither exclusive nor auto-delete"
-            )
+        check_alias(self._ports.image(), alias)
         target = options.target_topic or options.target_group or ""
-        if self._ports.image().amqp_queue_of(target):
-            raise precondition_failed(f"{what} cannot stand for '{target}', which is an AMQP queue")
         if options.target_group is not None:
             self.require("queue.declare", Operation.DESCRIBE, target, Resource.GROUP)
             topics = await self._catalog.topics_of(target)
@@ -340,16 +347,13 @@ class ClientTopology:
             if passive:
                 raise not_found("exchange", name, self.vhost)
             _check_name("exchange", name)
-            if alternate := arguments.exchange_options(asked.arguments).alternate:  # it is like a binding
-                self.require("exchange.declare", Operation.WRITE, resource_name(self.vhost, alternate))
+            self.require_alternate(asked)
             image, most = self._ports.image(), self._ports.config().amqp_max_queues
             _check_room(len(image.amqp_exchanges), most, "exchanges", "queues")
             await self._change("exchange.declare", AmqpChange.EXCHANGE, asked)
         await self._catalog.spread()
         if not passive and (current := find_exchange(self._ports.image(), self.vhost, name)) is not None:
-            _check_flags(asked, current, _EXCHANGE_FLAGS, what)
-            compared = arguments.compared_of_exchange
-            arguments.check_equivalent(compared(asked.arguments), compared(current.arguments), what)
+            check_same_exchange(asked, current)
 
     async def delete_exchange(self, name: str, *, if_unused: bool) -> None:
         found, what = (
@@ -386,7 +390,9 @@ class ClientTopology:
         asked.arguments = arguments.of_binding(table, "" if asked.is_removed else routing_type(source), what)
         asked.source, asked.destination = source.key, destination.key
         asked.is_of_subscriber = not self._owns(source)
-        current = image.amqp_bindings.get(asked.key)
+        current = _find_binding(image, asked)
+        if current is not None:
+            asked.arguments = current.arguments
         if isinstance(destination, AmqpQueueRecord) and (current or not asked.is_removed):
             self._check_owner(destination)
         if current is None and not asked.is_removed:
@@ -418,6 +424,54 @@ class ClientTopology:
             self._ports.access.audit.change(
                 self.context, method, {one: getattr(row, one) for one in fields}, errors
             )
+
+
+def check_same_queue(asked: AmqpQueueRecord, current: AmqpQueueRecord) -> None:
+    """Refuse a repeated declaration that differs from the first."""
+    what = named("queue", asked.name, asked.vhost)
+    _check_flags(asked, current, _QUEUE_FLAGS, what)
+    compared = arguments.compared_of_queue
+    arguments.check_equivalent(compared(asked.arguments), compared(current.arguments), what)
+
+
+def check_same_exchange(asked: AmqpExchangeRecord, current: AmqpExchangeRecord) -> None:
+    what = named("exchange", asked.name, asked.vhost)
+    _check_flags(asked, current, _EXCHANGE_FLAGS, what)
+    compared = arguments.compared_of_exchange
+    arguments.check_equivalent(compared(asked.arguments), compared(current.arguments), what)
+
+
+def check_alias(image: MetadataImage, alias: AmqpQueueRecord) -> None:
+    """Refuse an alias that asks for more than a target, or whose target is an AMQP queue."""
+    what = named("queue", alias.name, alias.vhost)
+    options = queue_options(alias.arguments)
+    plain = queue_options(b"")
+    others = options._replace(
+        target_topic=None,
+        target_group=None,
+        is_quorum=False,
+        overflow=plain.overflow,
+        consumer_timeout_ms=None,
+    )
+    is_both = options.target_topic is not None and options.target_group is not None
+    if is_both or alias.owner or alias.is_auto_delete or others != plain:
+        raise precondition_failed(
+            f"{what} only stands for a topic or a queue, so it takes one of x-odradek-topic and x-odradek-queue,"
+            " no other argument, and is neither exclusive nor auto-delete"
+        )
+    target = options.target_topic or options.target_group or ""
+    if image.amqp_queue_of(target):
+        raise precondition_failed(f"{what} cannot stand for '{target}', which is an AMQP queue")
+
+
+def _find_binding(image: MetadataImage, asked: AmqpBindingRecord) -> AmqpBindingRecord | None:
+    """Find a binding, also one that was made from JSON and so has wider numbers in its arguments."""
+    found = image.amqp_bindings.get(asked.key)
+    if found is not None or not asked.arguments:
+        return found
+    widened = copy(asked)
+    widened.arguments = as_from_json(asked.arguments)
+    return image.amqp_bindings.get(widened.key)
 
 
 def _letters_key(queue: AmqpQueueRecord) -> str:

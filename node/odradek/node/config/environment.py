@@ -46,6 +46,17 @@ _OF_BITNAMI: Final = {
         "ssl.keystore.location, ssl.client.auth and so on",
     ),
 }
+#: The variables that configure RabbitMQ's images, each with what to do instead. Its clients read others.
+_OF_RABBITMQ: Final = {
+    r"RABBITMQ_DEFAULT_(USER|PASS)(_FILE)?": (
+        "without logins, the node accepts any name and password. To require them, see docs/secure/security.md"
+    ),
+    r"RABBITMQ_DEFAULT_VHOST": "every virtual host exists without being created",
+    r"RABBITMQ_(LOAD_DEFINITIONS|DEFINITIONS_FILE|(ADVANCED_)?CONFIG_FILES?|SERVER_ADDITIONAL_ERL_ARGS)": (
+        "to load a definitions file, set KAFKA_ODRADEK_DEFINITIONS to its path"
+    ),
+    r"RABBITMQ_(SSL|MANAGEMENT_SSL)_\w+": "to use TLS, see docs/secure/security.md",
+}
 
 #: Variables of the images, their start scripts, and of Kubernetes service links.
 _NOT_SETTINGS: Final = (
@@ -86,6 +97,7 @@ def add_environment(
     Backslashes in a key store or trust store password may be literal or escapes. The variant that is not chosen goes to
     `alternative_passwords`, so that both are tried."""
     notes = [StartupNote(True, text) for text in jvm.warnings(environ)]
+    notes += _notes_on_rabbitmq(environ)
 
     def value_of(name: str, text: str, variable: str) -> str:
         value, note = read_value(name, text, variable)
@@ -104,6 +116,16 @@ def add_environment(
     for voters in re.findall(r"--initial-controllers[=\s]+(\S+)", environ.get("STORAGE_FORMAT_ARGS", "")):
         without_directories = re.sub(r":[\w-]{22}(?=,|$)", "", voters.strip("\"'"))
         given.setdefault("controller.quorum.voters", GivenSetting(without_directories, "STORAGE_FORMAT_ARGS"))
+    return notes
+
+
+def _notes_on_rabbitmq(environ: Mapping[str, str]) -> list[StartupNote]:
+    notes = []
+    for pattern, instead in _OF_RABBITMQ.items():
+        if found := sorted(
+            one for one in environ if one.startswith("RABBITMQ_") and re.fullmatch(pattern, one)
+        ):
+            notes.append(StartupNote(True, f"Odradek ignores {', '.join(found)}: {instead}"))
     return notes
 
 

@@ -189,6 +189,7 @@ class NodeConfig:
     amqp_max_queues = _Setting("odradek.amqp.max.queues", int)
     amqp_hold_tasks = _Setting("odradek.amqp.hold.tasks", bool)
     amqp_max_bindings = _Setting("odradek.amqp.max.bindings", int)
+    definitions_path = _Setting("odradek.definitions", str)
     http_advertised_port = _Setting("odradek.http.advertised.port", int)
     http_required = _Setting("odradek.http.required", bool)
     http_metrics_partitions = _Setting("odradek.http.metrics.partitions", bool)

@@ -1,8 +1,9 @@
 """Constructs a node, and starts and stops its parts in the right order.
 
 Start: claim the directories, open the logs and the Raft groups, catch up with the cluster's metadata, register, accept
-connections, and wait to be unfenced, so that the node works when it says that it is ready. Stop: have other brokers
-lead its partitions, close connections, sync the Raft groups and the logs, and write the clean-shutdown mark.
+connections, wait to be unfenced, and load any definitions, so that the node works when it says that it is ready. Stop:
+have other brokers lead its partitions, close connections, sync the Raft groups and the logs, and write the
+clean-shutdown mark.
 
 A node that is only a controller opens no logs and no listeners for clients. One that is only a broker has no Raft
 groups, and polls the controllers instead.
@@ -54,6 +55,7 @@ from odradek.node.server.joining import (
 )
 from odradek.node.server.kafka_listener import kafka_listener
 from odradek.node.server.shard_choice import choose_shards, confirm_shards
+from odradek.proto.kafka.api import ApiKey
 from odradek.storage.disk.port import DiskError, DiskLockedError
 from odradek.storage.disk.writability import COUNTED_MS_MAX, keep_reserve
 from odradek.storage.log.log_dir import LogDirectory
@@ -64,6 +66,7 @@ if TYPE_CHECKING:
     from odradek.node.api.grpc.methods import Servicer
     from odradek.node.api.grpc.server import GrpcServer
     from odradek.node.api.http.server import HttpServer
+    from odradek.node.definitions.at_start import StartDefinitions
 
 DRAIN_TIMEOUT_S = 5
 LEAVE_TIMEOUT_MS = 5_000
@@ -84,6 +87,14 @@ class Interceptor(Protocol):
         """Return a replacement for `servicer`, which implements one gRPC service. It is called once per service."""
 
 
+def _read_definitions(config: NodeConfig, content: bytes | None) -> StartDefinitions | None:
+    if not config.is_broker or (content is None and not config.definitions_path):
+        return None
+    from odradek.node.definitions.at_start import StartDefinitions  # it loads most of AMQP
+
+    return StartDefinitions(config.definitions_path, content)
+
+
 class Server:
     """Runs one node, a broker, a controller or both, in this process. `failed` returns when it cannot go on."""
 
@@ -100,12 +111,15 @@ class Server:
         force_voters: bool = False,
         lost_directories: Collection[str] = (),
         on_registered: Callable[[], None] = lambda: None,
+        definitions: bytes | None = None,
     ) -> None:
         """Construct the node, without starting it. `force_voters` makes it the only voter, after the others are lost.
         `lost_directories`: ids of log directories whose partitions may start empty if they have no other replica.
-        `on_registered` is called when the broker has registered, before it accepts connections."""
+        `on_registered` is called when the broker has registered, before it accepts connections.
+        `definitions` stands in for the file of `odradek.definitions`."""
         if force_voters and not config.is_controller:
             raise ConfigError("--force-voters is for a node with the role controller")
+        self._definitions = _read_definitions(config, definitions)
         self._loop = asyncio.get_running_loop()
         self._ports = ports or system_ports(self._loop)
         self._disk = self._ports.open_disk(config.open_files_max)
@@ -149,6 +163,8 @@ class Server:
         self._limited_by = config
         self._node.controller.subscribe(self._on_image)
         self._routes = self._node.router.routes()
+        if self._definitions is not None:
+            self._routes[ApiKey.METADATA] = self._definitions.held(self._routes[ApiKey.METADATA])
         self._interceptor = interceptor
         if interceptor is not None:
             self._routes = {key: interceptor.route(route) for key, route in self._routes.items()}
@@ -299,7 +315,9 @@ class Server:
         await register_broker(self._node, self._disk, identity, endpoints, self._lost_directories)
         self._on_registered()
         await wait_for_processes(self._node)
-        await self._accept()
+        await self._accept_kafka()
+        if self._definitions is None:
+            await self._accept_other_protocols()
         if (lifecycle := self._node.lifecycle) is not None:
             lifecycle.begin()
             await lifecycle.serving()
@@ -307,16 +325,21 @@ class Server:
         self._new_timer(self._check_disks).schedule(0)
         self._node.queues.upkeep.retention.start()
         self._cleaner.start()
+        if self._definitions is not None:
+            await self._definitions.load(self._node)
+            await self._accept_other_protocols()
         if self._amqp is not None:
             self._amqp.is_serving = True
 
-    async def _accept(self) -> None:
+    async def _accept_kafka(self) -> None:
         await self._node.certificates.catch_up()
         for bound in self._listeners:
             try:
                 await bound.accept()
             except OSError as error:
                 raise cannot_listen(bound.address, "--listen or listeners", error) from None
+
+    async def _accept_other_protocols(self) -> None:
         for server in filter(None, (self._grpc, self._internal_grpc)):
             await server.start()
         if self._amqp is not None:

@@ -20,11 +20,11 @@ from odradek.node.api.console.logins import HttpLogins
 from odradek.node.api.grpc.methods import LATE_REQUEST_S, GrpcCall
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.api.grpc.serving.throttle import CallThrottle
-from odradek.node.api.management import errors
+from odradek.node.api.management import errors, uploads
 from odradek.node.api.management.answer import LongAnswer, ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.errors import ManagementError
-from odradek.node.api.management.routes import find_route
+from odradek.node.api.management.routes import ApiRoute, find_route
 from odradek.node.node import Node
 from odradek.node.queues.errors import QueueError
 from odradek.node.quotas.rules import QuotaType
@@ -75,17 +75,26 @@ async def _answer(logins: HttpLogins, request: Request, transfer: GrpcCall) -> S
     if route.method != "GET":
         policy.check_writable(transfer.node, f"{route.method} /api/{route.path}")
     if route.method == "POST":
-        _check_media_type(request)
+        _check_media_type(request, route)
     await CallThrottle(transfer, route.path).before_request()
     body = await protocol.read_body(request, transfer, route.body_bytes_max)
     if transfer.now_s() - admitted_s > LATE_REQUEST_S:
         await logins.admit(request)
+    if route.takes_file and _media_type(request) == uploads.FORM:
+        body = uploads.uploaded_file(body, request.headers["content-type"])
     return await route.handler(ManagementCall(transfer, parts, request.query_params, bytes(body)))
 
 
-def _check_media_type(request: Request) -> None:
+def _media_type(request: Request) -> str:
+    return request.headers.get("content-type", "").partition(";")[0].strip().lower()
+
+
+def _check_media_type(request: Request, route: ApiRoute) -> None:
     """Refuse what a form of another site can send. A browser sends PUT and DELETE only if this node agrees."""
-    if request.headers.get("content-type", "").partition(";")[0].strip().lower() != protocol.JSON:
+    media_type = _media_type(request)
+    is_upload = media_type == uploads.FORM and not uploads.is_from_browser(request.headers)
+    is_file = route.takes_file and (is_upload or media_type == "application/yaml")
+    if media_type != protocol.JSON and not is_file:
         reason = f"send the header Content-Type: {protocol.JSON}"
         raise ManagementError(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, reason)
 

@@ -15,7 +15,7 @@ READING: Final = frozenset(
     f"odradek.v1.{service}Service/{method}"
     for service, methods in {
         "Cluster": "GetCluster GetHistory GetQuorum ListFeatures ListLogDirs ListNodes ListReassignments",
-        "Config": "ListConfigs",
+        "Config": "ExportDefinitions ListConfigs",
         "Group": "GetGroup ListGroupLags ListGroupOffsets ListGroups",
         "Log": "Fetch ListOffsets Metadata",
         "Queue": "DescribeQueue ListExchanges ListPolicies ListQueues PeekQueue",

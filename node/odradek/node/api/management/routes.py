@@ -8,10 +8,20 @@ from typing import Final, NamedTuple
 from urllib.parse import unquote
 
 from odradek.node.amqp.json_forms import NAME_BYTES_MAX
-from odradek.node.api.management import bindings, exchanges, health, overview, policies, queues, vhosts
+from odradek.node.api.management import (
+    bindings,
+    definitions,
+    exchanges,
+    health,
+    overview,
+    policies,
+    queues,
+    vhosts,
+)
 from odradek.node.api.management.answer import LongAnswer, ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.errors import ManagementError, bad_request, missing
+from odradek.proto.definitions import DEFINITIONS_BYTES_MAX
 
 BODY_BYTES_MAX: Final = 64 * 1024
 
@@ -22,7 +32,12 @@ class ApiRoute(NamedTuple):
     method: str
     path: str
     handler: Callable[[ManagementCall], Awaitable[ShortAnswer | LongAnswer]]
-    body_bytes_max: int = BODY_BYTES_MAX
+    takes_file: bool = False
+    """Whether its body is a definitions file, which may be large, in YAML, or the upload of a form."""
+
+    @property
+    def body_bytes_max(self) -> int:
+        return DEFINITIONS_BYTES_MAX if self.takes_file else BODY_BYTES_MAX
 
 
 ROUTES: Final = (
@@ -72,6 +87,10 @@ ROUTES: Final = (
     ApiRoute("GET", "policies/VHOST/NAME", policies.get_policy),
     ApiRoute("PUT", "policies/VHOST/NAME", policies.put_policy),
     ApiRoute("DELETE", "policies/VHOST/NAME", policies.delete_policy),
+    ApiRoute("GET", "definitions", definitions.get_definitions),
+    ApiRoute("POST", "definitions", definitions.post_definitions, takes_file=True),
+    ApiRoute("GET", "definitions/VHOST", definitions.get_definitions),
+    ApiRoute("POST", "definitions/VHOST", definitions.post_definitions, takes_file=True),
 )
 _INSTEAD: Final = {
     "users": "`odradek user`",

@@ -119,6 +119,10 @@ ROWS = (
     Row("odradek.coordinator.shards", "INT", "8", "1..1024", SUPPORTED,
         doc="Number of coordinator shards, the logs in which the controllers store groups, committed offsets and"
         " transactions. Give all controllers the same value. The number is fixed once the cluster exists."),
+    Row("odradek.definitions", "STRING", "", "", SUPPORTED,
+        doc="A definitions file in JSON or YAML, such as an export of RabbitMQ, or a folder of such files. At each"
+        " start, the node creates what the cluster lacks of them before it serves clients, and changes nothing that"
+        " exists. It does not start if an entry cannot be served."),
     Row("odradek.grpc.advertised.listener", "STRING", "", "", SUPPORTED,
         doc="Address that gRPC clients are told to use for this node, as `host:port`. The default is"
         " odradek.grpc.listener."),

@@ -44,14 +44,24 @@ class QueueCatalog:
 
     `change` and `spread` are those of `MetadataChanges`, and `census` is `Census.count`."""
 
-    def __init__(self, ports: CallPorts, node_id: int, data_format: DataFormatUpgrade) -> None:
+    def __init__(
+        self, ports: CallPorts, node_id: int, data_format: DataFormatUpgrade, *, is_bulk: bool = False
+    ) -> None:
         self._ports = ports
         self._router = ports.router
         self._node_id = node_id
-        self._changes = MetadataChanges(ports, node_id, data_format)
+        self._data_format = data_format
+        self._asked_leader = -1 if is_bulk else node_id
+        self._changes = MetadataChanges(ports, node_id, data_format, spreads=not is_bulk)
         self.change = self._changes.change
         self.spread = self._changes.spread
         self.census = Census(ports, node_id, self.count, self.consumers).count
+
+    def for_bulk(self) -> QueueCatalog:
+        """Return a catalog for many declarations at once. Call this catalog's `spread` after the last of them.
+
+        Its calls wait only for this node to know a change, and its queues get the least loaded leaders."""
+        return QueueCatalog(self._ports, self._node_id, self._data_format, is_bulk=True)
 
     def native(self, call: ClientCall) -> NativeCatalog:
         return NativeCatalog(call)
@@ -71,7 +81,7 @@ class QueueCatalog:
             level=RULES_LEVEL if options.needs_rules_level else AMQP_LEVEL,
             topic_configs=[f"{name}={value}" for name, value in TOPIC_CONFIGS.items()],
             group_configs=[f"{name}={value}" for name, value in group_configs(queue).items()],
-            leader_id=self._node_id,
+            leader_id=self._asked_leader,
         )
         # Most exclusive queues get a consumer at once, whose join creates the group. For the others, upkeep does.
         if not (queue.target_topic or queue.owner):

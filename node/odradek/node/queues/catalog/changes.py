@@ -26,9 +26,14 @@ _ATTEMPT_S: Final = 1.0
 
 
 class MetadataChanges:
-    """Sends a node's changes to the controller. Its methods raise QueueError."""
+    """Sends a node's changes to the controller. Its methods raise QueueError.
 
-    def __init__(self, ports: CallPorts, node_id: int, data_format: DataFormatUpgrade) -> None:
+    Unless it `spreads`, it waits for no other broker."""
+
+    def __init__(
+        self, ports: CallPorts, node_id: int, data_format: DataFormatUpgrade, *, spreads: bool
+    ) -> None:
+        self._spreads = spreads
         self._ports = ports
         self._node_id = node_id
         self._data_format = data_format
@@ -53,6 +58,8 @@ class MetadataChanges:
 
     async def spread(self) -> None:
         """Wait until all live brokers know the queues, exchanges, bindings and policies that this node knows."""
+        if not self._spreads:
+            return
         image = self._ports.image()
         tables = _weak_tables(image)
         if any(table() is not known() for table, known in zip(tables, self._spread, strict=True)):

@@ -89,7 +89,7 @@ class Access:
         )
 
     def write_grants(self, context: RequestContext) -> Steps[WriteGrants]:
-        if not self.is_enabled:
+        if not self.is_enabled or context.is_node:
             return WriteGrants([WILDCARD], [])
         return (yield from self.authorizer.write_grants(context.principal, context.client_host))
 

@@ -13,7 +13,7 @@ NOT_READING = """
     Publish Produce InitProducerId CreateQueue BindQueue PurgeQueue RedriveQueue
     CancelMessage RedriveMessage DropMessage SetPolicy DeletePolicy
     InitTransactions SendOffsets CommitTransaction AbortTransaction TerminateTransaction
-    CreateTopic DeleteTopic CreatePartitions DeleteRecords UpdateConfigs
+    CreateTopic DeleteTopic CreatePartitions DeleteRecords UpdateConfigs ImportDefinitions
     DeleteGroup SetGroupOffsets DeleteGroupOffsets RemoveGroupMember
     AlterReassignments ElectLeaders UnregisterNode AddVoter RemoveVoter RetireNode UnregisterController UpgradeFeatures
     GetSnapshot ReserveProducerIds RestoreRecords RestoreGroup RestoreQueueNotes RestoreSettings RestoreUsers

@@ -135,3 +135,19 @@ def _change(change: pb.ConfigChange) -> IncrementalAlterConfigsRequest.Alterable
     return IncrementalAlterConfigsRequest.AlterableConfig(
         name=change.name, config_operation=operation, value=value
     )
+
+
+async def import_definitions(
+    call: GrpcCall, request: pb.ImportDefinitionsRequest
+) -> pb.ImportDefinitionsResponse:
+    from odradek.node.api.grpc.admin import definitions  # it loads most of AMQP
+
+    return await definitions.import_file(call, request)
+
+
+async def export_definitions(
+    call: GrpcCall, request: pb.ExportDefinitionsRequest
+) -> pb.ExportDefinitionsResponse:
+    from odradek.node.api.grpc.admin import definitions
+
+    return await definitions.export_file(call, request)

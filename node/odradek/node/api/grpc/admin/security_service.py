@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import os
 from base64 import b64encode
 from collections.abc import Iterator
 from types import SimpleNamespace
@@ -15,9 +13,10 @@ from odradek.node.api.grpc.arguments import non_empty, one_of, required, short_i
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, invalid, refused
+from odradek.node.gateway.admin.users import set_password
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.tables import AclsRecord
-from odradek.node.security.authentication.scram import ITERATIONS_MIN, MECHANISMS
+from odradek.node.security.authentication.scram import MECHANISMS
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.acls import CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest
 from odradek.proto.kafka.messages.delegation_tokens import (
@@ -35,7 +34,6 @@ from odradek.v1 import security_service_pb2 as pb
 
 MESSAGE_BYTES_MAX: Final = 256 * 1024
 """The largest request. It keeps a request's lists short enough for one turn of the event loop."""
-_SALT_BYTES: Final = 24
 _ANY, _LITERAL, _PREFIXED = 1, 3, 4
 _DENY, _ALLOW = 2, 3
 _RESOURCE_TYPES: Final = {name: number for name, number in pb.AclResourceType.items() if number}
@@ -59,19 +57,7 @@ async def set_user(call: GrpcCall, request: pb.SetUserRequest) -> pb.SetUserResp
     name = short_id(required(request.name, "name"), "name")
     if not request.password:
         raise invalid("password is empty")
-    for mechanism in MECHANISMS.values():  # a request may change a user only once
-        salt = os.urandom(_SALT_BYTES)
-        upsertion = AlterUserScramCredentialsRequest.ScramCredentialUpsertion(
-            name=name,
-            mechanism=mechanism.number,
-            iterations=ITERATIONS_MIN,
-            salt=salt,
-            salted_password=await asyncio.to_thread(
-                mechanism.stretch, request.password, salt, ITERATIONS_MIN
-            ),
-        )
-        (result,) = (await call.send(AlterUserScramCredentialsRequest(upsertions=[upsertion]))).results
-        check(result.error_code, result.error_message, name=name)
+    await set_password(call, name, request.password)
     return pb.SetUserResponse()
 
 

@@ -1,0 +1,122 @@
+"""Loads the definitions of the setting `odradek.definitions` while a node starts.
+
+Every node loads them for itself, after it has been unfenced and before it serves clients. It waits for no other node
+to be ready, only for them to join, so nodes that start together cannot block each other. They make the same changes,
+each of which may be repeated.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import Any, Final
+
+from odradek.common import slices
+from odradek.node.config import ConfigError
+from odradek.node.definitions.importing import import_definitions, read_definitions
+from odradek.node.definitions.plan import EntryOutcome, ImportOptions, ObstacleCause, Report
+from odradek.node.definitions.reading.document import UnreadableError
+from odradek.node.definitions.reading.files import DefinitionsFile, files_at
+from odradek.node.definitions.sections import Contents
+from odradek.node.node import Node
+from odradek.node.requests.api import Route, settled
+from odradek.node.requests.context import RequestContext
+from odradek.proto.kafka.schema import Message
+
+_JOINING_S: Final = 30.0
+_UNFENCING_S: Final = 5.0
+_LOOK_S: Final = 0.1
+_RETRY_S: Final = 1.0
+_USUAL_HOSTS: Final = 3
+_NOTES_LOGGED_MAX: Final = 100
+
+log = logging.getLogger(__name__)
+
+
+class StartDefinitions:
+    """The definitions that a starting node has yet to load. The constructor and `load` raise ConfigError."""
+
+    def __init__(self, path: str, content: bytes | None = None) -> None:
+        """Read the file or folder `path`, unless `content` stands in for it."""
+        self._source = f"odradek.definitions={path}" if content is None else "definitions"
+        self._is_loaded = asyncio.Event()
+        try:
+            files = files_at(path) if content is None else [DefinitionsFile(content)]
+            self._contents = slices.finish(read_definitions(files))
+        except UnreadableError as error:
+            raise ConfigError(f"{self._source}: {error}") from None
+
+    def held(self, route: Route) -> Route:
+        """Return a route whose requests wait for the load.
+
+        Kafka's listeners must be open earlier, for other nodes. But only clients ask for Metadata, and do so first."""
+
+        async def call_later(context: RequestContext, request: Message, version: int) -> Any:
+            await self._is_loaded.wait()
+            return await settled(route.call(context, request, version))
+
+        def call(context: RequestContext, request: Message, version: int) -> Any:
+            return (route.call if self._is_loaded.is_set() else call_later)(context, request, version)
+
+        return route._replace(call=call)
+
+    async def load(self, node: Node) -> None:
+        report = await self._import(node, is_dry_run=True)
+        if report.obstacles or report.counts[EntryOutcome.CREATE]:
+            await _wait_for_brokers(node)
+            report = await self._import(node, is_dry_run=False)
+        if report.obstacles:
+            state = "are loaded only in part" if report.is_applied else "are not loaded"
+            listed = "".join(f"\n  {item}" for item in report.obstacles)
+            raise ConfigError(f"{self._source}: the definitions {state}, because of these entries:{listed}")
+        self._log(report)
+        self._contents = Contents()  # they have passwords, and may be large
+        self._is_loaded.set()
+
+    async def _import(self, node: Node, *, is_dry_run: bool) -> Report:
+        """Repeat an import for as long as only the state of the cluster is in its way."""
+        options = ImportOptions(is_dry_run=is_dry_run, is_at_start=True)
+        while True:
+            report = await import_definitions(node, node.router.own, self._contents, options)
+            if {item.verdict.cause for item in report.obstacles} != {ObstacleCause.UNAVAILABLE}:
+                return report
+            log.warning("%s: this node waits for the cluster: %s", self._source, report.obstacles[0])
+            await asyncio.sleep(_RETRY_S)
+
+    def _log(self, report: Report) -> None:
+        noted = [item for item in report.items if item.verdict.note]
+        for item in noted[:_NOTES_LOGGED_MAX]:
+            level = logging.WARNING if item.verdict.outcome is EntryOutcome.SKIPPED else logging.INFO
+            log.log(level, "%s", item)
+        if len(noted) > _NOTES_LOGGED_MAX:
+            log.warning("%d entries have notes: `odradek definitions import --dry-run` lists all", len(noted))
+        log.info("%s is loaded: %s", self._source, report.summary())
+
+
+async def _wait_for_brokers(node: Node) -> None:
+    """Give the brokers that start together with this one time to join. Otherwise it would get all new partitions."""
+    config = node.config
+    voters = max(len((node.remote_quorum or node.quorum).voters), len(config.quorum_bootstrap_servers))
+    hosts = voters if config.is_controller else min(voters, _USUAL_HOSTS)
+
+    def have_joined() -> bool:
+        brokers = node.image.brokers
+        has_hosts = len({one.host_id for one in brokers.values()}) >= hosts
+        has_processes = all(one in brokers for one in config.process_ids)
+        return has_hosts and has_processes and len(brokers) >= config.default_replication_factor
+
+    def are_unfenced() -> bool:
+        return not any(one.fenced for one in node.image.brokers.values())
+
+    if not have_joined():
+        log.info("the definitions wait up to %d s for more brokers to join", _JOINING_S)
+    await _wait_until(have_joined, _JOINING_S)
+    await _wait_until(are_unfenced, _UNFENCING_S)
+
+
+async def _wait_until(condition: Callable[[], bool], timeout_s: float) -> None:
+    for _ in range(round(timeout_s / _LOOK_S)):
+        if condition():
+            return
+        await asyncio.sleep(_LOOK_S)

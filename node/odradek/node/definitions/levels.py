@@ -1,0 +1,33 @@
+"""Finds out, without a change, whether the cluster can store what an entry needs."""
+
+from __future__ import annotations
+
+from odradek.node.controller.features import DATA_VERSION, UpgradeType
+from odradek.node.definitions.plan import ImportScope
+from odradek.node.gateway.call import check
+from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest, UpdateFeaturesResponse
+
+
+class DataLevels:
+    """Asks the controller once for each level of the data format."""
+
+    def __init__(self, scope: ImportScope) -> None:
+        self._scope = scope
+        self._answers: dict[int, UpdateFeaturesResponse] = {}
+
+    async def check(self, level: int) -> None:
+        """Raise CallError if a node of an earlier release keeps the cluster from a level."""
+        if self._scope.image.features.get(DATA_VERSION, 0) >= level:
+            return
+        if level not in self._answers:
+            asked = UpdateFeaturesRequest(validate_only=True)
+            update = asked.FeatureUpdateKey(
+                feature=DATA_VERSION, max_version_level=level, upgrade_type=UpgradeType.UPGRADE
+            )
+            asked.feature_updates = [update]
+            self._answers[level] = await self._scope.new_call().send_as_node(asked)
+        answer = self._answers[level]
+        check(
+            answer.error_code,
+            f"it needs data format {level}, which all nodes must support: {answer.error_message}",
+        )

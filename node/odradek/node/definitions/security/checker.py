@@ -1,0 +1,341 @@
+"""Checks the sections `users`, `topic_permissions` and `permissions`.
+
+A name in the file need not mean the same person as here. So a user is never created under a name that has other rights
+already, a password is never replaced, and a user who exists gets permissions only if the file has the right password,
+or no entry for that user.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from functools import partial
+from typing import Final
+
+from odradek.common import slices
+from odradek.common.slices import Steps
+from odradek.node.amqp.json_forms import FormError, described, text_of
+from odradek.node.amqp.routing import PREDECLARED
+from odradek.node.definitions.plan import (
+    UNCHANGED,
+    EntryOutcome,
+    EntryVerdict,
+    FileEntry,
+    ImportScope,
+    repeated,
+    skipped,
+    to_create,
+)
+from odradek.node.definitions.sections import Contents, Section
+from odradek.node.definitions.security.grants import KnownNames, Rights, grants_of
+from odradek.node.definitions.security.patterns import ALL_NAMES, UntranslatableError, matched_by
+from odradek.node.definitions.topology import TopologyChecker
+from odradek.node.gateway.admin.users import set_password
+from odradek.node.gateway.call import CallError, check
+from odradek.node.requests.api import Operation, Resource
+from odradek.node.security.authentication.scram import MECHANISMS
+from odradek.node.security.authorization import acls
+from odradek.node.security.authorization.acls import ANY, PREFIXED, AclBinding, AclBindingFilter
+from odradek.proto.amqp.names import PREFIXES, resource_name
+from odradek.proto.kafka.messages.acls import CreateAclsRequest
+
+_RESERVED_USERS: Final = {
+    "guest": "everybody knows the password of guest, so RabbitMQ admits it only from its own machine",
+    "ANONYMOUS": "this name stands for all clients without a login",
+    "*": "in an ACL, this name stands for all users",
+}
+_NO_LOGINS: Final = "this cluster has no logins, so any name and password will do"
+_BY_HAND: Final = "grant what it needs with `odradek acl add`"
+_EVERY_ACL: Final = AclBindingFilter(ANY, ANY, None, None, None, ANY, ANY)
+_PASSWORD_LENGTH_MAX: Final = 4096
+
+
+class SecurityChecker:
+    """Compares a file's users, topic permissions and permissions with the cluster's, in this order."""
+
+    def __init__(self, scope: ImportScope, contents: Contents, topology: TopologyChecker) -> None:
+        self._scope = scope
+        self._node = scope.node
+        self._contents = contents
+        self._topology = topology
+        self._is_surveyed = False
+        self._known: dict[str, KnownNames] = {}
+        self._foreign_topics: list[str] = []
+        """The topics that have the name of an AMQP queue, and are none."""
+        self._held: defaultdict[str, set[AclBinding]] = defaultdict(set)
+        """The ACLs of each principal."""
+        self._vhosts: set[str] = set()
+        self._open_vhosts: defaultdict[str, set[str]] = defaultdict(set)
+        """Where each user may do everything."""
+        self._granted_vhosts: defaultdict[str, set[str]] = defaultdict(set)
+        self._first_users: dict[str, FileEntry] = {}
+        self._first_permissions: dict[tuple[str, str], FileEntry] = {}
+        self._trusted: set[str] = set()
+        """The users of the file who may get its permissions."""
+        self._narrowed: set[tuple[str, str]] = set()
+        """The users and virtual hosts that have a topic permission."""
+
+    # -- users
+
+    async def check_user(self, entry: FileEntry) -> EntryVerdict:
+        name = text_of(entry.fields, "name")
+        if not (name and name.isprintable()):
+            raise FormError("'name' is empty, or has a character that cannot be printed")
+        first = self._first_users.setdefault(name, entry)
+        if first is not entry:
+            return repeated(first.place, is_same=first.fields == entry.fields)
+        if reason := self._why_no_user(name):
+            return skipped(reason)
+        password = _password_of(entry)
+        await self._begin("AlterUserScramCredentials")
+        if self._exists(name):
+            return await self._compare_user(name, password)
+        if reason := self._why_name_gives_more(name):
+            return skipped(f"{reason}: create it yourself with `odradek user set`")
+        if not password:
+            return self._without_password(name)
+        self._trusted.add(name)
+        note = "tags have no effect" if entry.fields.get("tags") else ""
+        return to_create(partial(self._create_user, name, password), note)
+
+    def _why_no_user(self, name: str) -> str | None:
+        if self._scope.options.vhost is not None:
+            return "the import of one virtual host loads no users and permissions"
+        if not self._node.authenticator.listeners and not self._node.access.is_enabled:
+            return _NO_LOGINS
+        if name in _RESERVED_USERS:
+            return f"{_RESERVED_USERS[name]}: give your programs another user"
+        return None
+
+    def _exists(self, name: str) -> bool:
+        authenticator = self._node.authenticator
+        is_in_settings = any(name in one.passwords for one in authenticator.listeners.values())
+        return is_in_settings or authenticator.users.exists(name)
+
+    async def _compare_user(self, name: str, password: str) -> EntryVerdict:
+        if not password:
+            return skipped("it exists, and the file has no password that shows it to be the same user")
+        if not await self._has_password(name, password):
+            return skipped("it exists with another password, which stays: change it with `odradek user set`")
+        self._trusted.add(name)
+        return UNCHANGED
+
+    async def _has_password(self, name: str, password: str) -> bool:
+        authenticator = self._node.authenticator
+        if any(one.passwords.get(name) == password for one in authenticator.listeners.values()):
+            return True
+        for mechanism in MECHANISMS.values():
+            if credential := authenticator.users.find(name, mechanism):
+                return await asyncio.to_thread(mechanism.matches, password, credential)
+        return False
+
+    def _why_name_gives_more(self, name: str) -> str | None:
+        """Say why a new user of this name would have rights that the file does not give it."""
+        principal = f"User:{name}"
+        is_at_start = self._scope.options.is_at_start
+        is_unrestricted = bool(self._vhosts) and self._open_vhosts[name] >= self._vhosts
+        if not self._node.authenticator.listeners:
+            return "no listener of this node takes passwords"
+        # At a start, the same operator has written both the settings and the file.
+        if principal in self._node.access.authorizer.super_users and not (is_at_start and is_unrestricted):
+            return "super.users has this name, so the user could do everything"
+        if not self._is_closed_by_default() and not is_unrestricted:
+            return "the file restricts this user, and in this cluster a user without ACLs may do everything"
+        if is_at_start and self._held[principal]:
+            return "this name has ACLs and no password, as a user has that was deleted"
+        prefixes = tuple(resource_name(vhost, "") for vhost in self._granted_vhosts[name])
+        if any(not acl.name.startswith(prefixes) for acl in self._held[principal]):
+            return "this name has ACLs outside the virtual hosts that the file gives it"
+        return None
+
+    def _is_closed_by_default(self) -> bool:
+        return self._node.access.is_enabled and not self._node.config.value("allow.everyone.if.no.acl.found")
+
+    def _without_password(self, name: str) -> EntryVerdict:
+        if not self._has_outside_names():
+            self._trusted.add(name)
+        return skipped(
+            "the file has no password, or only its hash, from which no SCRAM user can be made:"
+            f" run `odradek user set {name}`"
+        )
+
+    def _has_outside_names(self) -> bool:
+        """Whether a token or a certificate could give somebody a name that the cluster does not know."""
+        has_tokens = any(one.bearer for one in self._node.authenticator.listeners.values())
+        return has_tokens or self._node.config.is_set("ssl.principal.mapping.rules")
+
+    async def _create_user(self, name: str, password: str) -> None:
+        await set_password(self._scope.new_call(), name, password)
+
+    # -- permissions
+
+    async def check_topic_permission(self, entry: FileEntry) -> EntryVerdict:
+        user = text_of(entry.fields, "user")
+        if _allows_all(entry, "write") and _allows_all(entry, "read"):
+            return EntryVerdict(EntryOutcome.UNCHANGED, "it allows all routing keys")
+        self._narrowed.add((user, self._scope.vhost_of(entry)))
+        return skipped("ACLs cannot restrict routing keys: give the user an exchange of its own")
+
+    async def check_permission(self, entry: FileEntry) -> EntryVerdict:
+        user = text_of(entry.fields, "user")
+        vhost = self._scope.vhost_of(entry)
+        patterns = {field: _pattern_of(entry, field) for field in Rights._fields}
+        first = self._first_permissions.setdefault((user, vhost), entry)
+        if first is not entry:
+            return repeated(first.place, is_same=first.fields == entry.fields)
+        if reason := self._why_no_user(user) or self._why_no_acls():
+            return skipped(reason)
+        if (user, vhost) in self._narrowed:
+            return skipped(f"a topic permission restricts the user, and ACLs cannot: {_BY_HAND}")
+        await self._begin("CreateAcls")
+        try:
+            return self._translate(user, vhost, patterns)
+        except UntranslatableError:
+            return skipped(f"ACLs have only names and prefixes, as in ^shop\\. or ^(a|b)$: {_BY_HAND}")
+
+    def _why_no_acls(self) -> str | None:
+        if not self._node.access.is_enabled:
+            return "this cluster has no ACLs: set authorizer.class.name"
+        if not self._is_closed_by_default():
+            return (
+                "with allow.everyone.if.no.acl.found, the first ACL on a name would lock all other users out"
+            )
+        return None
+
+    def _translate(self, user: str, vhost: str, patterns: Mapping[str, str]) -> EntryVerdict:
+        matched = {field: matched_by(pattern) for field, pattern in patterns.items()}
+        rights = Rights(**{field: one.names for field, one in matched.items()})
+        grants = grants_of(user, vhost, rights, self._known_in(vhost))
+        missing = [acl for acl in grants.acls if acl not in self._held[acl.principal]]
+        if grants.acls and not missing:
+            return UNCHANGED
+        if reason := self._why_not_granted(user, missing):
+            return skipped(reason)
+        notes = [
+            f"'{field}' counts only from the start of a name, and its dots only as dots"
+            for field, one in matched.items()
+            if not one.is_exact
+        ]
+        notes += grants.notes
+        if not missing:
+            return skipped("; ".join(notes)) if notes else UNCHANGED
+        return to_create(partial(self._create_acls, missing), "; ".join(notes))
+
+    def _why_not_granted(self, user: str, missing: list[AclBinding]) -> str | None:
+        if user in self._first_users and user not in self._trusted:
+            return "its user is skipped. If the user here is the same one, remove it from 'users' and import again"
+        if user not in self._first_users and not self._exists(user):
+            return "neither the file nor the cluster has its user: run `odradek user set`, and import again"
+        if self._scope.options.is_at_start and self._held[f"User:{user}"]:
+            return "the user has other ACLs, which stay so at a start: run `odradek definitions import`"
+        for topic in self._foreign_topics:
+            if any(_applies_to(acl, topic) for acl in missing):
+                return f"its ACLs would cover the topic '{topic}', which is no AMQP queue: {_BY_HAND}"
+        return None
+
+    async def _create_acls(self, missing: Iterable[AclBinding]) -> None:
+        creations = [
+            CreateAclsRequest.AclCreation(
+                resource_type=acl.resource_type,
+                resource_name=acl.name,
+                resource_pattern_type=acl.pattern_type,
+                principal=acl.principal,
+                host=acl.host,
+                operation=acl.operation,
+                permission_type=acl.permission_type,
+            )
+            for acl in missing
+        ]
+        response = await self._scope.new_call().send(CreateAclsRequest(creations=creations))
+        for result in response.results:
+            check(result.error_code, result.error_message)
+
+    # -- what the cluster and the file have
+
+    async def _begin(self, method: str) -> None:
+        """Refuse a caller who may not change users and ACLs, before a verdict tells it anything about them."""
+        if denial := self._node.access.refusal(
+            self._scope.context, method, Operation.ALTER, Resource.CLUSTER
+        ):
+            raise CallError(*denial)
+        if not self._is_surveyed:
+            await slices.run(self._survey_cluster())
+            await slices.run(self._survey_file())
+            self._is_surveyed = True
+
+    def _survey_cluster(self) -> Steps[None]:
+        image = self._scope.image
+        for acl in (yield from acls.find(image, _EVERY_ACL)):
+            self._held[acl.principal].add(acl)
+            yield
+        for topic in image.topics_by_name:
+            if topic.startswith(PREFIXES) and topic not in image.amqp_queues:
+                self._foreign_topics.append(topic)
+            yield
+        for queues in (image.amqp_queues, self._topology.new_queues):
+            for queue in queues.values():
+                self._known_in(queue.vhost).queues.append(queue.name)
+                yield
+        for exchanges in (image.amqp_exchanges, self._topology.new_exchanges):
+            for exchange in exchanges.values():
+                if not exchange.is_internal:
+                    self._known_in(exchange.vhost).exchanges.append(exchange.name)
+                yield
+        for vhost, known in self._known.items():
+            queue_names = yield from slices.in_order(known.queues)
+            exchange_names = yield from slices.in_order(known.exchanges)
+            self._known[vhost] = KnownNames(queue_names, exchange_names)
+
+    def _known_in(self, vhost: str) -> KnownNames:
+        if vhost not in self._known:
+            self._known[vhost] = KnownNames(queues=[], exchanges=sorted(filter(None, PREDECLARED)))
+        return self._known[vhost]
+
+    def _survey_file(self) -> Steps[None]:
+        self._vhosts.update(self._known)
+        for entry in self._contents.entries[Section.PERMISSIONS]:
+            yield
+            try:
+                user = text_of(entry.fields, "user")
+                vhost = self._scope.vhost_of(entry)
+            except FormError:
+                continue  # the entry's own check reports that
+            self._vhosts.add(vhost)
+            self._granted_vhosts[user].add(vhost)
+            if all(_allows_all(entry, field) for field in Rights._fields):
+                self._open_vhosts[user].add(vhost)
+        for entry in self._contents.entries[Section.TOPIC_PERMISSIONS]:
+            if not (_allows_all(entry, "write") and _allows_all(entry, "read")):
+                self._open_vhosts.pop(str(entry.fields.get("user")), None)
+            yield
+
+
+def _password_of(entry: FileEntry) -> str:
+    """No error shows the value."""
+    password = entry.fields.get("password")
+    if password is None:
+        return ""
+    if not isinstance(password, str) or len(password) > _PASSWORD_LENGTH_MAX or not password.isprintable():
+        raise FormError(
+            f"'password' must be a text in quotes, of one line and up to {_PASSWORD_LENGTH_MAX} characters"
+        )
+    return password
+
+
+def _pattern_of(entry: FileEntry, field: str) -> str:
+    pattern = entry.fields.get(field)
+    if not isinstance(pattern, str):
+        raise FormError(f"'{field}' must be a regular expression in quotes, not {described(pattern)}")
+    return pattern
+
+
+def _allows_all(entry: FileEntry, field: str) -> bool:
+    try:
+        return ALL_NAMES in matched_by(_pattern_of(entry, field)).names
+    except (FormError, UntranslatableError):
+        return False
+
+
+def _applies_to(acl: AclBinding, topic: str) -> bool:
+    return topic.startswith(acl.name) if acl.pattern_type == PREFIXED else topic == acl.name

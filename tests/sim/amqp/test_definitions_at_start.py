@@ -1,0 +1,69 @@
+"""The setting `odradek.definitions` in a cluster."""
+
+import json
+from collections import Counter
+
+import pytest
+from tests.sim.amqp.staged import StagedClient, listening
+from tests.sim.amqp.staged_definitions import StagedDefinitions, binding, queue
+from tests.sim.settings.stage import Stage
+
+from odradek.node.definitions import at_start
+
+
+def policy_with(expires):
+    return {"name": "p", "pattern": "^$", "definition": {"expires": expires}}
+
+
+def staged(folder, brokers):
+    file = {
+        "topics": [{"name": "events", "partitions": 3, "replicas": brokers}],
+        "native_queues": [{"name": "mails"}],
+        "policies": [policy_with(1)],
+        "queues": [queue(f"q{number}") for number in range(9)],
+        "bindings": [binding("amq.topic", "q0")],
+    }
+    (folder / "definitions.json").write_text(json.dumps(file))
+    settings = {"odradek.definitions": folder / "definitions.json"}
+    return listening(Stage(settings, brokers, has_controller=False))
+
+
+@pytest.mark.ci
+def test_nodes_that_start_apart_share_the_queues_and_restarts_keep_later_changes(tmp_path):
+    stage = staged(tmp_path, 3)
+    *early, late = stage.cluster.nodes
+    for node in early:
+        node.start()
+    stage.wait(8)
+    assert not any(node.is_started for node in early)
+    stage.start(late)
+    stage.until(lambda: all(node.is_started for node in early))
+    image = stage.node.broker._node.image
+    leaders = Counter(image.partition(key, 0).leader for key in image.amqp_queues)
+    assert leaders.total() == 9
+    assert len(leaders) == 3
+    assert len(image.amqp_bindings) == 1
+
+    StagedDefinitions(stage).load({"policies": [policy_with(2)]})
+    StagedClient(stage).call("Queue.Delete", queue="q0")
+    for node in early:
+        stage.stop(node)
+        stage.start(node)
+    exported = StagedDefinitions(stage).export()
+    assert exported["policies"][0]["definition"] == {"expires": 2}
+    assert len(exported["queues"]) == 9
+    stage.__exit__()
+
+
+def test_a_kafka_client_gets_no_metadata_before_the_load(tmp_path, monkeypatch):
+    async def wait_a_second(node):
+        await at_start.asyncio.sleep(1)
+
+    monkeypatch.setattr(at_start, "_wait_for_brokers", wait_a_second)
+    stage = staged(tmp_path, 1)
+    stage.node.start()
+    stage.until(lambda: stage.node.broker is not None and stage.node.broker._node.image.live_brokers)
+    stage.wait(0.5)
+    assert not stage.node.is_started
+    assert "events" in [one.name for one in stage.ask("METADATA", topics=None).topics]
+    stage.__exit__()
