@@ -24,10 +24,11 @@ from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRec
 from odradek.node.metadata.image import ResourceType, TopicImage
 from odradek.node.node import Node
 from odradek.node.queues.catalog import lookup
+from odradek.node.queues.limits.limited_topics import listed_topics
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.proto.amqp.names import DEFAULT_VHOST, resource_name
-from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, DELETING, is_queue
+from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, DELETING, LIMITED_TOPICS, is_queue
 from odradek.proto.schemas import SCHEMAS_TOPIC
 
 _RESERVED: Final = "amq."
@@ -191,11 +192,12 @@ class _Exporter:
         topics = [one.topic_name for one in await lookup.offsets_by_topic(call, name, as_node=False)]
         patterns = lookup.patterns_of(lookup.settings_of(call, name))
         own = self._image.config(ResourceType.GROUP, name)
+        left_out = [BINDINGS, DEAD_LETTER_TOPIC]
+        if set(listed_topics(own)) == set(topics):  # an import lists each of them once the queue reads it
+            left_out.append(LIMITED_TOPICS)
         letters = own.get(DEAD_LETTER_TOPIC)
         settings: dict[str, Any] = {"dead_letter_topic": letters} if letters else {"no_dead_letters": True}
-        settings["config"] = {
-            one: own[one] for one in sorted(own) if one not in (BINDINGS, DEAD_LETTER_TOPIC)
-        }
+        settings["config"] = {one: own[one] for one in sorted(own) if one not in left_out}
         return [
             {"name": name, "topic": topic, "bind": patterns.get(topic, []), **settings} for topic in topics
         ]

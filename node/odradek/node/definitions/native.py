@@ -20,13 +20,13 @@ from odradek.node.definitions.plan import (
     to_create,
 )
 from odradek.node.gateway.admin.topic_creation import TopicSpec, create_topic
-from odradek.node.gateway.call import CallError, ClientCall
+from odradek.node.gateway.call import CallError
 from odradek.node.metadata.image import ResourceType, TopicImage
 from odradek.node.queues.catalog import bindings, creation, lookup
-from odradek.node.queues.catalog.spec import BindingEffect, QueueCreation, QueueSpec, StartEdge
+from odradek.node.queues.catalog.spec import QueueSpec, StartEdge
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, rule_configs
+from odradek.proto.queue_configs import rule_configs
 
 _TOPIC_FIELDS: Final = frozenset({"name", "partitions", "replicas", "assign", "config"})
 QUEUE_FIELDS: Final = frozenset(
@@ -130,11 +130,11 @@ class NativeChecker:
     def _differing_settings(self, spec: QueueSpec) -> list[str]:
         own = self._scope.node.image.config(ResourceType.GROUP, spec.name)
         rules = rule_configs(ordered=spec.ordered, max_length=spec.max_length, max_bytes=spec.max_bytes)
-        asked = {**_configs_of_fields(spec), **rules.turned_on, **spec.configs}
+        asked = {**creation.configs_of_fields(spec), **rules.turned_on, **spec.configs}
         return _differing(asked, own) + [name for name in rules.turned_off if name in own]
 
     async def _validate_queue(self, spec: QueueSpec) -> None:
-        planned = await _validate(self._scope.new_call(), spec)
+        planned = await creation.create_queue(self._scope.new_call(), spec, validate_only=True)
         self.queue_topics.setdefault(spec.name, []).append(planned.topic)
         self._new_topics.update(filter(None, (planned.topic, planned.dead_letter_topic)))
 
@@ -144,26 +144,6 @@ class NativeChecker:
     def _require(self, operation: Operation, resource: Resource, name: str) -> None:
         if denial := self._scope.node.access.refusal(self._scope.context, _METHOD, operation, resource, name):
             raise CallError(*denial)
-
-
-async def _validate(call: ClientCall, spec: QueueSpec) -> QueueCreation:
-    had = await creation._topics_so_far(call, spec.name)
-    topic = creation._choose_topic(call, spec, had or [], is_new=had is None)
-    configs = creation._plan_configs(call, spec, topic, is_new=had is None)
-    source = await creation._topic_spec(call, spec, topic, configs)
-    await creation._apply(call, spec, configs, source, validate_only=True)
-    return QueueCreation(topic, configs.dead_letter_topic, BindingEffect(None, None))
-
-
-def _configs_of_fields(spec: QueueSpec) -> dict[str, str]:
-    fields = {
-        "odradek.share.max.deliveries": spec.max_deliveries,
-        "odradek.share.backoff.ms": spec.backoff_ms,
-        "odradek.share.backoff.max.ms": spec.backoff_max_ms,
-        "share.record.lock.duration.ms": spec.lock_duration_ms,
-        DEAD_LETTER_TOPIC: spec.dead_letter_topic,
-    }
-    return {config: str(value) for config, value in fields.items() if value is not None}
 
 
 def _differing(asked: Mapping[str, str], own: Mapping[str, str]) -> list[str]:

@@ -60,15 +60,15 @@ class _GroupConfigs(NamedTuple):
     is_ordered: bool
 
 
-async def create_queue(call: ClientCall, spec: QueueSpec) -> QueueCreation:
-    """Create the queue for a client that may read its group. Raises CallError."""
+async def create_queue(call: ClientCall, spec: QueueSpec, *, validate_only: bool = False) -> QueueCreation:
+    """Create the queue for a client that may read its group, or only check that it could. Raises CallError."""
     had = await _topics_so_far(call, spec.name)
     is_new = had is None
     had = had or []
     await call.ports.router.catch_up()
     topic = _choose_topic(call, spec, had, is_new=is_new)
     if is_new:
-        await _free_name(call, spec.name)
+        await _free_name(call, spec.name, validate_only=validate_only)
     configs = _plan_configs(call, spec, topic, is_new=is_new)
     start = None
     if topic not in had:
@@ -77,6 +77,8 @@ async def create_queue(call: ClientCall, spec: QueueSpec) -> QueueCreation:
     source = await _topic_spec(call, spec, topic, configs)
     limited = _plan_limit(call, spec, configs, had, topic)
     await _apply(call, spec, configs, source, validate_only=True)
+    if validate_only:
+        return QueueCreation(topic, configs.dead_letter_topic, BindingEffect(None, None))
     effect = await _apply_and_count(call, spec, configs, source, has_topic=topic in had)
     created = QueueCreation(topic, configs.dead_letter_topic, effect)
     if start is not None:
@@ -117,11 +119,12 @@ def _choose_topic(call: ClientCall, spec: QueueSpec, had: list[str], *, is_new: 
     return topic
 
 
-async def _free_name(call: ClientCall, name: str) -> None:
+async def _free_name(call: ClientCall, name: str, *, validate_only: bool) -> None:
     """Refuse a name that a declared queue has, and remove the configs that a deleted queue has left."""
     if guards.is_reserved_for_share_group(call.ports.image(), name):
         raise _invalid(f"'{name}' is an AMQP queue whose declaration has not ended: declare it again")
-    await finish_deletion(call, name)
+    if not validate_only:
+        await finish_deletion(call, name)
 
 
 def _plan_configs(call: ClientCall, spec: QueueSpec, topic: str, *, is_new: bool) -> _GroupConfigs:
@@ -173,10 +176,8 @@ def _rules(spec: QueueSpec) -> RuleConfigs:
     return rule_configs(ordered=spec.ordered, max_length=spec.max_length, max_bytes=spec.max_bytes)
 
 
-def _named_configs(call: ClientCall, spec: QueueSpec, topic: str, rules: Mapping[str, str]) -> dict[str, str]:
-    """Return the group configs that the client sets. Its `bindings` are only those of `topic`."""
-    if spec.max_deliveries is not None and spec.max_deliveries < 1:
-        raise _invalid(f"max_deliveries {spec.max_deliveries}: must be at least 1", field="max_deliveries")
+def configs_of_fields(spec: QueueSpec) -> dict[str, str]:
+    """Return the group configs for retries and dead letters that the client has given as fields."""
     fields = {
         "odradek.share.max.deliveries": spec.max_deliveries,
         "odradek.share.backoff.ms": spec.backoff_ms,
@@ -184,7 +185,14 @@ def _named_configs(call: ClientCall, spec: QueueSpec, topic: str, rules: Mapping
         "share.record.lock.duration.ms": spec.lock_duration_ms,
         DEAD_LETTER_TOPIC: spec.dead_letter_topic,
     }
-    named = {config: str(value) for config, value in fields.items() if value is not None}
+    return {config: str(value) for config, value in fields.items() if value is not None}
+
+
+def _named_configs(call: ClientCall, spec: QueueSpec, topic: str, rules: Mapping[str, str]) -> dict[str, str]:
+    """Return the group configs that the client sets. Its `bindings` are only those of `topic`."""
+    if spec.max_deliveries is not None and spec.max_deliveries < 1:
+        raise _invalid(f"max_deliveries {spec.max_deliveries}: must be at least 1", field="max_deliveries")
+    named = configs_of_fields(spec)
     named.update({config: value for config, value in rules.items() if spec.configs.get(config) != value})
     if patterns := bindings.patterns_in(spec.bindings):
         named[BINDINGS] = bindings.entries_of(topic, patterns)
