@@ -42,9 +42,8 @@ def test_each_form_gives_the_same_entries(text, encoding, line_end):
         (b" \n", "the file is empty"),
         (b"# nothing", "only comments"),
         (b"[]", "line 1, column 1: expected definitions"),
-        (b'{"queues": [\n {"name": "a"},\n]}', "line 3, column 1: JSON allows no comma"),
         (b'{"queues": [\n {"name": "a" "b"}]}', "line 2, column 15: expected ','"),
-        (b'{"queues": [\n // old\n]}', "line 2, column 2: JSON has no comments"),
+        (b'{"queues": [{ // a\n "a": 1,, }]}', "line 2, column"),
         (b'{"queues": [{}', "but the file ends"),
         (b'{"queues": []} {}', "column 16: expected the end"),
         (b'{"queues": [],\n"queues": []}', "line 2: 'queues' is already on line 1"),
@@ -67,6 +66,11 @@ def test_each_form_gives_the_same_entries(text, encoding, line_end):
 def test_an_error_says_where_and_why(content, message):
     with pytest.raises(UnreadableError, match=message):
         read(content)
+
+
+def test_json_may_have_comments_and_last_commas():
+    contents = read(b'{ // all\n"queues": [/* "a"\n */ {"name": "a,]//", "l": [1, /* 2 */], },\n],}')
+    assert contents.entries[Section.QUEUES] == [({"name": "a,]//", "l": [1]}, "queues[0], line 3")]
 
 
 def test_aliases_count_with_what_they_stand_for():

@@ -1,4 +1,7 @@
-"""Reads definitions in JSON. The standard decoder gets one entry at a time. Pure."""
+"""Reads definitions in JSON. The standard decoder gets one entry at a time. Pure.
+
+Comments and a comma before a closing bracket are allowed, because RabbitMQ 3 has loaded such files.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,10 @@ _USUAL_ENTRY_LENGTH: Final = 2048
 _ENTRY_LENGTH_MAX: Final = 256 * 1024
 _TOKEN_LENGTH_MAX: Final = 16
 """A value that is cut short makes the decoder fail at most so far before the cut, unless it is a text."""
-_SPACE: Final = re.compile(r"[ \t\r\n]*")
+_COMMENT: Final = r"//[^\n]*|/\*.*?(?:\*/|\Z)"
+_TEXT: Final = r'"(?:[^"\\]|\\.)*+"?'
+_SPACE: Final = re.compile(rf"(?:[ \t\r\n]+|{_COMMENT})*+", re.DOTALL)
+_TEXT_OR_EXTRA: Final = re.compile(rf"({_TEXT})|{_COMMENT}|,(?=(?:\s+|{_COMMENT})*+[\]}}])", re.DOTALL)
 
 
 def read_json(text: str) -> Steps[Document]:
@@ -63,7 +69,7 @@ class _JsonWalker:
         for length in (_USUAL_ENTRY_LENGTH, _ENTRY_LENGTH_MAX):
             window = self._text[self._at : self._at + length]
             try:
-                value, end = self._decoder.raw_decode(window)
+                value, end = self._decode(window)
             except json.JSONDecodeError as error:
                 is_at_cut = error.pos >= length - _TOKEN_LENGTH_MAX or error.msg.startswith("Unterminated")
                 if len(window) < length or not is_at_cut:
@@ -76,6 +82,12 @@ class _JsonWalker:
                 self._advance(self._at + end)
                 return Located(value, line)
         raise self._error(f"this value has more than {_ENTRY_LENGTH_MAX} characters", self._at)
+
+    def _decode(self, window: str) -> tuple[Any, int]:
+        try:
+            return self._decoder.raw_decode(window)
+        except json.JSONDecodeError:
+            return self._decoder.raw_decode(_TEXT_OR_EXTRA.sub(_blanked, window))
 
     def _peek(self) -> str:
         """Skip spaces, and return the next character."""
@@ -104,18 +116,19 @@ class _JsonWalker:
             return False
         if not self._take(","):
             raise self._error(f"expected ',' or '{closing}'", self._at)
-        if self._peek() == closing:
-            raise self._error(f"JSON allows no comma before '{closing}'", self._at)
-        return True
+        return not self._take(closing)
 
     def _error(self, reason: str, at: int) -> UnreadableError:
         line = self._text.count("\n", 0, at) + 1
         column = at - self._text.rfind("\n", 0, at)
         if at >= len(self._text):
             reason += ", but the file ends"
-        elif self._text.startswith(("//", "/*", "#"), at):
-            reason = "JSON has no comments: remove it, or write the file in YAML"
         return UnreadableError(f"line {line}, column {column}: {reason}")
+
+
+def _blanked(found: re.Match[str]) -> str:
+    """Keep a text, and replace anything else by as many spaces, so that positions stay."""
+    return found[1] or " " * len(found[0])
 
 
 def _reason_of(error: json.JSONDecodeError) -> str:
