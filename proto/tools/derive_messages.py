@@ -50,6 +50,7 @@ OWN_APIS = {
     10023: "CompactQueue",
     10024: "CountQueues",
     10028: "ReadShareGroups",
+    10026: "WakeShareMember",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 
@@ -307,6 +308,9 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
         {"name": "Caution", "type": "int8", "versions": "2+", "taggedVersions": "2+", "tag": 10_002},
         # Asks for the response's ReadyCount, and for no wait unless a message is ready.
         {"name": "IsCounted", "type": "bool", "versions": "2+", "taggedVersions": "2+", "tag": 10_003},
+        # See `queues/leader/priorities` in the node.
+        {"name": "Priority", "type": "int64", "versions": "2+", "taggedVersions": "2+", "tag": 10_010},
+        {"name": "HasMoreCredit", "type": "bool", "versions": "2+", "taggedVersions": "2+", "tag": 10_011},
         # See `queues/limits/credit` in the node.
         {
             "name": "Capacity",
@@ -393,13 +397,23 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
     "AlterConfigsRequest.AlterConfigsResource": [
         {"name": "OnlyWith", "type": "string", "versions": "2+", "taggedVersions": "2+", "tag": 10_000},
     ],
-    # A member that joins does not create the group.
     "ShareGroupHeartbeatRequest": [
+        # A member that joins does not create the group.
         {"name": "OnlyExisting", "type": "bool", "versions": "1+", "taggedVersions": "1+", "tag": 10_000},
+        # For a single active consumer: see `groups/share/succession` in the node.
+        {"name": "Succession", "type": "int8", "versions": "1+", "taggedVersions": "1+", "tag": 10_001},
+        {"name": "Priority", "type": "int64", "versions": "1+", "taggedVersions": "1+", "tag": 10_002},
+        {"name": "YieldedTerm", "type": "int32", "versions": "1+", "taggedVersions": "1+", "tag": 10_003},
     ],
-    # With OnlyExisting: the topics in which the group has a start offset.
     "ShareGroupHeartbeatResponse": [
+        # With OnlyExisting: the topics in which the group has a start offset.
         {"name": "TopicIds", "type": "[]uuid", "versions": "1+", "taggedVersions": "1+", "tag": 10_000},
+        {"name": "ActiveTerm", "type": "int32", "versions": "1+", "taggedVersions": "1+", "tag": 10_001},
+        {"name": "MustYield", "type": "bool", "versions": "1+", "taggedVersions": "1+", "tag": 10_002},
+    ],
+    # Whether it is the one consumer that gets the messages of a queue with a single active consumer.
+    "ShareGroupDescribeResponse.Member": [
+        {"name": "IsActive", "type": "bool", "versions": "1+", "taggedVersions": "1+", "tag": 10_000},
     ],
     "ListTransactionsRequest": [
         {"name": "IncludeShards", "type": "bool", "versions": "0+", "taggedVersions": "0+", "tag": 10_000},

@@ -250,6 +250,7 @@ MUTANTS = [
     Mutant(amqp.amqp_bindings_outlive_their_queue, 20, 1, _AMQP),
     Mutant(amqp.amqp_group_outlives_its_queue, 20, 1, _AMQP),
     Mutant(amqp.amqp_ended_subscriptions_stay_in_memory, 20, 1, _AMQP),
+    Mutant(amqp.amqp_consumer_that_yields_stays_active, 20, 3, _AMQP),
     Mutant(amqp.amqp_redelivery_not_flagged, 20, 1, _AMQP),
     Mutant(finished.finished_compaction_drops_open_records, 20, 1, _AMQP),
     Mutant(finished.finished_compaction_drops_delayed_records, 20, 1, _AMQP),

@@ -16,6 +16,7 @@ from odradek.node.api.amqp.deliveries import Deliveries
 from odradek.node.api.amqp.publisher import ChannelPublisher
 from odradek.node.controller import amqp_topology
 from odradek.node.queues.consuming.consumer import SubscribedConsumer
+from odradek.node.queues.members.standby import Standby
 from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.node.queues.service import QueueService
 from odradek.node.queues.upkeep.orphans import OrphanedGroups
@@ -77,6 +78,17 @@ def amqp_prefetch_ignored(patch: Patches) -> None:
         original(self, method)
 
     patch.setattr(Deliveries, "basic_qos", unlimited)
+
+
+def amqp_consumer_that_yields_stays_active(patch: Patches) -> None:
+    original = Standby._yield
+
+    async def staying(self: Standby, place: Any) -> None:
+        await original(self, place)
+        self._subscription.add(self._consumer)
+        self._role = type(self._role)()
+
+    patch.setattr(Standby, "_yield", staying)
 
 
 def amqp_redelivery_not_flagged(patch: Patches) -> None:

@@ -200,6 +200,7 @@ class Node:
             self.access.may_describe,
             lambda: self.image.features.get(DATA_VERSION, 0) >= GROUPS_LEVEL,
             lambda: self.image.features.get(DATA_VERSION, 0) >= DERIVED_EPOCHS_LEVEL,
+            lambda group_id, member_id: self.queues.wake_member(group_id, member_id),
         )
         self.coordinators = CoordinatorRuntime(
             config.node_id,

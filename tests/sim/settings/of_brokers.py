@@ -95,6 +95,17 @@ def delayed_tasks_that_a_worker_gets(stage, name):
     yield take_ready(client, name)
 
 
+def is_silent_consumer_closed(stage, name):
+    client = StagedClient(stage)
+    client.declare(name)
+    client.publish("", name, b"task")
+    client.consume(name)
+    client.receive()
+    yield
+    stage.wait(2)
+    yield client.closed is not None
+
+
 def _of_cleaner(value):
     return Effect(value, is_compacted_soon, True, False, COMPACTED | {"internal.segment.bytes": 1000})
 
@@ -115,6 +126,8 @@ OF_BROKERS = {
     "max.connections.per.ip": Effect(3, connections, 5, 2),
     "max.connections.per.ip.overrides": Effect("{client}:3", connections, 5, 2),
     "odradek.amqp.authorization": Effect("queue", has_earlier_amqp_rule, False, True, file=AUTHORIZER),
+    "odradek.amqp.consumer.timeout.ms": Effect(1000, is_silent_consumer_closed, False, True,
+        file={"odradek.amqp.listener": f"0.0.0.0:{PORT}"}),
     "odradek.amqp.hold.tasks": Effect("false", delayed_tasks_that_a_worker_gets, [], ["tomorrow"],
         file={"odradek.amqp.listener": f"0.0.0.0:{PORT}"}),
     "odradek.reassignment.throttled.rate": throttle(1000, "leader"),

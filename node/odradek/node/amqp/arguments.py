@@ -6,19 +6,24 @@ as there. So have those that only choose how it stores a queue, such as `x-queue
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Mapping
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from odradek.node.amqp.errors import AmqpError, ReplyCode, precondition_failed
 from odradek.node.queues.options import Overflow, queue_options
+from odradek.proto.amqp.names import CONSISTENT_HASH_TYPE
 from odradek.proto.amqp.tables import Table, read_table, value_of, write_table
 
 ARGUMENTS_BYTES_MAX: Final = 4096
 TIME_MS_MAX: Final = 315_360_000_000
 """Ten years, as in RabbitMQ."""
 EXCHANGE_TYPES: Final = ("direct", "fanout", "topic", "headers")
+"""Those of which each virtual host has a predeclared exchange."""
+_ROUTING_TYPES: Final = (*EXCHANGE_TYPES, CONSISTENT_HASH_TYPE)
 DELAYED_TYPE: Final = "x-delayed-message"
+_WEIGHT: Final = re.compile(r"\+?[0-9]{1,255}")
 
 _Allowed = range | Collection[str] | type[bool] | None
 """The numbers or the texts that an argument may have. `bool` stands for a flag, and None for any name."""
@@ -54,9 +59,14 @@ _NOT_FOR_QUEUES: Final = (
     "x-delayed-retry-min",
     "x-delayed-retry-max",
 )
-_OF_EXCHANGE: Final[dict[str, _Allowed]] = {"alternate-exchange": None, "x-delayed-type": EXCHANGE_TYPES}
+_OF_EXCHANGE: Final[dict[str, _Allowed]] = {"alternate-exchange": None, "x-delayed-type": _ROUTING_TYPES}
+_OF_HASH: Final[dict[str, _Allowed]] = {
+    "hash-header": None,
+    "hash-property": ("correlation_id", "message_id", "timestamp"),
+}
 _OF_BINDING: Final[dict[str, _Allowed]] = {"x-match": ("all", "any", "all-with-x", "any-with-x")}
-_NOT_FOR_CONSUMERS: Final = ("x-priority", "x-stream-offset", "x-credit")
+_PRIORITY: Final[dict[str, _Allowed]] = {"x-priority": range(-(2**63), 2**63)}
+_NOT_FOR_CONSUMERS: Final = ("x-stream-offset", "x-credit")
 
 
 class ExchangeArguments(NamedTuple):
@@ -66,10 +76,40 @@ class ExchangeArguments(NamedTuple):
     delayed_type: str | None
 
 
+class ConsumerArguments(NamedTuple):
+    """What the arguments of a consumer ask for."""
+
+    priority: int = 0
+    timeout_ms: int | None = None
+
+
 @lru_cache(256)
 def exchange_options(arguments: bytes) -> ExchangeArguments:
     table = read_table(arguments)
     return ExchangeArguments._make(value_of(table.get(name)) for name in _OF_EXCHANGE)
+
+
+class HashArguments(NamedTuple):
+    """What a consistent-hash exchange hashes in place of the routing key."""
+
+    header: str | None
+    property: str | None
+
+
+def hash_options(arguments: bytes) -> HashArguments:
+    table = read_table(arguments)
+    return HashArguments._make(value_of(table.get(name)) for name in _OF_HASH)
+
+
+def weight_of(binding_key: str) -> int:
+    """Return the weight that a binding of a consistent-hash exchange has, or 0 if its key is none."""
+    return int(binding_key) if _WEIGHT.fullmatch(binding_key) else 0
+
+
+def is_consistent_hash(kind: str, arguments: bytes) -> bool:
+    """Whether an exchange routes by a hash, which a node below `controller/features.RULES_LEVEL` cannot do."""
+    routing_type = exchange_options(arguments).delayed_type if kind == DELAYED_TYPE else kind
+    return routing_type == CONSISTENT_HASH_TYPE
 
 
 def of_queue(table: Table, what: str) -> bytes:
@@ -85,12 +125,16 @@ def of_queue(table: Table, what: str) -> bytes:
 
 
 def of_exchange(table: Table, kind: str, what: str) -> bytes:
-    if kind not in (*EXCHANGE_TYPES, DELAYED_TYPE):
-        served = ", ".join([*EXCHANGE_TYPES, DELAYED_TYPE])
+    if kind not in (*_ROUTING_TYPES, DELAYED_TYPE):
+        served = ", ".join([*_ROUTING_TYPES, DELAYED_TYPE])
         raise precondition_failed(f"unknown exchange type '{kind}': expected one of {served}")
     stored = _checked(table, _OF_EXCHANGE, what)
     if kind == DELAYED_TYPE and exchange_options(stored).delayed_type is None:
-        raise _invalid("x-delayed-type", what, f"expected one of {', '.join(EXCHANGE_TYPES)}")
+        raise _invalid("x-delayed-type", what, f"expected one of {', '.join(_ROUTING_TYPES)}")
+    if is_consistent_hash(kind, stored):
+        _checked(table, _OF_HASH, what)
+        if None not in hash_options(stored):
+            raise _invalid("hash-property", what, "hash-header and hash-property are mutually exclusive")
     return stored
 
 
@@ -98,11 +142,20 @@ def of_binding(table: Table, kind: str, what: str) -> bytes:
     return _checked(table, _OF_BINDING if kind == "headers" else {}, what)
 
 
-def check_consumer(table: Table, what: str) -> None:
-    _checked(table, _TIMEOUT, what)
+def check_binding_key(key: str, kind: str, what: str) -> None:
+    if kind == CONSISTENT_HASH_TYPE and not weight_of(key):
+        raise precondition_failed(
+            f"the key of {what} is its weight: expected a whole number from 1, not '{key}'"
+        )
+
+
+def of_consumer(table: Table, what: str) -> ConsumerArguments:
+    priority = value_of(table.get("x-priority")) or 0  # some programs write `false` for none
+    _checked(table, _TIMEOUT | _PRIORITY if priority else _TIMEOUT, what)
     for name in _NOT_FOR_CONSUMERS:
         if value_of(table.get(name)):
             raise _not_served(name, what)
+    return ConsumerArguments(priority, timeout_ms=value_of(table.get("x-consumer-timeout")))
 
 
 def compared_of_queue(arguments: bytes) -> dict[str, Any]:

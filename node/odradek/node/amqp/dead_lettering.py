@@ -149,7 +149,10 @@ class _LetterBatch:
     def _route(self, letter: AmqpMessage, keys: list[str]) -> list[ReachedQueue]:
         if self._exchange is None:
             return []
-        routed = self._router.route(self._round.image, self._exchange, keys, letter.content.headers)
+        content = letter.content
+        routed = self._router.route(
+            self._round.image, self._exchange, keys, content.headers, content.properties
+        )
         topics = self._ports.image().topics_by_name  # which lacks those that were deleted during the round
         return [found for found in routed.queues.values() if found.queue.topic in topics]
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from odradek.node.amqp.arguments import DELAYED_TYPE, EXCHANGE_TYPES, exchange_options
+from odradek.node.amqp.consistent_hash import HashedBindings
 from odradek.node.amqp.policies.matching import alternate_by_policy
 from odradek.node.metadata.amqp_tables import (
     FROM_EXCHANGE,
@@ -17,7 +18,8 @@ from odradek.node.metadata.amqp_tables import (
 )
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.node_bound import has_ended_with_node
-from odradek.proto.amqp.names import resource_name
+from odradek.proto.amqp.names import CONSISTENT_HASH_TYPE, resource_name
+from odradek.proto.amqp.properties import Properties
 from odradek.proto.amqp.tables import Table, read_table, value_of
 
 PREDECLARED: Final = {"": "direct", "amq.match": "headers"} | {f"amq.{one}": one for one in EXCHANGE_TYPES}
@@ -50,8 +52,8 @@ class Routed:
     """The queues that a message reaches, by key."""
 
     queues: dict[str, ReachedQueue] = field(default_factory=dict)
-    has_read_headers: bool = False
-    """If not, each message with these routing keys reaches the same queues."""
+    has_read_content: bool = False
+    """Whether headers or properties have counted. If not, the routing keys alone decide."""
 
 
 @dataclass(slots=True, eq=False)
@@ -69,6 +71,7 @@ class _Matcher:
 
     def __init__(self, kind: str, bindings: Iterable[AmqpBindingRecord]) -> None:
         self.kind = kind
+        self.reads_content = kind == "headers"
         self._root = _Words()
         self._conditions: list[tuple[AmqpBindingRecord, bool, dict[str, Any]]] = []
         for binding in bindings:
@@ -89,7 +92,9 @@ class _Matcher:
             return [routing_key]
         return routing_key.split(".") if routing_key and self.kind == "topic" else []
 
-    def matching(self, routing_keys: Sequence[str], headers: Table) -> list[AmqpBindingRecord]:
+    def matching(
+        self, routing_keys: Sequence[str], headers: Table, properties: Properties
+    ) -> list[AmqpBindingRecord]:
         if self.kind == "headers":
             values = _comparable(headers)
             return [
@@ -138,14 +143,19 @@ class ExchangeRouter:
     """Routes messages, and keeps the matcher of each exchange until its bindings change."""
 
     def __init__(self) -> None:
-        self._matchers: dict[str, tuple[object, _Matcher]] = {}
+        self._matchers: dict[str, tuple[object, _Matcher | HashedBindings]] = {}
 
     def forget_unbound(self, image: MetadataImage) -> None:
         index = image.amqp_binding_index
         self._matchers = {key: one for key, one in self._matchers.items() if FROM_EXCHANGE + key in index}
 
     def route(
-        self, image: MetadataImage, first: AmqpExchangeRecord, routing_keys: Sequence[str], headers: Table
+        self,
+        image: MetadataImage,
+        first: AmqpExchangeRecord,
+        routing_keys: Sequence[str],
+        headers: Table,
+        properties: Properties,
     ) -> Routed:
         """Each exchange sees the message once, and each queue gets it once.
 
@@ -165,9 +175,10 @@ class ExchangeRouter:
                 continue
             seen.add(exchange.key)
             is_delayed |= exchange.kind == DELAYED_TYPE
-            kind = routing_type(exchange)
-            routed.has_read_headers |= kind == "headers"
-            bindings = self._matching(image, exchange.key, kind, routing_keys, headers)
+            bindings = []
+            if (matcher := self._matcher_of(image, exchange)) is not None:
+                routed.has_read_content |= matcher.reads_content
+                bindings = matcher.matching(routing_keys, headers, properties)
             for one in bindings:
                 leads_to_optional = is_optional or one.is_of_subscriber
                 if not one.is_to_exchange:
@@ -181,14 +192,23 @@ class ExchangeRouter:
                 left.append((further, is_delayed, is_optional))
         return routed
 
-    def _matching(
-        self, image: MetadataImage, key: str, kind: str, routing_keys: Sequence[str], headers: Table
-    ) -> list[AmqpBindingRecord]:
-        if (bindings := image.amqp_binding_index.get(FROM_EXCHANGE + key)) is None:
-            return []
-        if (known := self._matchers.get(key)) is None or known[0] is not bindings:
-            known = self._matchers[key] = bindings, _Matcher(kind, bindings.values())
-        return known[1].matching(routing_keys, headers)
+    def _matcher_of(
+        self, image: MetadataImage, exchange: AmqpExchangeRecord
+    ) -> _Matcher | HashedBindings | None:
+        """Return None for an exchange without bindings."""
+        bindings = image.amqp_binding_index.get(FROM_EXCHANGE + exchange.key)
+        if bindings is None:
+            return None
+        known_bindings, matcher = self._matchers.get(exchange.key, (None, None))
+        if known_bindings is bindings:
+            return matcher
+        kind = routing_type(exchange)
+        if kind == CONSISTENT_HASH_TYPE:
+            matcher = HashedBindings(exchange.arguments, bindings.values())
+        else:
+            matcher = _Matcher(kind, bindings.values())
+        self._matchers[exchange.key] = bindings, matcher
+        return matcher
 
 
 def _alternate_of(image: MetadataImage, exchange: AmqpExchangeRecord) -> str | None:

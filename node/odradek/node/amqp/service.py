@@ -34,6 +34,7 @@ class ServedClient(Protocol):
     id: str
 
     def on_acls(self) -> None: ...
+    def follow_timeouts(self) -> None: ...
     def force_close(self, reason: str) -> None: ...
 
 
@@ -93,12 +94,19 @@ class AmqpService:
             self.router.forget_unbound(image)
         if image.acls is not before.acls:
             slices.spawn(self._check_acls())
+        if delta.reconfigured_queues or delta.changes_broker_configs:
+            slices.spawn(self._follow_timeouts())
         if delta.changed_brokers:
             self.revocations.follow_brokers()
 
     def _check_acls(self) -> Steps[None]:
         for client in list(self.clients):
             client.on_acls()
+            yield
+
+    def _follow_timeouts(self) -> Steps[None]:
+        for client in list(self.clients):
+            client.follow_timeouts()
             yield
 
     async def close_clients(self) -> None:

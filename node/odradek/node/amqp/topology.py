@@ -18,6 +18,7 @@ from odradek.node.amqp.json_forms import as_from_json
 from odradek.node.amqp.permissions import checks_each_queue, declarer_of
 from odradek.node.amqp.routing import find_exchange, routing_type
 from odradek.node.amqp.service import AmqpService
+from odradek.node.controller.features import AMQP_LEVEL, RULES_LEVEL
 from odradek.node.metadata.amqp_tables import (
     FROM_EXCHANGE,
     AmqpBindingRecord,
@@ -350,7 +351,9 @@ class ClientTopology:
             self.require_alternate(asked)
             image, most = self._ports.image(), self._ports.config().amqp_max_queues
             _check_room(len(image.amqp_exchanges), most, "exchanges", "queues")
-            await self._change("exchange.declare", AmqpChange.EXCHANGE, asked)
+            level = RULES_LEVEL if arguments.is_consistent_hash(asked.kind, asked.arguments) else AMQP_LEVEL
+            change = self._catalog.change(AmqpChange.EXCHANGE, asked, level=level)
+            await self._audited("exchange.declare", asked, change)
         await self._catalog.spread()
         if not passive and (current := find_exchange(self._ports.image(), self.vhost, name)) is not None:
             check_same_exchange(asked, current)
@@ -387,7 +390,9 @@ class ClientTopology:
         if isinstance(destination, AmqpQueueRecord) and destination.target_topic:
             self.require(method, Operation.WRITE, destination.target_topic)
         what, image = f"a binding of {named('exchange', asked.source, self.vhost)}", self._ports.image()
-        asked.arguments = arguments.of_binding(table, "" if asked.is_removed else routing_type(source), what)
+        checked_type = "" if asked.is_removed else routing_type(source)
+        arguments.check_binding_key(asked.routing_key, checked_type, what)
+        asked.arguments = arguments.of_binding(table, checked_type, what)
         asked.source, asked.destination = source.key, destination.key
         asked.is_of_subscriber = not self._owns(source)
         current = _find_binding(image, asked)

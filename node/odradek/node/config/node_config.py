@@ -187,6 +187,7 @@ class NodeConfig:
     amqp_authorization = _Setting("odradek.amqp.authorization", str)
     amqp_required = _Setting("odradek.amqp.required", bool)
     amqp_max_queues = _Setting("odradek.amqp.max.queues", int)
+    amqp_consumer_timeout_ms = _Setting("odradek.amqp.consumer.timeout.ms", int)
     amqp_hold_tasks = _Setting("odradek.amqp.hold.tasks", bool)
     amqp_max_bindings = _Setting("odradek.amqp.max.bindings", int)
     definitions_path = _Setting("odradek.definitions", str)

@@ -48,7 +48,6 @@ from odradek.proto.amqp.tables import Table, field_of, read_table, value_of
 
 _RESERVED: Final = "amq."
 _QUEUE_TYPE: Final = "x-queue-type"
-_FIRST_TYPES: Final = ("direct", "fanout", "topic", "headers", arguments.DELAYED_TYPE)
 _FIELDS: Final = frozenset(
     {"name", "vhost", "type", "durable", "auto_delete", "internal", "exclusive", "arguments"}
     | {"source", "destination", "destination_type", "routing_key"}
@@ -119,7 +118,8 @@ class TopologyChecker:
         if current is not None:
             return self._compare(partial(check_same_exchange, asked, current))
         client.require_alternate(asked)
-        await self._levels.check(AMQP_LEVEL if asked.kind in _FIRST_TYPES else RULES_LEVEL)
+        is_hash = arguments.is_consistent_hash(asked.kind, asked.arguments)
+        await self._levels.check(RULES_LEVEL if is_hash else AMQP_LEVEL)
         self._take_room("exchanges", self._image.amqp_exchanges)
         self.new_exchanges[asked.key] = asked
         return to_create(partial(client.declare_exchange, asked, table, passive=False), _misspellings(entry))
@@ -228,6 +228,7 @@ class TopologyChecker:
             client.require(method, Operation.WRITE, queue.target_topic)
         table = read_table(asked.arguments)
         what = f"a binding of {named('exchange', asked.source, vhost)}"
+        arguments.check_binding_key(asked.routing_key, routing_type(source), what)
         stored.arguments = arguments.of_binding(table, routing_type(source), what)
         if stored.key in self._first_bindings:
             return repeated(self._first_bindings[stored.key], is_same=True)

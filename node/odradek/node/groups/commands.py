@@ -289,3 +289,6 @@ class HeartbeatResult(NamedTuple):
     interval_ms: int = 0
     assigned: Collection[Unit] | None = None
     streams: StreamsReport = StreamsReport()
+    # Only of share groups (`share/succession`):
+    active_term: int = 0
+    must_yield: bool = False

@@ -29,4 +29,6 @@ class GroupPorts:
     """Whether all nodes can read a `RebalanceRecord`. Until then the history is only in the leader's memory."""
     derives_epochs: Callable[[], bool] = lambda: False
     """Whether all nodes accept a member epoch that no record of the member has (`modern/group`)."""
+    wake_member: Callable[[str, str], None] = lambda group_id, member_id: None
+    """Asks the node of a share group's member for a heartbeat. That may get lost."""
     totals: RebalanceTotals = field(default_factory=RebalanceTotals)

@@ -70,6 +70,7 @@ from odradek.node.groups.records import (
 from odradek.node.groups.restoring import RunningGroups
 from odradek.node.groups.share.group import ShareGroup
 from odradek.node.groups.share.protocol import ShareProtocol
+from odradek.node.groups.share.succession import LineChanged
 from odradek.node.groups.stored import StoredGroup, StoredGroups, TopicOffsets, group_record, load_group
 from odradek.node.groups.streams.group import StreamsGroup
 from odradek.node.groups.streams.protocol import StreamsProtocol
@@ -242,6 +243,8 @@ class GroupShard(Machine):
                 stored.group.writes_in_flight -= 1
                 if not stored.group.writes_in_flight:
                     stored.group.held_replies = []
+            case LineChanged():
+                self._ports.wake_member(stored.group_id, stored.member_id)
             case _:
                 raise AssertionError(f"nobody asked to hear of {stored!r}")
         return out
@@ -260,7 +263,7 @@ class GroupShard(Machine):
                     self._protocol.on_assignment_refused(stored, error, now, out)
                 case StaticMemberStored():
                     self._protocol.on_static_member_refused(stored, now, out)
-                case GroupStored():
+                case GroupStored() | LineChanged():
                     return None  # the leader state has changed too
                 case _:
                     raise AssertionError(f"nobody asked to hear of {stored!r}")
@@ -377,6 +380,8 @@ class GroupShard(Machine):
                 protocol.topics_index = now.image.applied_index
             for topic in _resized_topics(delta):
                 self.shares.rosters.on_topic_changed(topic)
+        if delta.changed_brokers:
+            self.shares.on_brokers_changed(now)
         out = self.on_topics_deleted(delta.deleted_ids, now) if delta.deleted_topics else Result()
         self._running.resume(delta.restored_topics, now, out)
         return out

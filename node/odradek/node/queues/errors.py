@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 from enum import Enum
+from typing import Final
 
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+
+ONLY_AMQP_CONSUMERS: Final = (
+    "The queue has a single active consumer (x-single-active-consumer): consume it over AMQP."
+)
 
 
 class ErrorKind(Enum):

@@ -16,7 +16,7 @@ from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import MetadataImage
-from odradek.node.metadata.node_bound import client_id_of, has_ended_with_node
+from odradek.node.metadata.node_bound import client_id_of, has_ended_with_node, node_of
 from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.consuming.leaders import MemberLeaders
 from odradek.node.queues.consuming.outlet import WorkerOutlet
@@ -37,9 +37,11 @@ from odradek.node.queues.upkeep.service import Upkeep
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
 from odradek.node.runtime.memory_limit import MemoryLimit
+from odradek.proto.kafka.messages.between_nodes import WakeShareMemberRequest
 from odradek.storage.manager.log_schedule import LogSchedule
 
 _STOP_S: Final = 3.0
+_WAKE_S: Final = 2.0
 _UNPAUSED_STEPS: Final = 64
 
 log = logging.getLogger(__name__)
@@ -120,6 +122,14 @@ class QueueService:
         await self.writer.drained(queue.topic)
         for subscription in self.subscriptions.of(queue):
             await subscription.settled(with_accepts=False)
+
+    def wake_member(self, group_id: str, member_id: str) -> None:
+        """Have an AMQP consumer at any node send a heartbeat. If that fails, its roster does so within an interval."""
+        self.spawn(self._wake(WakeShareMemberRequest(group_id=group_id, member_id=member_id)))
+
+    async def _wake(self, request: WakeShareMemberRequest) -> None:
+        router = self.ports.router
+        await router.send(router.own, request, after(_WAKE_S), to=node_of(request.member_id))
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run work that a stopping node waits for."""

@@ -39,9 +39,9 @@ class World(ImageWorld):
         row.routing_key, row.arguments = key, write_table(table(dict(arguments)))
         self.commit(finish(amqp_topology.change_binding(self.image, row)))
 
-    def reached(self, exchange, key="", headers=()):
+    def reached(self, exchange, key="", headers=(), **properties):
         first = find_exchange(self.image, "/", exchange)
-        routed = self.router.route(self.image, first, [key], table(dict(headers)))
+        routed = self.router.route(self.image, first, [key], table(dict(headers)), properties)
         return {one.queue.name for one in routed.queues.values()}
 
 
@@ -133,3 +133,16 @@ def test_a_snapshot_routes_the_same():
     finish(restored.restore(b"".join(world.state.snapshot())))
     world.state = restored
     assert world.reached("logs") == {"q"}
+
+
+def test_the_hash_of_a_property_spreads_messages_over_queues_and_exchanges():
+    world = World()
+    world.exchange("spread", "x-consistent-hash", {"hash-property": "message_id"})
+    world.exchange("both")
+    world.bind("spread", "a", "1")
+    world.bind("spread", "both", "1", is_to_exchange=True)
+    world.bind("both", "b")
+    world.bind("both", "c")
+    world.bind("spread", "restored", "no weight")
+    reached = {frozenset(world.reached("spread", message_id=b"%d" % number)) for number in range(20)}
+    assert reached == {frozenset("a"), frozenset("bc")}

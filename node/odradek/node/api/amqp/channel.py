@@ -101,8 +101,12 @@ class AmqpChannel:
         try:
             self.deliveries.check_permissions()
         except AmqpError as refusal:
-            self.deliveries.stop()
-            self._link.service.spawn(self._close_when_idle(refusal))
+            self.fail(refusal)
+
+    def fail(self, error: AmqpError) -> None:
+        """Deliver no more, and close when the method that is being served has ended."""
+        self.deliveries.stop()
+        self._link.service.spawn(self._close_when_idle(error))
 
     # -- modes
 

@@ -41,6 +41,7 @@ _CAPABILITIES: Final = (
     "basic.nack",
     "connection.blocked",
     "consumer_cancel_notify",
+    "consumer_priorities",
     "direct_reply_to",
     "exchange_exchange_bindings",
     "per_consumer_qos",
@@ -153,6 +154,11 @@ class AmqpConnection(ClientLink):
         if self.is_open:  # else `_clean_up` has yet to return what the channel holds
             self.channels.pop(number, None)
 
+    def fail_channel(self, number: int, error: AmqpError) -> None:
+        if number in self.channels:
+            self._warn(str(error), closed="channel")
+            self.channels[number].fail(error)
+
     # -- the handshake
 
     def _begin_login(self, check: Callable[[], Awaitable[None]]) -> None:
@@ -257,6 +263,10 @@ class AmqpConnection(ClientLink):
         for channel in self.channels.values():
             channel.deliveries.wake()
 
+    def follow_timeouts(self) -> None:
+        for channel in list(self.channels.values()):
+            channel.deliveries.follow_timeouts()
+
     def on_acls(self) -> None:
         for channel in list(self.channels.values()):
             channel.on_acls()
@@ -279,10 +289,10 @@ class AmqpConnection(ClientLink):
             self._warn(str(error))
         self._send_close(error, payload)
 
-    def _warn(self, reason: str) -> None:
+    def _warn(self, reason: str, closed: str = "connection") -> None:
         client = format_address(self.peer_host, self.peer_port)
         kind = re.sub(r"\d+|'.*'", "", reason)
-        self.listener.refusals.warn(kind, "closing the AMQP connection of %s: %.400r", client, reason)
+        self.listener.refusals.warn(kind, f"closing the AMQP {closed} of %s: %.400r", client, reason)
 
     def _send_close(self, error: AmqpError, payload: bytes) -> None:
         if not self._has_sent_close:

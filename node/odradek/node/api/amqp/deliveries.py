@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Iterable
 from functools import partial
 from itertools import groupby, takewhile
@@ -35,6 +36,7 @@ from odradek.node.queues.consuming.consumer import Credit, Delivery, SubscribedC
 from odradek.node.queues.consuming.settlements import Verdict
 from odradek.node.queues.consuming.single_message import get_one
 from odradek.node.queues.consuming.subscription import ACCEPT, REJECT, REQUEUE, RETURN, QueueSubscription
+from odradek.node.queues.consuming.timeouts import ConsumerTimeouts, MessageHolder, timeout_ms_of
 from odradek.node.queues.errors import QueueError
 from odradek.node.queues.members.admission import QueueMembership
 from odradek.node.queues.options import options_of
@@ -45,6 +47,7 @@ from odradek.proto.kafka.record_batch import Record
 Basic = commands.Basic
 _Unacked = tuple[QueueSubscription, SubscribedConsumer | None, int]
 """A delivery's subscription, the consumer whose credit it uses, and its id in the subscription."""
+_Owner = tuple[QueueSubscription, SubscribedConsumer | None]
 _COUNT_MAX: Final = 2**32 - 1
 _KEPT_PROPERTIES_BYTES_MAX: Final = 64
 """A consumer remembers no larger ones. They would hardly come again, and it may be idle for long."""
@@ -73,6 +76,8 @@ class _Consuming:
         self.no_ack: bool = method.no_ack
         self.consumer: SubscribedConsumer
         self.last_frames = _NO_FRAMES
+        self.is_timed = False
+        """Whether its messages have a consumer timeout."""
 
 
 class Deliveries:
@@ -93,7 +98,9 @@ class Deliveries:
         self._replies: ReplyConsumer | None = None
         self._reply_tag: str | None = None
         """Below `QUEUES_LEVEL`, the tag of the consumer whose hidden queue gets the direct replies."""
-        self._unacked: dict[int, _Unacked] = {}
+        self._unacked: Final[dict[int, _Unacked]] = {}
+        self._timeouts: ConsumerTimeouts | None = None
+        """None until a message has a consumer timeout."""
         self._used: set[QueueSubscription] = set()
         """The subscriptions that may have answers of this channel on their way."""
         self._last_tag = 0
@@ -140,15 +147,23 @@ class Deliveries:
         if method.queue == REPLY_TO:
             await self._consume_replies(method)
         else:
-            await self._consume(await self._queue_for(method), method)
+            await self._consume(self._queue_for(method), method)
         if not method.nowait:
             self._reply(Basic.ConsumeOk, tag)
 
     async def _consume(self, queue: AmqpQueueRecord, method: Any) -> None:
         topology = self._topology
+        asked = arguments.of_consumer(
+            method.arguments, f"a consumer of {named('queue', queue.name, queue.vhost)}"
+        )
         topics = await topology.readable_topics("basic.consume", queue)
         membership = QueueMembership(
-            self._link.service.queues, topology.context, queue, topics, is_exclusive=method.exclusive
+            self._link.service.queues,
+            topology.context,
+            queue,
+            topics,
+            is_exclusive=method.exclusive,
+            priority=asked.priority,
         )
         try:
             consuming = _Consuming(membership, await membership.join(), method)
@@ -167,7 +182,9 @@ class Deliveries:
         membership.stay(partial(self._wake_one, consuming), on_cancelled)
         self._consumers[consuming.tag] = consuming
         self._link.consumer_count += 1
-        consuming.subscription.add(consuming.consumer)
+        consuming.consumer.timeout_ms = asked.timeout_ms
+        consuming.is_timed = self._is_timed(queue, asked.timeout_ms)
+        membership.subscribe(consuming.subscription, consuming.consumer)
         # The permissions may have changed meanwhile.
         self._topology.check_readable("basic.consume", membership.queue, membership.topics)
 
@@ -197,10 +214,8 @@ class Deliveries:
         self._last_tag += 1
         return self._last_tag
 
-    async def _queue_for(self, method: Any) -> AmqpQueueRecord:
+    def _queue_for(self, method: Any) -> AmqpQueueRecord:
         queue = self._topology.queue("basic.consume", Operation.READ, self._queue_name(method.queue))
-        what = named("queue", queue.name, queue.vhost)
-        arguments.check_consumer(method.arguments, f"a consumer of {what}")
         if method.consumer_tag == self._reply_tag:
             self._reply_tag = None
         return queue
@@ -257,7 +272,7 @@ class Deliveries:
     def _remove(self, consuming: _Consuming) -> None:
         del self._consumers[consuming.tag]
         self._link.consumer_count -= 1
-        consuming.subscription.remove(consuming.consumer)
+        consuming.membership.unsubscribe(consuming.subscription, consuming.consumer)
         del consuming.consumer  # it refers to `consuming`
 
     async def _end(self, consuming: _Consuming) -> None:
@@ -287,6 +302,11 @@ class Deliveries:
                 parts += frames.body_frames(number, body, self._link.frame_bytes_max)
             if not consuming.no_ack:
                 self._unacked[self._last_tag] = consuming.subscription, consumer, held_id
+        if consuming.is_timed and not consuming.no_ack:
+            holder = MessageHolder(consuming.subscription.queue.key, consumer.timeout_ms)
+            self._needed_timeouts().watch(
+                holder, range(self._last_tag - len(deliveries) + 1, self._last_tag + 1)
+            )
         if len(around.after_size) <= _KEPT_PROPERTIES_BYTES_MAX:
             consuming.last_frames = around
         self._link.service.counts["delivered"] += len(deliveries)
@@ -321,8 +341,13 @@ class Deliveries:
                 self._settle(subscription, None, [held_id], ACCEPT)
             else:
                 self._unacked[self._last_tag] = subscription, None, held_id
+                if self._is_timed(subscription.queue, None):
+                    self._needed_timeouts().watch(
+                        MessageHolder(subscription.queue.key, None), [self._last_tag]
+                    )
 
         queue = self._topology.queue("basic.get", Operation.READ, self._queue_name(method.queue))
+        _check_get(queue)
         while self._link.is_open and not self._link.takes_deliveries():
             self._writable = asyncio.Event()
             await self._writable.wait()
@@ -331,6 +356,43 @@ class Deliveries:
         topics = await self._topology.readable_topics("basic.get", queue)
         if not await get_one(self._link.service.queues, queue, topics, deliver):
             self._reply(Basic.GetEmpty, "")
+
+    # -- consumer timeouts
+
+    def _is_timed(self, queue: AmqpQueueRecord, own_timeout_ms: int | None) -> bool:
+        return timeout_ms_of(self._link.service.ports, MessageHolder(queue.key, own_timeout_ms)) > 0
+
+    def _needed_timeouts(self) -> ConsumerTimeouts:
+        if self._timeouts is None:
+            self._timeouts = ConsumerTimeouts(
+                self._link.service.ports, self._unacked.keys(), self._on_timeout
+            )
+        return self._timeouts
+
+    def follow_timeouts(self) -> None:
+        """Apply the timeouts as they are now. That of a held message which had none starts now."""
+        if self._is_stopped:
+            return
+        for one in self._consumers.values():
+            one.is_timed = self._is_timed(one.subscription.queue, one.consumer.timeout_ms)
+        tags_by_owner: dict[_Owner, list[int]] = defaultdict(list)
+        for tag, delivery in self._unacked.items():
+            tags_by_owner[delivery[:2]].append(tag)
+        for (subscription, consumer), tags in tags_by_owner.items():
+            own_timeout_ms = None if consumer is None else consumer.timeout_ms
+            if self._is_timed(subscription.queue, own_timeout_ms):
+                self._needed_timeouts().watch_missing(
+                    MessageHolder(subscription.queue.key, own_timeout_ms), tags
+                )
+        if self._timeouts is not None:
+            self._timeouts.check()
+
+    def _on_timeout(self, timeout_ms: int) -> None:
+        text = (
+            f"delivery acknowledgement on channel {self._number} timed out. Timeout value used: {timeout_ms} ms."
+            " This timeout value can be configured, see consumers doc guide to learn more"
+        )
+        self._link.fail_channel(self._number, precondition_failed(text))
 
     # -- answers
 
@@ -380,9 +442,9 @@ class Deliveries:
         self._reply(Basic.RecoverOk)
 
     def _return_unacked(self) -> None:
-        unacked = self._unacked
-        self._unacked = {}
-        self._settle_all(unacked.values(), RETURN)
+        unacked = list(self._unacked.values())
+        self._unacked.clear()
+        self._settle_all(unacked, RETURN)
 
     async def commit(self) -> None:
         answers = self.transaction or []
@@ -394,8 +456,10 @@ class Deliveries:
     def roll_back(self) -> None:
         if self.transaction:
             kept = self._unacked | {tag: delivery for tag, delivery, _ in self.transaction}
-            self._unacked = {tag: kept[tag] for tag in sorted(kept)}
+            self._unacked.clear()
+            self._unacked.update((tag, kept[tag]) for tag in sorted(kept))
             self.transaction = []
+            self.follow_timeouts()
 
     async def _settled(self) -> None:
         await asyncio.gather(*(one.settled(with_accepts=True) for one in self._used))
@@ -404,6 +468,9 @@ class Deliveries:
 
     def stop(self) -> None:
         self._is_stopped = True
+        if self._timeouts is not None:
+            self._timeouts.stop()
+            self._timeouts = None  # it refers to this object
         self._end_replies()
 
     async def close(self) -> None:
@@ -415,6 +482,14 @@ class Deliveries:
         self._return_unacked()
         await asyncio.gather(self._settled(), *map(self._end, consumers))
         self._used = set()
+
+
+def _check_get(queue: AmqpQueueRecord) -> None:
+    options = options_of(queue)
+    if options.is_single_active and options.is_quorum:
+        what = named("queue", queue.name, queue.vhost)
+        reason = "basic.get operations are not supported by quorum queues with single active consumer"
+        raise AmqpError(ReplyCode.RESOURCE_LOCKED, f"cannot obtain access to locked {what}. {reason}")
 
 
 def _message(subscription: QueueSubscription, record: Record, count: int) -> AmqpMessage:

@@ -46,6 +46,10 @@ class ClientLink(FrameSocket):
     @abstractmethod
     def forget_channel(self, number: int) -> None: ...
 
+    @abstractmethod
+    def fail_channel(self, number: int, error: AmqpError) -> None:
+        """Close a channel for an error that none of its methods has caused, and log that."""
+
     def takes_deliveries(self) -> bool:
         if not self.node.lease.is_held():  # its consumers may count as gone, and an exclusive one be replaced
             self.pause_while("lease", self._awaits_lease)

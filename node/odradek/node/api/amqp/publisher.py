@@ -207,11 +207,11 @@ class ChannelPublisher:
             text = f"cannot publish to internal {named('exchange', name, topology.vhost)}"
             raise AmqpError(ReplyCode.ACCESS_REFUSED, text)
         keys = [key, *content.copies]
-        routed = self._service.router.route(image, found, keys, content.headers)
+        routed = self._service.router.route(image, found, keys, content.headers, content.properties)
         destinations = destinations_of(
             self._service.ports, topology.context, found, routed.queues.values(), keys
         )
-        if not (routed.has_read_headers or content.copies):
+        if not (routed.has_read_content or content.copies):
             routes = self._service.routes[self]
             if len(routes) == _ROUTES_MAX:
                 routes.clear()

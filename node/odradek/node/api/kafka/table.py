@@ -176,6 +176,7 @@ TABLE: Final = (
     Api(Key.MANAGE_SHARE_PARTITION, 0, 0, share_fetch.manage_partition, LEADER, CLUSTER, Op.CLUSTER_ACTION,
         by.managed_partition, once=True),
     Api(Key.SHARE_ROSTER, 0, 0, share_groups.roster, COORDINATOR, CLUSTER, Op.CLUSTER_ACTION, by.shard),
+    Api(Key.WAKE_SHARE_MEMBER, 0, 0, share_groups.wake_member, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.REPORT_OFFSETS, 0, 0, offset_report.report_offsets, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.REPORT_TRAFFIC, 0, 0, cluster.report_traffic, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.EXPORT_SHARD, 0, 0, backup.export_shard, COORDINATOR, CLUSTER, Op.CLUSTER_ACTION, by.shard),

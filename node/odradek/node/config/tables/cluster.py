@@ -99,6 +99,10 @@ ROWS = (
         doc="Host on which a node listens if it serves AMQP without odradek.amqp.listener being set. The container"
         " image sets 0.0.0.0, because a published port does not reach the container's loopback. If no Kafka"
         " listener has all addresses, the host of the first one replaces 0.0.0.0."),
+    Row("odradek.amqp.consumer.timeout.ms", "LONG", "0", ">=0", SUPPORTED, CLUSTER_WIDE,
+        doc="How long an AMQP client may hold a message without acknowledging it. The node then closes its channel, and"
+        " the message is delivered again. 0 means no limit. `x-consumer-timeout` of the consumer or the queue, and a"
+        " policy's `consumer-timeout`, take precedence."),
     Row("odradek.amqp.hold.tasks", "BOOLEAN", "true", "", SUPPORTED, CLUSTER_WIDE,
         doc="Whether a Celery task with an `eta` or a `countdown` stays in its queue until it is due. If false, a"
         " worker gets the task at once and keeps it in memory, as with RabbitMQ. A change applies to tasks that are"

@@ -2,20 +2,26 @@
 
 A join also decides between AMQP consumers that exclude each other: the first is admitted, and a refused one changes
 nothing. A member's id says whether it is exclusive, so the members' records are all that must be stored.
+
+Each change of the members of a queue with a single active consumer is followed by a look at its line (`succession`).
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from functools import cached_property
-from typing import Final
+from typing import Any, Final
 
-from odradek.common.slices import finish
+from odradek.common.slices import Steps, finish
 from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.groups.commands import GroupHeartbeat, HeartbeatResult
 from odradek.node.groups.consumer.protocol import SubscribingProtocol
 from odradek.node.groups.group import GroupError
-from odradek.node.groups.history import RebalanceCause
+from odradek.node.groups.history import RebalanceCause, who
 from odradek.node.groups.modern.group import JOINING, MemberAssignment, ModernMember
+from odradek.node.groups.modern.protocol import changed
+from odradek.node.groups.records import MemberRecord
+from odradek.node.groups.share import succession
 from odradek.node.groups.share.group import ShareGroup
 from odradek.node.groups.share.rosters import KnownRosters
 from odradek.node.metadata.node_bound import has_ended_with_node, is_node_bound, rivals_of
@@ -23,6 +29,8 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import ShareRosterRequest, ShareRosterResponse
 
 _NO_EPOCH: Final = -1
+_LOST_NODES: Final = "lost nodes"
+"""The timer after which a group with a line drops the members that have ended with their node."""
 
 
 class ShareProtocol(SubscribingProtocol[ShareGroup]):
@@ -33,6 +41,11 @@ class ShareProtocol(SubscribingProtocol[ShareGroup]):
     @cached_property
     def rosters(self) -> KnownRosters:
         return KnownRosters(self._config, self._groups)
+
+    @cached_property
+    def _with_line(self) -> dict[str, None]:
+        """The ids of the groups that have an active member, or may need one."""
+        return {}
 
     def create(self, group_id: str, now: MachineContext, out: Result[object]) -> None:
         """Add a group without members, unless the id is in use."""
@@ -75,6 +88,12 @@ class ShareProtocol(SubscribingProtocol[ShareGroup]):
         command: GroupHeartbeat,
         now: MachineContext,
     ) -> HeartbeatResult:
+        if member.profile.succession:  # a response with an assignment waits until the term is committed
+            return HeartbeatResult(
+                assigned=member.current.assigned,
+                active_term=member.profile.active_term,
+                must_yield=succession.must_yield(group, member, now.image),
+            )
         if command.epoch != before.epoch:  # it has missed the response with its assignment
             return HeartbeatResult(assigned=member.current.assigned)
         return super()._response(group, member, before, command, now)
@@ -82,6 +101,82 @@ class ShareProtocol(SubscribingProtocol[ShareGroup]):
     def conclude(self, group: ShareGroup, now: MachineContext, out: Result[object]) -> None:
         super().conclude(group, now, out)
         self.rosters.on_group_changed(group.group_id)
+
+    # A single active consumer
+
+    def enroll(
+        self,
+        group: ShareGroup,
+        member: ModernMember | None,
+        profile: MemberRecord,
+        prepared: Any,
+        now: MachineContext,
+        out: Result[object],
+    ) -> ModernMember:
+        is_changed = member is None or profile is not member.profile
+        member = super().enroll(group, member, profile, prepared, now, out)
+        if profile.succession and is_changed:
+            if profile.active_term and profile.active_term == profile.yielded_term:
+                _set_term(group, member, 0, out)
+            self._follow_line(group, now, out, asking=member)
+        return member
+
+    def remove(
+        self,
+        group: ShareGroup,
+        members: Collection[ModernMember],
+        cause: RebalanceCause,
+        reason: str,
+        now: MachineContext,
+        out: Result[object],
+    ) -> None:
+        super().remove(group, members, cause, reason, now, out)
+        if group.group_id in self._with_line:
+            self._follow_line(group, now, out, asking=None)
+
+    def _follow_line(
+        self, group: ShareGroup, now: MachineContext, out: Result[object], asking: ModernMember | None
+    ) -> None:
+        """Begin a term if no member is active. Wake the active one, unless it is `asking` and so gets a response."""
+        if not group.members:
+            self._with_line.pop(group.group_id, None)
+            return
+        self._with_line[group.group_id] = None
+        active = succession.active_member(group) or succession.first_in_line(group, now.image)
+        if active is None:
+            return
+        if not active.profile.active_term:
+            reason = f"{who(active.profile)} became the active consumer"
+            self._history.begin(group, RebalanceCause.MEMBER_CHANGED, reason, now)
+            self._raise_epoch(group, now, out)  # which the member's roster reports, if the wake gets lost
+            _set_term(group, active, group.epoch, out)
+        if active is not asking:
+            out.then.append(succession.LineChanged(group.group_id, active.profile.member_id))
+
+    def on_brokers_changed(self, now: MachineContext) -> None:
+        for group_id in self._with_line:
+            self._timers.set((_LOST_NODES, group_id, ""), now.monotonic_ms)
+
+    def start_timers(self, group: ShareGroup, now: MachineContext) -> Steps[None]:
+        yield from super().start_timers(group, now)
+        if any(one.profile.succession for one in group.members.values()):
+            self._with_line[group.group_id] = None
+            self._timers.set((_LOST_NODES, group.group_id, ""), now.monotonic_ms)
+
+    def on_deadline(
+        self, group: ShareGroup, kind: str, member_id: str, now: MachineContext, out: Result[object]
+    ) -> None:
+        if kind != _LOST_NODES:
+            super().on_deadline(group, kind, member_id, now, out)
+            return
+        gone = [
+            one for one in group.members.values() if has_ended_with_node(now.image, one.profile.member_id)
+        ]
+        if gone:
+            self.remove(group, gone, RebalanceCause.MEMBER_LEFT, "ended with its node", now, out)
+        elif succession.active_member(group) is None:  # all in line were on nodes that are back
+            self._follow_line(group, now, out, asking=None)
+        self.conclude(group, now, out)
 
     # Rosters
 
@@ -124,3 +219,9 @@ class ShareProtocol(SubscribingProtocol[ShareGroup]):
         if group.topics_hash == group.metadata_hash:  # else the next heartbeat raises the epoch
             report.epoch = group.epoch
         return report
+
+
+def _set_term(group: ShareGroup, member: ModernMember, term: int, out: Result[object]) -> None:
+    profile = changed(member.profile, group.group_id, member.profile.member_id, {"active_term": term})
+    group.update(member, profile)
+    out.records.append(profile)

@@ -193,6 +193,10 @@ class QueueCatalog:
             return failure.kind is not ErrorKind.UNAVAILABLE
         return True
 
+    async def take_over(self, queue: AmqpQueueRecord) -> None:
+        """Prepare the leader for a new single active consumer."""
+        await self._manage(queue, action=ShareAction.TAKE_OVER)
+
     async def purge(self, queue: AmqpQueueRecord) -> int:
         return sum(
             one.changed

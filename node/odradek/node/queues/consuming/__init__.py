@@ -5,8 +5,9 @@ There are two kinds of member. Start with either.
 `subscription` serves all AMQP consumers of a queue at this node as one member:
 
 * `subscriptions` finds it, and `consumer` has a consumer's credit.
-* `feed` acquires from one leader, and `dealer` hands the messages to the consumers in turns.
+* `feed` acquires from one leader, and a `dealer` hands the messages to the consumers of one priority in turns.
 * `pending_verdicts` collects their verdicts.
+* `timeouts` notices a client that holds a message for too long.
 * `single_message` takes one message for a client that is no consumer.
 
 `worker` serves one gRPC client in its own name:

@@ -43,7 +43,17 @@ class SubscribedConsumer:
 
     Consumers with the same `channel` get a queue's messages in the order of the queue."""
 
-    __slots__ = ("channel", "deliver", "is_open", "on_cancelled", "own", "shared", "wake")
+    __slots__ = (
+        "channel",
+        "deliver",
+        "is_open",
+        "on_cancelled",
+        "own",
+        "priority",
+        "shared",
+        "timeout_ms",
+        "wake",
+    )
 
     def __init__(
         self,
@@ -55,9 +65,13 @@ class SubscribedConsumer:
         channel: object = None,
     ) -> None:
         self.channel = channel
+        self.priority = 0
+        """It gets only the messages for which no consumer of a higher one has credit. Fixed while it is subscribed."""
         self.own = own
         self.shared = shared
         """The credit that it has in common with other consumers. A message needs both."""
+        self.timeout_ms: int | None = None
+        """How long it may hold a message, if it has asked for a timeout of its own: see `timeouts`."""
         self.is_open = is_open
         self.deliver = deliver
         self.on_cancelled = on_cancelled

@@ -34,7 +34,7 @@ class _Portion(NamedTuple):
 
 
 class MessageDealer:
-    """Keeps the order in which the consumers of one subscription get messages."""
+    """Keeps the order in which a subscription's consumers of one priority get messages."""
 
     __slots__ = ("with_credit",)
 

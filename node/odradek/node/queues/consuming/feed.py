@@ -11,6 +11,8 @@ How it waits depends on where the leader is:
 An acquisition that waits reserves no credit, because another queue or leader may have messages first. What then finds
 no consumer is put back, which is no delivery. While a leader has a backlog, acquisitions reserve credit and do not
 wait, so that all who share a credit get their turn.
+
+An acquisition is for the consumers of one priority: the highest that has credit.
 """
 
 from __future__ import annotations
@@ -65,7 +67,7 @@ class FeedOwner(Protocol):
     """What a feed uses of its subscription."""
 
     consumers: dict[SubscribedConsumer, None]
-    dealer: MessageDealer
+    dealers: dict[int, MessageDealer]
     feeds: dict[int, Feed]
     is_limited: bool
     leaders: MemberLeaders
@@ -97,6 +99,7 @@ class Feed:
         "_most",
         "_node_id",
         "_pause_s",
+        "_priority",
         "_state",
         "_subscription",
         "partitions",
@@ -115,6 +118,8 @@ class Feed:
         """The credit that the acquisition has reserved."""
         self._most = _MESSAGES_MAX
         """The limit of the next acquisition."""
+        self._priority: int | None = 0
+        """That of the last acquisition. None if it is outdated."""
         self._has_backlog = False
         self._is_busy = False
         self._pause_s = _PAUSE_MIN_S
@@ -123,9 +128,16 @@ class Feed:
     def is_acquiring(self) -> bool:
         return self._state is _FeedState.ACQUIRING
 
-    def on_credit(self) -> None:
+    def on_credit(self, priority: int = 0) -> None:
         if self._state is _FeedState.NO_CREDIT:
             self._ask_soon()
+        elif self._priority is not None and priority > self._priority:
+            self.ask_anew()
+
+    def ask_anew(self) -> None:
+        """Tell the leader of a change in the highest priority that has credit."""
+        self._priority = None
+        self.stop_waiting()
 
     def follow(self, partitions: list[PartitionId]) -> None:
         if partitions != self.partitions:
@@ -194,7 +206,15 @@ class Feed:
         self._state = _FeedState.ACQUIRING
         wait_ms = self._wait_ms()
         max_bytes = SMALL_BYTES if subscription.memory.is_tight else _BYTES_MAX
-        demand = Demand(self.partitions, most, max_bytes, wait_ms)
+        assert self._priority is not None
+        demand = Demand(
+            self.partitions,
+            most,
+            max_bytes,
+            wait_ms,
+            priority=self._priority,
+            has_more_credit=most == self._most,
+        )
         if subscription.is_limited:
             demand = demand._replace(capacity=subscription.capacity())
         answer = self._leader.acquire(demand)
@@ -204,7 +224,11 @@ class Feed:
     def _count_credit(self) -> int:
         """Return how many messages to ask for. Reserve that credit if there is a backlog, and others could use it."""
         subscription = self._subscription
-        grant = subscription.dealer.grant(self._most)
+        for priority, dealer in subscription.dealers.items():
+            self._priority = priority
+            grant = dealer.grant(self._most)
+            if grant.count:
+                break
         if grant.count and self._has_backlog and (grant.is_shared or len(subscription.feeds) > 1):
             self._grant = grant
         else:
@@ -258,7 +282,7 @@ class Feed:
         self._pause_s = _PAUSE_MIN_S
         if acquired.keeps_place:
             self._ask()
-        elif self._is_busy or demand.wait_ms > _BUSY_MS or not self.partitions:
+        elif self._is_busy or demand.wait_ms > _BUSY_MS or not self.partitions or self._priority is None:
             self._ask_soon()
         else:
             self._sleep()

@@ -40,6 +40,10 @@ class Demand(NamedTuple):
     wait_ms: int = 0
     """How long to wait for messages. The leader of this node also takes `FOREVER_MS`."""
     caution: int = TAKES_ALL
+    priority: int = 0
+    """That of the consumers whose credit it uses: see `queues/leader/priorities`."""
+    has_more_credit: bool = False
+    """Whether these consumers may have credit beyond `most`."""
     capacity: int = -1
     """What the subscription of a limited queue tells of its consumers (`limits/credit`). -1 changes nothing."""
 

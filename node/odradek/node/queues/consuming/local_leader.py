@@ -63,7 +63,7 @@ class LocalLeader:
     def acquire(self, demand: Demand) -> Deferred[Acquired]:
         last = self._fetch if demand.partitions is self._partitions else None
         is_standing = demand.wait_ms == FOREVER_MS
-        if is_standing and isinstance(last, StandingFetch) and last.may_stay:
+        if is_standing and isinstance(last, StandingFetch) and last.may_stay_for(demand.priority):
             set_limits(last.request, demand)
             if demand.capacity >= 0:
                 last.renew_capacity()
@@ -85,6 +85,7 @@ class LocalLeader:
         if refusal := self._refusal("SHARE_FETCH"):
             return Acquired(result=refusal)
         request = fetch_request(demand)
+        request.is_counted = True
         self._member.sign(request)
         served, ready_count = await fetch_and_count(self._shares, self._member.context, request)
         acquired = self._acquired_of(served)

@@ -37,6 +37,8 @@ def set_limits(request: ShareFetchRequest, demand: Demand) -> None:
     request.max_bytes = demand.max_bytes
     request.max_wait_ms = demand.wait_ms
     request.caution = demand.caution
+    request.priority = demand.priority
+    request.has_more_credit = demand.has_more_credit
     request.capacity = demand.capacity
 
 

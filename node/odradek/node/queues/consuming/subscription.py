@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from itertools import groupby, repeat
+from itertools import chain, groupby, repeat
 from math import inf
 from typing import Final
 
@@ -72,9 +72,10 @@ class QueueSubscription:
         "_on_idle",
         "_settler",
         "_shares",
+        "_standing_by",
         "_takers",
         "consumers",
-        "dealer",
+        "dealers",
         "feeds",
         "is_ended",
         "is_limited",
@@ -114,7 +115,10 @@ class QueueSubscription:
         self._has_priorities = bool(queue.target_group or options.max_priority or options.is_quorum)
 
         self.consumers: dict[SubscribedConsumer, None] = {}
-        self.dealer = MessageDealer()
+        self._standing_by: tuple[SubscribedConsumer, ...] = ()
+        """The consumers that get no messages, because the queue has a single active consumer."""
+        self.dealers = {0: MessageDealer()}
+        """One for each priority of the consumers, the highest first, and always one for the default."""
         self.feeds: dict[int, Feed] = {}
         """By the node id of their leader."""
         self._held = HeldMessages()
@@ -142,6 +146,11 @@ class QueueSubscription:
 
     def add(self, consumer: SubscribedConsumer) -> None:
         """Deliver to a consumer from the next turn on, as far as it has credit."""
+        if self._standing_by:
+            self._end_standby(consumer)
+        if consumer.priority not in self.dealers:
+            dealers = self.dealers | {consumer.priority: MessageDealer()}
+            self.dealers = {priority: dealers[priority] for priority in sorted(dealers, reverse=True)}
         self.consumers[consumer] = None
         consumer.wake = self._on_credit
         self._on_credit(consumer)
@@ -150,27 +159,52 @@ class QueueSubscription:
         if self.is_ended:
             self.loop.call_soon(consumer.on_cancelled)
 
+    def stand_by(self, consumer: SubscribedConsumer) -> None:
+        """Deliver nothing to a consumer until `add`, but cancel it with the others."""
+        self.remove(consumer)
+        self._standing_by += (consumer,)
+        if self.is_ended:
+            self.loop.call_soon(consumer.on_cancelled)
+
+    def _end_standby(self, consumer: SubscribedConsumer) -> None:
+        self._standing_by = tuple(one for one in self._standing_by if one is not consumer)
+
     def remove(self, consumer: SubscribedConsumer) -> None:
         """Deliver no more to a consumer. It still settles what it holds."""
         consumer.wake = unsubscribed
         consumer.shared.waiting.pop(consumer, None)
-        self.consumers.pop(consumer, None)
-        self.dealer.with_credit.pop(consumer, None)
+        if self._standing_by:
+            self._end_standby(consumer)
+        if consumer in self.consumers:
+            del self.consumers[consumer]
+            self._leave_dealer(consumer)
+        self._end_when_idle()
+
+    def _leave_dealer(self, consumer: SubscribedConsumer) -> None:
+        priority = consumer.priority
+        has_priorities = len(self.dealers) > 1
+        self.dealers[priority].with_credit.pop(consumer, None)
+        if priority and all(one.priority != priority for one in self.consumers):
+            del self.dealers[priority]
         if self.is_limited:
             self._tell_capacity()
         if not self.consumers:
             self._stop_waiting()
-        self._end_when_idle()
+        elif has_priorities:
+            for feed in [*self.feeds.values()]:
+                feed.ask_anew()
 
     def _on_credit(self, consumer: SubscribedConsumer) -> None:
-        if consumer not in self.dealer.with_credit:  # while one is listed, no feed waits for credit
-            self.dealer.with_credit[consumer] = None
+        with_credit = self.dealers[consumer.priority].with_credit
+        if consumer not in with_credit:  # while one is listed, no feed waits for credit
+            with_credit[consumer] = None
             for feed in self.feeds.values():
-                feed.on_credit()
+                feed.on_credit(consumer.priority)
 
     def capacity(self) -> int:
         """Return how many messages the consumers hold, plus their credit. See `limits/credit`."""
-        credit = sum(max(consumer.usable_credit(), 0) for consumer in self.dealer.with_credit)
+        consumers = chain.from_iterable(dealer.with_credit for dealer in self.dealers.values())
+        credit = sum(max(consumer.usable_credit(), 0) for consumer in consumers)
         return min(self._held.count - len(self.verdicts.unsettled) + credit, _CAPACITY_MAX)
 
     def _tell_capacity(self) -> None:
@@ -245,7 +279,9 @@ class QueueSubscription:
 
     def deal(self, deliveries: list[Delivery]) -> None:
         """Give held messages to the consumers, and put back those for which none has credit."""
-        left = self.dealer.deal(deliveries)
+        left = deliveries
+        for dealer in self.dealers.values():
+            left = dealer.deal(left)
         if left:
             self.settle([held_id for held_id, *_ in left], PUT_BACK)
 
@@ -330,7 +366,7 @@ class QueueSubscription:
 
     @property
     def _is_idle(self) -> bool:
-        return not (self.consumers or self._takers or self._held.count or self.is_ended)
+        return not (self.consumers or self._standing_by or self._takers or self._held.count or self.is_ended)
 
     def _end_when_idle(self) -> None:
         if self._idle_timer is None and self._is_idle:
@@ -351,7 +387,7 @@ class QueueSubscription:
         if self._idle_timer is not None:
             self._idle_timer.cancel()
             self._idle_timer = None
-        for consumer in [*self.consumers]:
+        for consumer in [*self.consumers, *self._standing_by]:
             consumer.on_cancelled()
 
     async def close_sessions(self) -> None:

@@ -5,6 +5,7 @@ its records to a member, and `locks` applies what the member does with them.
 
 * Requests: `fetch` serves ShareFetch and ShareAcknowledge within the members' `sessions`. `standing_fetch` is the
   fetch of a subscription in this process, and `watch` wakes the streams that wait without a fetch.
+  `priorities` keeps the records for the subscription whose consumers have the highest priority.
 * The log: `log_view` says how far it reaches, `reader` reads it, and `acquired` builds the batches of a response.
   `sweeping` takes out what no consumer will get. `ordering` looks ahead for an ordered queue, with `key_reader`.
 * The coordinator: `ownership` decides what it is sent, `shard_writer` sends that for all queues of a shard, and

@@ -12,8 +12,10 @@ from typing import Any, Final
 
 from odradek.common.slices import Steps, begin
 from odradek.node.metadata import guards
+from odradek.node.metadata.node_bound import is_node_bound
 from odradek.node.partition.replica import LED_ELSEWHERE
-from odradek.node.queues.leader import acquiring, locks
+from odradek.node.queues.errors import ONLY_AMQP_CONSUMERS
+from odradek.node.queues.leader import acquiring, locks, priorities
 from odradek.node.queues.leader.acquired import AcquiredBatches
 from odradek.node.queues.leader.ownership import SLOW_CONFIRMATION_MS, PartitionId
 from odradek.node.queues.leader.partition import SharePartition
@@ -288,11 +290,18 @@ class ShareRequest:
                     if self._started_ms >= max(partition.ownership.until_ms, partition.empty_until_ms):
                         self._await_ownership(session, partition)
                 self._sources.append(partition)
+                if request.priority or partition.has_priorities:
+                    self._note_priority(session, partition)
             except ShareError as failure:
                 self._remark(key).failure = failure.with_traceback(None)
             if len(keys) > _FEW_PARTITIONS:
                 yield
         self._become_fetch_of(session)
+
+    def _note_priority(self, session: ShareSession, partition: SharePartition) -> None:
+        is_for_consumers = self.request.max_records > 0 and not self.request.is_counted
+        if is_for_consumers and session.stream_number:
+            priorities.on_fetch(partition, session, self.request.priority)
 
     def _become_fetch_of(self, session: ShareSession) -> None:
         """Take the place of the session's last fetch, with the next of the partitions first."""
@@ -312,6 +321,10 @@ class ShareRequest:
     def _join(self, session: ShareSession, key: PartitionId) -> Steps[SharePartition]:
         """Find a share partition that the session has not fetched from yet. Raises ShareError."""
         partition = yield from self._find(session.group_id, key)
+        if partition.settings.is_single_active and not (
+            session.stream_number and is_node_bound(session.member_id)
+        ):
+            raise invalid(ONLY_AMQP_CONSUMERS)
         if session.stream_number:
             locks.add_stream(partition, session.member_id)
         partition.verify()
@@ -433,6 +446,8 @@ class ShareRequest:
         for partition in sources:
             if skips_empty and now_ms < partition.empty_until_ms and partition.log.has_not_grown():
                 continue
+            if partition.has_priorities and self._is_outranked(partition, session, now_ms):
+                continue
             try:
                 if request.max_records <= 0:
                     is_answer |= self._watch(partition, session, now_ms, risk_max)
@@ -454,15 +469,15 @@ class ShareRequest:
             if acquired is None:
                 continue
             self.answered[partition.key] = acquired
-            if partition.watchers and not acquiring.is_worker(partition, session.member_id):
-                _line_up_watches(partition)
+            if partition.watchers:
+                _line_up_watches(partition, session.member_id)
             if session.stream_number or self.remarks:
                 self._note_lock(partition)
             if acquired.risk >= TRIAL:
-                # A trial comes alone. The node of a stream keeps track of its trials, because they span leaders.
-                session.trial_in = None if session.stream_number else partition
-                return True
+                session.begin_trial(partition)
+                return True  # a trial comes alone
             most -= acquired.count
+            session.has_credit = most > 0
             room = acquired.room
             if min(most, room) <= 0:
                 return True
@@ -470,6 +485,12 @@ class ShareRequest:
             is_first = False
             risk_max = min(risk_max, SUSPECT)
         return is_answer
+
+    def _is_outranked(self, partition: SharePartition, session: ShareSession, now_ms: int) -> bool:
+        if self.request.max_records <= 0:  # it only gives up its turn
+            session.has_credit = False
+            return False
+        return priorities.is_outranked(partition, session, self._shares.sessions, now_ms)
 
     def _watch(self, partition: SharePartition, session: ShareSession, now_ms: int, risk_max: int) -> bool:
         """Note in the response if a partition has records, and return whether it has. Raises ShareError."""
@@ -492,6 +513,10 @@ class ShareRequest:
         remark.lock_epoch = partition.partition.replica.leader_epoch
 
     def _finish(self) -> None:
+        for partition in self._sources:
+            if partition.has_priorities:
+                now_ms = self._shares.timer.monotonic_ms()
+                priorities.on_wait_over(partition, self._session, now_ms, self.request.has_more_credit)
         if self._session is not None:
             self._session.end_fetch = None
             self._session = None
@@ -516,11 +541,13 @@ class ShareRequest:
         self._finish()
 
 
-def _line_up_watches(partition: SharePartition) -> None:
+def _line_up_watches(partition: SharePartition, member_id: str) -> None:
     """Move the watches of sleeping workers into the line of `fetches`, after a Kafka client or a subscription acquired.
 
     Those are always in that line, and would leave the workers nothing. A ShareFetch for no records stays among the
     watchers, because only a watch keeps a turn for its member."""
+    if acquiring.is_worker(partition, member_id):
+        return
     watches = [one for one in partition.watchers if not isinstance(one, ShareRequest)]
     for watch in watches:
         partition.fetches[watch] = partition.watchers.pop(watch)

@@ -19,6 +19,7 @@ Nothing polls, and a waiter needs no deadline. Whatever keeps a record from a wa
 | a setting excludes the records                    | `configure`, or for the topic's `on_change`         |
 | an earlier waiter has the turn                    | `wake`, when that one is served or has left         |
 | a sleeping member has the `turn`                  | that member's next fetch, or else the timer         |
+| a member of a higher priority has credit          | `priorities`                                        |
 | the state was reset                               | `close`, which `management/resets` asks for         |
 
 `close` gives each waiter a last attempt, which raises the error.
@@ -125,6 +126,7 @@ class SharePartition:
         "error",
         "fetches",
         "group_id",
+        "has_priorities",
         "key",
         "leader_epoch",
         "length",
@@ -196,6 +198,8 @@ class SharePartition:
         self.watchers: dict[Waiter, None] = {}
         """The waiters that acquire nothing, and only wait until there is something to acquire."""
         self.turn: KeptTurn | None = None
+        self.has_priorities = False
+        """Whether a subscription has asked for consumers with a priority: see `priorities`."""
         self.while_storing: list[Callable[[int], None]] = []
         """Each is called once with the time, when the next update is on its way to the disk."""
         self.pauses = 0
@@ -511,7 +515,7 @@ class SharePartition:
             if self._will_serve or self.empty_until_ms or self.queue is None:
                 return  # the next turn is arranged, or nothing is left
             has_left = is_over or fetch not in self.fetches
-            if not (has_left or self.queue.is_refusing or self.turn):
+            if not (has_left or self.queue.is_refusing or self.turn or self.has_priorities):
                 return
         if self.watchers:
             self._wake_watchers()

@@ -37,12 +37,15 @@ class ShareSession:
         "capacity",
         "connection",
         "end_fetch",
+        "expected_until_ms",
         "fetch_count",
         "group_id",
+        "has_credit",
         "is_open",
         "member_id",
         "next_epoch",
         "partitions",
+        "priority",
         "stream_number",
         "trial_in",
         "used_ms",
@@ -77,6 +80,10 @@ class ShareSession:
         """Answers the parked fetch without records."""
         self.watches: list[Callable[[], None]] = []
         """Each wakes a watch of the member, which then removes it."""
+        self.priority = 0
+        self.has_credit = True
+        self.expected_until_ms = 0
+        """These three are kept by `priorities`."""
         self._on_closed = on_closed
 
     @property
@@ -89,6 +96,10 @@ class ShareSession:
             self.end_fetch()
         while self.watches:
             self.watches[-1]()
+
+    def begin_trial(self, partition: SharePartition) -> None:
+        """Note a Kafka client's trial. The node of a stream keeps track of its trials, because they span leaders."""
+        self.trial_in = None if self.stream_number else partition
 
     def has_trial(self) -> bool:
         """Whether the member still holds the record of its last trial."""

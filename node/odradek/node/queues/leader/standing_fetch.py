@@ -14,10 +14,9 @@ class StandingFetch(ShareRequest):
 
     __slots__ = ()
 
-    @property
-    def may_stay(self) -> bool:
-        """Whether the owner is being answered, and can keep the fetch in line."""
-        return self._is_parked and self.on_answer is None
+    def may_stay_for(self, priority: int) -> bool:
+        """Whether the owner is being answered, and can keep the fetch in line. Another priority needs a new one."""
+        return self._is_parked and self.on_answer is None and bool(priority == self.request.priority)
 
     def attempt(self, woken_by: SharePartition) -> bool:
         assert self.request.max_wait_ms == FOREVER_MS, self.request.max_wait_ms

@@ -14,7 +14,7 @@ from typing import Final
 from odradek.common.slices import Steps, begin
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.node_bound import is_node_bound
-from odradek.node.queues.leader import acquiring
+from odradek.node.queues.leader import acquiring, priorities
 from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
@@ -79,6 +79,8 @@ class PartitionsWatch:
         if self._on_wake is None:
             return True
         now_ms = self._shares.timer.monotonic_ms()
+        if woken_by.has_priorities and self._is_outranked(woken_by, now_ms):
+            return False
         try:
             if acquiring.has_records(woken_by, self._member_id, now_ms, self._risk_max):
                 if self._session is not None:
@@ -90,6 +92,12 @@ class PartitionsWatch:
             self.wake(failure.error)
         return self._on_wake is None
 
+    def _is_outranked(self, partition: SharePartition, now_ms: int) -> bool:
+        session = self._session
+        return session is not None and priorities.is_outranked(
+            partition, session, self._shares.sessions, now_ms
+        )
+
     def wake(self, error: ErrorCode = ErrorCode.NONE) -> None:
         on_wake = self._on_wake
         self.cancel()
@@ -98,11 +106,13 @@ class PartitionsWatch:
 
     def cancel(self) -> None:
         self._on_wake = None
+        for partition in self._watched:
+            partition.leave(self)
+            if partition.has_priorities:
+                priorities.on_wait_over(partition, self._session, self._shares.timer.monotonic_ms())
         if self._session is not None:
             self._session.watches.remove(self.wake)
             self._session = None
-        for partition in self._watched:
-            partition.leave(self)
         self._watched.clear()
 
 

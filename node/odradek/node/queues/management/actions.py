@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from odradek.common import slices
+from odradek.node.queues.leader import locks
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.letters.stuck_letters import redrive_stuck, remove_stuck
@@ -41,6 +42,9 @@ async def manage(shares: ShareService, request: ManageSharePartitionRequest) -> 
     queue = share.queue
     if error or queue is None:
         raise ShareError(error or ErrorCode.NOT_LEADER_OR_FOLLOWER)
+    if request.action == ShareAction.TAKE_OVER:
+        await _take_over(share)
+        return ManageSharePartitionResponse()
     try:
         response = await _carry_out(share, queue, request)
     except DiskError as failure:
@@ -49,6 +53,13 @@ async def manage(shares: ShareService, request: ManageSharePartitionRequest) -> 
     if error or share.queue is not queue:
         raise ShareError(error or ErrorCode.NOT_LEADER_OR_FOLLOWER)
     return response
+
+
+async def _take_over(share: SharePartition) -> None:
+    """Let a new active consumer begin with the oldest message, if its predecessor was lost. Raises ShareError."""
+    if not await share.ports.router.catch_up():  # the coordinator may have heard of a lost node first
+        raise ShareError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+    locks.release_gone(share)
 
 
 async def _carry_out(

@@ -16,14 +16,17 @@ from typing import cast
 
 from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.gateway.consume.subscription import ConsumeError
+from odradek.node.groups.share.succession import Succession
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.node_bound import EXCLUSIVE, has_ended_with_node, rivals_of
 from odradek.node.queues.catalog.catalog import QueueCatalog
+from odradek.node.queues.consuming.consumer import SubscribedConsumer
 from odradek.node.queues.consuming.subscription import QueueSubscription
 from odradek.node.queues.errors import ErrorKind, QueueError, named, not_found, refused, unavailable
-from odradek.node.queues.members.member import QueueMember
+from odradek.node.queues.members.member import PlaceInLine, QueueMember
 from odradek.node.queues.members.roster import RETRY_PAUSE_S, Leave
+from odradek.node.queues.members.standby import Standby
 from odradek.node.queues.options import options_of
 from odradek.node.queues.service import QueueService
 from odradek.node.requests.context import RequestContext
@@ -32,13 +35,17 @@ from odradek.proto.kafka.messages.between_nodes import AmqpChange
 
 
 class QueueMembership:
-    """The membership of one consumer. Call `join`, then `stay`, and `leave` also after an error."""
+    """The membership of one consumer. Raises QueueError for an exclusive one that the queue cannot have.
+
+    Call `join`, `stay`, `subscribe` and `unsubscribe`, and `leave` also after an error."""
 
     __slots__ = (
         "_is_held_back",
         "_member",
+        "_priority",
         "_service",
         "_session_s",
+        "_standby",
         "_topic_id",
         "_was_admitted",
         "queue",
@@ -53,7 +60,15 @@ class QueueMembership:
         topics: list[str],
         *,
         is_exclusive: bool,
+        priority: int,
     ) -> None:
+        options = options_of(queue)
+        if options.is_single_active and is_exclusive:
+            if not options.is_quorum:
+                raise _in_exclusive_use(queue)
+            is_exclusive = False  # as in RabbitMQ
+        self._priority = priority
+        self._standby: Standby | None = None
         self.queue = queue
         self.topics = topics
         self._service = service
@@ -70,6 +85,9 @@ class QueueMembership:
         # In the node's name, or a consumer that has lost its permission could not leave.
         as_node = replace(context, is_node=True)
         self._member = QueueMember(roster, as_node, queue.group, member_id, topics, check_join)
+        if options.is_single_active:
+            succession = Succession.DISPLACES if options.is_quorum else Succession.WAITS
+            self._member.place = PlaceInLine(succession, priority)
 
     # -- the beginning
 
@@ -105,7 +123,7 @@ class QueueMembership:
 
     def _error_of(self, failure: ConsumeError) -> QueueError:
         if failure.error is ErrorCode.UNRELEASED_INSTANCE_ID:
-            return QueueError(ErrorKind.IN_USE, f"{named(self.queue)} in exclusive use")
+            return _in_exclusive_use(self.queue)
         if failure.error.retriable:
             return unavailable(str(failure))
         return QueueError(ErrorKind.NOT_FOUND, str(failure))
@@ -115,6 +133,20 @@ class QueueMembership:
     def stay(self, on_admitted: Callable[[], None], on_refused: Callable[[], None]) -> None:
         """Call `on_admitted` when a consumer that was held back may go on, or `on_refused` if it must end."""
         self._member.stay(partial(self._on_heartbeat, on_admitted, on_refused))
+
+    def subscribe(self, subscription: QueueSubscription, consumer: SubscribedConsumer) -> None:
+        """Have messages delivered to the consumer, at once or when it is the queue's single active consumer."""
+        if self._member.place is None:
+            consumer.priority = self._priority
+            subscription.add(consumer)
+        else:
+            self._standby = Standby(self._service, self._member, subscription, consumer)
+
+    def unsubscribe(self, subscription: QueueSubscription, consumer: SubscribedConsumer) -> None:
+        if self._standby is not None:
+            self._standby.stop()
+            self._standby = None
+        subscription.remove(consumer)
 
     def is_admitted(self) -> bool:
         """Whether the consumer may get messages now. If not, a rival may run, and the member asks the coordinator."""
@@ -126,6 +158,8 @@ class QueueMembership:
 
     def _on_heartbeat(self, on_admitted: Callable[[], None], on_refused: Callable[[], None]) -> None:
         self._session_s = self._configured_session_s()
+        if self._standby is not None:
+            self._standby.follow()
         if self._member.failure is not None or self._member.is_group_full:
             on_refused()
         elif self._is_held_back and self.is_admitted():
@@ -171,6 +205,10 @@ class QueueMembership:
 
     def _queue_exists(self) -> bool:
         return self._service.catalog.exists(self.queue, self._topic_id)
+
+
+def _in_exclusive_use(queue: AmqpQueueRecord) -> QueueError:
+    return QueueError(ErrorKind.IN_USE, f"{named(queue)} in exclusive use")
 
 
 async def _look_for_rivals(catalog: QueueCatalog, queue: AmqpQueueRecord, member_id: str) -> ErrorCode:

@@ -11,10 +11,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from typing import Any, Final
 
 from odradek.node.gateway.consume.membership import COORDINATOR_WAIT_S
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S, ConsumeError
+from odradek.node.groups.share.succession import Succession
 from odradek.node.queues.members.roster import RETRY_PAUSE_S, Leave, Roster
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
@@ -25,6 +27,17 @@ from odradek.proto.kafka.messages.share import ShareGroupHeartbeatRequest
 _FULL_PAUSE_S: Final = 5.0
 _JOIN: Final = 0
 _LOST: Final = (ErrorCode.FENCED_MEMBER_EPOCH, ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.GROUP_ID_NOT_FOUND)
+
+
+@dataclass(slots=True)
+class PlaceInLine:
+    """What a member and its coordinator tell each other of a single active consumer (`groups/share/succession`)."""
+
+    succession: Succession
+    priority: int
+    yielded_term: int = 0
+    active_term: int = 0
+    must_yield: bool = False
 
 
 class QueueMember:
@@ -57,6 +70,7 @@ class QueueMember:
         "group_topic_ids",
         "is_group_full",
         "member_id",
+        "place",
     )
 
     def __init__(
@@ -98,6 +112,8 @@ class QueueMember:
         self._on_change: Callable[[], None] | None = None
         """None before `join` and after `withdraw`, when the member sends no heartbeats."""
         self.group_topic_ids: list[bytes] = []
+        self.place: PlaceInLine | None = None
+        """Set it before `join` in a queue with a single active consumer."""
         self.is_group_full = False
         self.failure: ConsumeError | None = None
         """Why the member has given up. Raise a copy, because a traceback would make a reference cycle."""
@@ -228,6 +244,10 @@ class QueueMember:
         )
         if self._subscription != self._told_topics:
             request.subscribed_topic_names = self._subscription  # a full request gets a full response
+        if self.place is not None:
+            request.succession = self.place.succession.value
+            request.priority = self.place.priority
+            request.yielded_term = self.place.yielded_term
         return request
 
     def _on_accepted(self, request: ShareGroupHeartbeatRequest, response: Any, sent_s: float) -> None:
@@ -239,6 +259,9 @@ class QueueMember:
         self._is_confirmed = True
         self._confirmed_s = sent_s
         self.group_topic_ids = response.topic_ids
+        if self.place is not None:
+            self.place.active_term = response.active_term
+            self.place.must_yield = response.must_yield
         if request.subscribed_topic_names is not None:
             self._told_topics = request.subscribed_topic_names
         if response.assignment is not None:

@@ -240,6 +240,11 @@ class Rosters:
             self._by_shard[shard] = Roster(self._ports, self._id, shard)
         return self._by_shard[shard]
 
+    def wake(self, group_id: str, member_id: str) -> None:
+        for member in self.of(group_id).groups.get(group_id, ()):
+            if member.member_id == member_id:
+                member.heartbeat_within(0)
+
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Have members send a heartbeat if their settings or permissions may have changed."""
         for member in self._affected(delta, image):

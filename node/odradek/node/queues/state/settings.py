@@ -58,6 +58,8 @@ class ShareSettings(NamedTuple):
     """Whether consumers are told of each message that one may have had: see `unsure` and `horizon`."""
     passes_failing: bool = False
     """Whether other messages pass one that keeps failing: see `failing`."""
+    is_single_active: bool = False
+    """Whether only subscriptions may acquire, because these deliver to one consumer (`queues/members/standby`)."""
     letter_exchange: AmqpQueueRecord | None = None
     """The declaration that names an exchange for the dead letters, which then takes the place of a topic."""
     sends_letters_to_exchange: bool = False
@@ -145,6 +147,7 @@ def _as_in_rabbitmq(settings: ShareSettings, amqp: AmqpQueueRecord, delivery_lim
         lanes_are_priorities=True,
         keeps_due_order=True,
         flags_redeliveries=True,
+        is_single_active=options_of(amqp).is_single_active,
         letter_exchange=amqp if amqp.has_dead_letters else None,
         sends_letters_to_exchange=True,
         passes_failing=is_quorum and max_deliveries >= COUNTED_DELIVERIES_MAX,

@@ -334,6 +334,8 @@ class ShareAction(IntEnum):
     """These three change the record at `offset` and set `changed`, or fail. A node of 0.3.0 does neither."""
     HAND_OVER = 9
     """A new leader asks its predecessor to store its last changes. A node of 0.4.0 stores none."""
+    TAKE_OVER = 10
+    """A single active consumer begins. The leader first takes back what its predecessor has lost. Needs format 19."""
 
 
 class ShareRecordState(IntEnum):
@@ -625,6 +627,17 @@ class AwaitMetadataRequest(Message, key=10014, versions="0", flexible="0+"):
 
 
 class AwaitMetadataResponse(Message, key=10014, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+
+
+class WakeShareMemberRequest(Message, key=10026, versions="0", flexible="0+"):
+    """Has a node's member send a heartbeat now, as the coordinator has news for it. Needs format 19."""
+
+    group_id: str = string("0+")
+    member_id: str = string("0+")
+
+
+class WakeShareMemberResponse(Message, key=10026, versions="0", flexible="0+"):
     error_code: int = int16("0+")
 
 

@@ -126,6 +126,7 @@ class ApiKey(IntEnum):
     COMPACT_QUEUE = 10023
     COUNT_QUEUES = 10024
     READ_SHARE_GROUPS = 10028
+    WAKE_SHARE_MEMBER = 10026
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -247,4 +248,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10023: ("CompactQueue", "between_nodes", 0, 0, 0, False),
     10024: ("CountQueues", "between_nodes", 0, 0, 0, False),
     10028: ("ReadShareGroups", "between_nodes", 0, 0, 0, False),
+    10026: ("WakeShareMember", "between_nodes", 0, 0, 0, False),
 }

@@ -31,6 +31,9 @@ class ShareGroupHeartbeatRequest(Message, key=76, versions="1", flexible="0+"):
     rack_id: str | None = string("0+", nullable="0+", default=None)
     subscribed_topic_names: list[str] | None = array(string, "0+", nullable="0+", default=None)
     only_existing: bool = boolean("1+", tag=10000)
+    succession: int = int8("1+", tag=10001)
+    priority: int = int64("1+", tag=10002)
+    yielded_term: int = int32("1+", tag=10003)
 
 
 class ShareGroupHeartbeatResponse(Message, key=76, versions="1", flexible="0+"):
@@ -44,6 +47,8 @@ class ShareGroupHeartbeatResponse(Message, key=76, versions="1", flexible="0+"):
         "Assignment", "0+", nullable="0+", default=None
     )
     topic_ids: list[bytes] = array(uuid, "1+", tag=10000)
+    active_term: int = int32("1+", tag=10001)
+    must_yield: bool = boolean("1+", tag=10002)
 
     class Assignment(Struct):
         topic_partitions: list[ShareGroupHeartbeatResponse.TopicPartitions] = array("TopicPartitions", "0+")
@@ -81,6 +86,7 @@ class ShareGroupDescribeResponse(Message, key=77, versions="1", flexible="0+"):
         client_host: str = string("0+")
         subscribed_topic_names: list[str] = array(string, "0+")
         assignment: ShareGroupDescribeResponse.Assignment = struct("Assignment", "0+")
+        is_active: bool = boolean("1+", tag=10000)
 
     class TopicPartitions(Struct):
         topic_id: bytes = uuid("0+")
@@ -108,7 +114,9 @@ class ShareFetchRequest(Message, key=78, versions="1-2", flexible="0+"):
     stream_number: int = int64("2+", tag=10001)
     caution: int = int8("2+", tag=10002)
     is_counted: bool = boolean("2+", tag=10003)
-    capacity: int = int32("2+", tag=10004, default=-1)
+    priority: int = int64("2+", tag=10010)
+    has_more_credit: bool = boolean("2+", tag=10011)
+    capacity: int = int32("2+", default=-1, tag=10004)
 
     class FetchTopic(Struct):
         topic_id: bytes = uuid("0+")

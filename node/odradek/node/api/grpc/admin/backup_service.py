@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from odradek.common.slices import Steps, collect, run
+from odradek.node.amqp.arguments import is_consistent_hash
 from odradek.node.api.grpc.admin.amqp_snapshot import encoded_rows, policy_row
 from odradek.node.api.grpc.admin.queue_notes import store_queue_notes
 from odradek.node.api.grpc.admin.snapshot_message import take_snapshot
@@ -32,7 +33,6 @@ from odradek.node.queues.options import queue_options
 from odradek.node.queues.state.settings import share_settings
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authentication.scram import ITERATIONS_MAX, ITERATIONS_MIN, MECHANISMS
-from odradek.proto.amqp.names import CONSISTENT_HASH_TYPE
 from odradek.proto.kafka.codec import DecodeError, decode_exactly, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -203,18 +203,17 @@ def _level_of(rows: pb.AmqpSnapshot) -> Steps[int]:
     """Return the data format that the rows need. An earlier release would drop them, or ignore their rules."""
     if rows.policies:
         return RULES_LEVEL
-    for exchange in rows.exchanges:
-        if exchange.kind == CONSISTENT_HASH_TYPE:
-            return RULES_LEVEL
-        yield
-    for queue in rows.queues:
-        try:
-            options = queue_options(queue.arguments)
-        except ValueError as error:
-            raise invalid(f"arguments: {error}") from None
-        if options.needs_rules_level:
-            return RULES_LEVEL
-        yield
+    try:
+        for exchange in rows.exchanges:
+            if is_consistent_hash(exchange.kind, exchange.arguments):
+                return RULES_LEVEL
+            yield
+        for queue in rows.queues:
+            if queue_options(queue.arguments).needs_rules_level:
+                return RULES_LEVEL
+            yield
+    except ValueError as error:
+        raise invalid(f"arguments: {error}") from None
     return AMQP_LEVEL
 
 

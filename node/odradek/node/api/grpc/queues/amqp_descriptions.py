@@ -8,6 +8,7 @@ from itertools import chain
 from typing import Any
 
 from odradek.common.slices import Steps, collect, in_order, run
+from odradek.node.amqp.arguments import is_consistent_hash, weight_of
 from odradek.node.api.grpc.admin.topic_service import is_allowed
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Key, Paging
@@ -15,7 +16,7 @@ from odradek.node.metadata.amqp_tables import TO_QUEUE, AmqpBindingRecord, AmqpE
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.queues.options import options_of
 from odradek.node.requests.api import Operation, Resource
-from odradek.proto.amqp.names import CONSISTENT_HASH_TYPE, DEFAULT_VHOST
+from odradek.proto.amqp.names import DEFAULT_VHOST
 from odradek.proto.amqp.properties import PROPERTIES_HEADER, read_properties
 from odradek.proto.amqp.tables import MalformedError, Table, read_table, value_of
 from odradek.proto.kafka.record_batch import Header
@@ -100,8 +101,8 @@ def _binding(image: MetadataImage, row: AmqpBindingRecord) -> pb.AmqpBinding:
     found = pb.AmqpBinding(
         exchange=source.name, routing_key=row.routing_key, arguments=_arguments(row.arguments)
     )
-    if source.kind == CONSISTENT_HASH_TYPE:
-        found.weight = float(row.routing_key)
+    if is_consistent_hash(source.kind, source.arguments):
+        found.weight = float(weight_of(row.routing_key))
     if row.is_to_exchange:
         found.destination = _exchange(image, row.destination, "").name
     else:

@@ -21,11 +21,19 @@ from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.share.group import ShareGroup
 from odradek.node.groups.share.state import ShareStates
 from odradek.node.metadata import guards
+from odradek.node.metadata.node_bound import is_node_bound
 from odradek.node.node import Node
+from odradek.node.queues.errors import ONLY_AMQP_CONSUMERS
+from odradek.node.queues.options import options_of
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.between_nodes import ShareRosterRequest, ShareRosterResponse
+from odradek.proto.kafka.messages.between_nodes import (
+    ShareRosterRequest,
+    ShareRosterResponse,
+    WakeShareMemberRequest,
+    WakeShareMemberResponse,
+)
 from odradek.proto.kafka.messages.share import (
     ShareGroupDescribeRequest,
     ShareGroupDescribeResponse,
@@ -59,6 +67,8 @@ def _heartbeat(
                 raise GroupError(*refusal)
             yield
     fields: dict[str, object] = {"topics": names and (yield from in_order(set(names)))}
+    if epoch == JOINING or request.succession:
+        fields |= _place_in_line(node, request)
     command = heartbeat_of(node, context, request, version, request.member_id, fields)
     # A member that owns nothing has nothing to give up, and so reaches its target with each heartbeat.
     command = command._replace(
@@ -68,11 +78,34 @@ def _heartbeat(
 
     def respond(result: Any) -> Any:
         response = partitions_response(ShareGroupHeartbeatResponse, result)
+        if not isinstance(result, ErrorCode):
+            response.active_term = result.active_term
+            response.must_yield = result.must_yield
         if request.only_existing and shard.is_leading:
             response.topic_ids = list(shard.machine(ShareStates).groups.get(command.group_id, ()))
         return response
 
     return shard.write(GroupShard, GroupShard.share_heartbeat, command).map(respond)
+
+
+def _place_in_line(node: Node, request: ShareGroupHeartbeatRequest) -> dict[str, object]:
+    """Return the fields of a member's record for a single active consumer. Raises GroupError for any other member."""
+    if request.succession and is_node_bound(request.member_id):
+        return {
+            "succession": request.succession,
+            "priority": request.priority,
+            "yielded_term": request.yielded_term,
+        }
+    queue = node.image.amqp_queue_of(request.group_id)
+    require(queue is None or not options_of(queue).is_single_active, ONLY_AMQP_CONSUMERS)
+    return {}
+
+
+def wake_member(
+    node: Node, context: RequestContext, request: WakeShareMemberRequest, version: int
+) -> WakeShareMemberResponse:
+    node.queues.rosters.wake(request.group_id, request.member_id)
+    return WakeShareMemberResponse()
 
 
 def roster(
@@ -126,6 +159,7 @@ def _describe(node: Node, group: ShareGroup) -> Steps[_Described.DescribedGroup]
             client_host=profile.client_host,
             subscribed_topic_names=profile.topics,
             assignment=_Described.Assignment(topic_partitions=topics),
+            is_active=profile.active_term > 0,
         )
         described.members.append(member)
         yield
