@@ -24,6 +24,7 @@ from tests.amqp.scripts import (
     reject,
     then_wait,
 )
+from tests.amqp.scripts_of_consumers import RABBITMQ_PLUGINS, SCRIPTS_OF_CONSUMERS
 from tests.support.processes.rabbitmq import running_rabbitmq
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
@@ -45,11 +46,6 @@ INTENDED = {
             "x-queue-type": "stream",
         }.items()
     },
-    "refuses a consumer's priority": (
-        [declare("a"), consume("a", arguments={"x-priority": 1})],
-        _TAKEN,
-        _REFUSED,
-    ),
     "refuses the exchange type x-local-random": ([declare_exchange("x", "x-local-random")], _TAKEN, _REFUSED),
     "has no amq.rabbitmq.trace": ([declare_exchange("amq.rabbitmq.trace", passive=True)], _TAKEN, "404"),
     # Classic and quorum queues are one kind
@@ -224,7 +220,7 @@ INTENDED = {
 
 @pytest.fixture(scope="module")
 def rabbitmq(tmp_path_factory):
-    with running_rabbitmq(tmp_path_factory.mktemp("rabbitmq")) as port:
+    with running_rabbitmq(tmp_path_factory.mktemp("rabbitmq"), RABBITMQ_PLUGINS) as port:
         yield port
 
 
@@ -254,6 +250,12 @@ def test_a_random_sequence_has_the_outcome_that_it_has_on_rabbitmq(rabbitmq, odr
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_a_script_has_the_outcome_that_it_has_on_rabbitmq(rabbitmq, odradek, name):
     if difference := replay(odradek, record(rabbitmq, SCRIPTS[name])):
+        pytest.fail(str(difference), pytrace=False)
+
+
+@pytest.mark.parametrize("name", SCRIPTS_OF_CONSUMERS)
+def test_a_script_of_consumers_has_the_outcome_that_it_has_on_rabbitmq(rabbitmq, odradek, name):
+    if difference := replay(odradek, record(rabbitmq, SCRIPTS_OF_CONSUMERS[name])):
         pytest.fail(str(difference), pytrace=False)
 
 
