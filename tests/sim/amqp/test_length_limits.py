@@ -1,5 +1,7 @@
 """The length limits of declared queues, in virtual time. The body of each message is a number."""
 
+from random import Random
+
 import pytest
 from tests.sim.amqp.client import Closed
 from tests.sim.amqp.letters import AT_LEAST_ONCE, at_once, led_by, letters_to, three_nodes
@@ -297,3 +299,47 @@ def test_a_stored_batch_that_is_repeated_at_a_new_leader_is_confirmed(monkeypatc
         assert confirmed(stage, client, range(3)) == [0, 1, 2]
         assert confirmed(stage, client, [3]) == []
         assert taken(client) == [0, 1, 2]
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(0, marks=pytest.mark.ci),
+        *(pytest.param(one, marks=pytest.mark.long) for one in range(1, 12)),
+    ],
+)
+def test_the_running_count_agrees_with_the_messages_whatever_happens_to_them(stage, client, seed):
+    random = Random(seed)
+    client.declare_exchange("later", "x-delayed-message", arguments={"x-delayed-type": "fanout"})
+    limits = {"x-max-length": 600, "x-max-length-bytes": 20_000, "x-max-priority": 3}
+    client.declare("q", limits | letters_to("dead") | random.choice([{}, REJECT]))
+    client.bind("q", "later")
+    held = []
+
+    def publish():
+        properties = random.choice([{}, {}, {"expiration": "700"}, {"headers": {"x-delay": 500}}])
+        properties["priority"] = random.randrange(3)
+        count = random.choice([1, 5, 300])
+        confirmed(stage, client, range(count), to=("later", ""), size=random.randrange(90), **properties)
+
+    def settle():
+        if held:
+            random.choice([client.ack, client.nack, client.reject])(held.pop(random.randrange(len(held))))
+
+    def consume():
+        consumer = StagedClient(stage, pause_s=0.1)
+        consumer.consume("q", prefetch=random.choice([1, 40]))
+        publish()
+        consumer.close()
+
+    actions = [publish, publish, settle, consume, lambda: held.extend(filter(None, [client.get("q")]))]
+    for step in range(60):
+        random.choice(actions)()
+        if step == 20:
+            client.call("Queue.Purge", queue="q")
+    stage.wait(3)
+    counts(stage)
+    (share,) = stage.node.broker._node.shares.groups["amqp.q"].partitions.values()
+    counted = share.queue.open.ledger.ready
+    sizes = [len(one.body) for one in iter(lambda: client.get("q", no_ack=True), None)]
+    assert sizes and counted == (len(sizes), sum(sizes))

@@ -31,6 +31,8 @@ docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the small
   their priority.
 * A dead letter's delivery count restarts, and the count in a publisher's own `x-death` continues. `BCC` does not route
   dead letters, and `x-dead-letter-routing-key` removes `CC`.
+* A full quorum queue takes messages again as soon as it is within its limit, not only at 80 % of it. A consumer without
+  a prefetch keeps at most 25,000 messages from counting towards a length limit.
 * A global prefetch does not limit `no_ack` consumers. For py-amqp, a new prefetch also applies to running consumers.
 * A client that holds a message from `basic.get` is not counted as a consumer.
 * A consumer gets no messages while its node lacks its lease, or has not reached the queue's coordinator for a session

@@ -8,7 +8,7 @@ On the leader of a partition:
 1. `state` has the rules, without any I/O, and the table of a message's states.
 2. `leader` runs them on a log. Kafka's share consumers enter here.
 3. `letters` writes dead letters, and `management` serves an operator's requests.
-4. `upkeep` expires messages, and frees the disk of finished ones.
+4. `upkeep` expires messages, and frees the disk of finished ones. `limits` keeps a queue within its length limit.
 
 On the node that a client is connected to, behind `service`, which is what gRPC and AMQP call:
 

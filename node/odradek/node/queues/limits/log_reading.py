@@ -10,13 +10,14 @@ from typing import Final
 
 from odradek.common.slices import Steps, Wait
 from odradek.node.queues.leader.partition import SharePartition
-from odradek.node.queues.leader.reader import BatchReader, decode_batches
+from odradek.node.queues.leader.reader import BatchReader, StoredBatch
 from odradek.node.queues.leader.sweeping import selection_of
 from odradek.node.queues.limits.ledger import ReadyLedger, Standing, Stretch
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.open_records import STANDINGS
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.record_batch import InvalidBatchError, record_runs
 from odradek.storage.queue.index import QueueIndex
 from odradek.storage.queue.marks import LIVE
 from odradek.storage.queue.run import ranges_of
@@ -29,7 +30,7 @@ _DELAYS_PER_STEP: Final = 64
 class LogReading:
     """Fills the ledger of one loaded queue. Only one `catch_up` may run at a time."""
 
-    __slots__ = ("_counts_sizes", "_passed", "_queue", "_share", "ledger")
+    __slots__ = ("_counts_sizes", "_passed", "_queue", "_share", "_sizes", "_sizes_end", "ledger")
 
     def __init__(self, share: SharePartition, queue: ShareQueue, *, counts_sizes: bool) -> None:
         self._share = share
@@ -37,6 +38,9 @@ class LogReading:
         self._counts_sizes = counts_sizes
         self._passed = queue.start_offset
         """The ledger has no untaken record below it."""
+        self._sizes: dict[int, int] = {}
+        """The sizes of values by offset, up to `_sizes_end`. A batch may reach beyond the end of the ledger."""
+        self._sizes_end = 0
         self.ledger = ReadyLedger(queue.start_offset, counts_sizes=counts_sizes)
 
     def catch_up(self) -> Steps[None]:
@@ -60,7 +64,8 @@ class LogReading:
         log = self._share.partition.log
         first = max(self.ledger.end, log.offsets.log_start)
         end = max(min(first + _WINDOW, self._visible_end()), first)
-        sizes = (yield from self._read_sizes(first, end)) if self._counts_sizes else {}
+        if self._counts_sizes:
+            yield from self._read_sizes(first, end)
         if log.queue is None or first == end:
             stretches = [Stretch(max(first, self._queue.progress.first_offset), end, Standing.READY)]
         elif found := (yield from self._untaken(log.queue, first, end)):
@@ -69,7 +74,11 @@ class LogReading:
             return False
         for span in self._queue.open.overlapping(first, end):
             stretches.append(Stretch(max(span.first, first), min(span.end, end), STANDINGS[span.state]))
-        self.ledger.extend(end, stretches, sizes)
+        self.ledger.extend(end, stretches, self._sizes)
+        for offset in range(first, end) if self._sizes else ():
+            self._sizes.pop(offset, None)
+        if end >= self._sizes_end:
+            self._sizes.clear()
         return True
 
     def _untaken(self, index: QueueIndex, first: int, end: int) -> Steps[tuple[int, list[Stretch]] | None]:
@@ -87,25 +96,23 @@ class LogReading:
         stretches += [Stretch(low, high, Standing.READY) for low, high in ranges_of(sorted(offsets))]
         return min(untaken.end, end), stretches
 
-    def _read_sizes(self, first: int, end: int) -> Steps[dict[int, int]]:
-        """Return the sizes of the values by offset. Those of damaged records are missing."""
+    def _read_sizes(self, first: int, end: int) -> Steps[None]:
+        """Add the sizes of these offsets to `_sizes`, except those of damaged records."""
         reader = BatchReader(self._share.partition, self._queue.settings.reads_committed)
-        sizes: dict[int, int] = {}
+        at = max(first, self._sizes_end)
         try:
-            while first < end:
-                is_cached = Wait()
-                batch = reader.batch_at(first, end, is_cached.end)
-                if batch is None:
-                    while not is_cached.is_over:
-                        yield is_cached
-                    continue
-                records = yield from decode_batches(batch.data)
-                sizes.update({record.offset: len(record.value or b"") for record in records})
-                first = batch.end
+            while at < end:
+                batch = yield from _batch_at(reader, at, end)
+                for records in record_runs(batch.data) if batch.data else ():
+                    self._sizes.update({record.offset: len(record.value or b"") for record in records})
+                    yield
+                at = batch.end
+                self._sizes_end = at
+        except InvalidBatchError:
+            return
         except ShareError as failure:
             if failure.error is not ErrorCode.CORRUPT_MESSAGE:
                 raise
-        return sizes
 
     def _forget_passed(self) -> Steps[None]:
         """Remove the records that were never open, and that a purge or the start of the log has passed."""
@@ -128,3 +135,13 @@ class LogReading:
             ended += 1
             if not ended % _DELAYS_PER_STEP:
                 yield
+
+
+def _batch_at(reader: BatchReader, offset: int, end: int) -> Steps[StoredBatch]:
+    """Return the batch that holds `offset`, once it is in the page cache. Raises ShareError."""
+    while True:
+        is_cached = Wait()
+        if (batch := reader.batch_at(offset, end, is_cached.end)) is not None:
+            return batch
+        while not is_cached.is_over:
+            yield is_cached
