@@ -9,10 +9,9 @@ import re
 
 import pika
 import pytest
-from tests.amqp.conftest import AmqpNode
 from tests.support.clients.management_api import ManagementApi
 from tests.support.processes.rabbitmq import running_rabbitmq
-from tests.support.processes.servers import HOST, free_port
+from tests.support.processes.servers import HOST, Odradek, Server, free_port
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
@@ -173,15 +172,16 @@ class Peer:
 def peers(tmp_path_factory):
     """RabbitMQ and Odradek."""
     rabbit_port = free_port()
-    own_port = free_port()
+    own = Peer(free_port(), free_port())
+    listeners = {"odradek.http.listener": own.api.address, "odradek.amqp.listener": f"{HOST}:{own.amqp_port}"}
     settings = [f"management.tcp.ip = {HOST}", f"management.tcp.port = {rabbit_port}"]
     settings.append("collect_statistics_interval = 200")
     with (
         running_rabbitmq(tmp_path_factory.mktemp("rabbitmq"), ["rabbitmq_management"], settings) as amqp_port,
-        AmqpNode(tmp_path_factory.mktemp("node"), {"odradek.http.listener": f"{HOST}:{own_port}"}) as node,
+        Server(Odradek(), tmp_path_factory.mktemp("node"), listeners) as node,
     ):
         node.start()
-        yield Peer(rabbit_port, amqp_port), Peer(own_port, node.amqp_port)
+        yield Peer(rabbit_port, amqp_port), own
 
 
 @pytest.fixture

@@ -122,9 +122,10 @@ def _contents_of(call: ManagementCall) -> Steps[_Contents]:
 
 
 def _check_deletion(call: ManagementCall, contents: _Contents) -> Steps[None]:
-    for row in (*contents.queues, *contents.exchanges):
-        _require_unnamed(call, Operation.DELETE, row.key)
-        yield
+    for rows in contents.queues, contents.exchanges:
+        for row in rows:
+            _require_unnamed(call, Operation.DELETE, row.key)
+            yield
     for binding in contents.bindings:
         _require_unnamed(call, Operation.READ, binding.record.source)
         _require_unnamed(call, Operation.WRITE, binding.record.destination)
