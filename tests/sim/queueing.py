@@ -2,6 +2,7 @@
 
 The workers of TASKS break their streams, and close with messages that they have not begun. UNREAD has no worker, and
 its messages expire. UNMATCHED has none either, and a binding that no task matches. For QUIET, see `sleeping`.
+In some seeds TASKS is ordered by key.
 
 Random faults can cost a worker its locks, but only by a new leader or a long time without a stream. After them the
 nodes are stopped or killed one by one, and that may cost none.
@@ -12,6 +13,7 @@ from collections import Counter, defaultdict
 from contextlib import closing, suppress
 from functools import partial
 from itertools import count
+from math import inf
 
 from tests.sim.grpc_link import call, open_call
 from tests.sim.queues.sleeping import QUIET, SleepingWorker
@@ -42,6 +44,7 @@ _QUEUES = {
     QUIET: {"partition_count": 2, "dead_letter_topic": ""},
     UNMATCHED: {"topic": TASKS, "bindings": ["other"], "dead_letter_topic": ""},
 }
+_KEY_COUNT = 16
 _GRACE_S = 5
 _PATIENCE_S = 60
 """More than the lease of a lock whose gateway has died."""
@@ -54,6 +57,10 @@ def _now_s():
 def _deliveries(value):
     """Return how many deliveries a task needs: some fail at their first."""
     return 2 if int(value) % 5 == 0 else 1
+
+
+def _key_of(value):
+    return b"%d" % (int(value) % _KEY_COUNT)
 
 
 class _Worker:
@@ -106,6 +113,8 @@ class _Worker:
         self._load.on_run(message)
         await asyncio.sleep(self._random.choices([0.001, 0.3, 2, 7], [10, 6, 3, 1])[0])
         is_done, result = message.delivery_count >= _deliveries(message.value), asyncio.Future()
+        if is_done:
+            self._load.on_done(message)
         self._state.settle(
             message.id, Disposition(pb.OUTCOME_ACCEPT if is_done else pb.OUTCOME_RELEASE), result
         )
@@ -127,6 +136,9 @@ class QueueLoad:
         self._published = defaultdict(set)
         self._runs = defaultdict(list)
         """The delivery count and the time of each run, by value, partition and offset."""
+        self._done_s = {}
+        """When a worker has first completed each of these tasks."""
+        self._is_ordered = world.new_random("ordered tasks").random() < 0.4
         self._accepts = Counter()
         self._clients = []
         self._sleeping = SleepingWorker(world)
@@ -159,6 +171,21 @@ class QueueLoad:
             self._was_loaded(since_s) or any(since_s <= at <= _now_s() - _GRACE_S for at in self.breaks_s)
         )
 
+    def on_done(self, message):
+        self._done_s.setdefault((message.value, message.partition, message.offset), _now_s())
+
+    def _check_order(self):
+        """A worker that has lost a lock may run its task late, so only the first run of each task is judged."""
+        last_of_key = {}
+        for task in sorted(self._runs, key=lambda task: task[1:]):
+            key = _key_of(task[0])
+            if (before := last_of_key.get(key)) is not None:
+                self.verdict.count("queue tasks run in order")
+                _, first_run_s = self._runs[task][0]
+                is_right = self._done_s.get(before, inf) <= first_run_s
+                self.verdict.check(is_right, "Q9 a task waits for the one before it", before, task)
+            last_of_key[key] = task
+
     def on_accepted(self, message):
         self._accepts[task := (message.value, message.partition, message.offset)] += 1
         runs = self._runs[task]
@@ -174,7 +201,8 @@ class QueueLoad:
 
     async def create(self, _):
         for name, fields in _QUEUES.items():
-            await self._ask(create_queue, pb.CreateQueueRequest(queue=name, **fields))
+            ordered = name == TASKS and self._is_ordered
+            await self._ask(create_queue, pb.CreateQueueRequest(queue=name, ordered=ordered, **fields))
 
     def start(self):
         self._sleeping.start()
@@ -193,12 +221,16 @@ class QueueLoad:
             self._sent_s |= dict.fromkeys(values, _now_s())
             ttl_ms = client.random.choice([1, 500, 4_000]) if topic == UNREAD else None
             request = PublishRequest(
-                topic=topic, records=[{"value": one, "ttl_ms": ttl_ms} for one in values]
+                topic=topic,
+                records=[{"key": self._key_in(topic, one), "value": one, "ttl_ms": ttl_ms} for one in values],
             )
             with suppress(OSError):
                 await call(client.random.choice(self.nodes), publish, request)
                 self._published[topic].update(values)
             await client.pause(50, 600)
+
+    def _key_in(self, topic, value):
+        return _key_of(value) if topic == TASKS and self._is_ordered else None
 
     def finish(self):
         world = self._world
@@ -236,6 +268,8 @@ class QueueLoad:
         done = {value for (value, *_), runs in self._runs.items() if max(runs)[0] >= _deliveries(value)}
         missing = sorted(self._published[TASKS] - done)
         self.verdict.check(not missing and not counts.lost, "Q3 no task is lost", missing, counts)
+        if self._is_ordered:
+            self._check_order()
 
     async def _wait_for_letters(self, client):
         """Nobody has asked for the counts, since that expires messages too."""

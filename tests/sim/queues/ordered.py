@@ -1,4 +1,4 @@
-"""An ordered queue on a `Stage` with two brokers, and its Kafka share consumers."""
+"""An ordered queue on a `Stage`, and its Kafka share consumers."""
 
 from itertools import count
 
@@ -19,13 +19,14 @@ _NUMBERS = count()
 
 
 class OrderedQueue:
-    """A new queue with a topic of its name. Node 1 leads it, and node 2 follows."""
+    """A new queue with a topic of its name. Node 1 leads it, and each broker has a replica."""
 
     def __init__(self, stage, configs=(), *, has_letter_topic=True):
         self.stage = stage
         self.name = f"ordered-{next(_NUMBERS)}"
         self.leader = stage.node
-        stage.create(self.name, {"odradek.queue.enable": "true", "min.insync.replicas": 1}, (1, 2))
+        replicas = [node.node_id for node in stage.cluster.brokers]
+        stage.create(self.name, {"odradek.queue.enable": "true", "min.insync.replicas": 1}, replicas)
         if has_letter_topic:
             self.create_letter_topic()
         own = {

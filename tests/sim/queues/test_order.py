@@ -8,11 +8,14 @@ from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.queues.ordered import Consumer, OrderedQueue
 from tests.sim.settings.of_groups import REJECT, RELEASE
 from tests.sim.settings.stage import Stage
+from tests.support.security.kafka_permissions import AUTHORIZER, acl
 
 from odradek.node.queues.consuming import pending_verdicts
 from odradek.node.queues.leader import key_reader
+from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.compression import ZSTD
-from odradek.proto.kafka.record_batch import TRANSACTIONAL
+from odradek.proto.kafka.messages.between_nodes import ShareCounts
+from odradek.proto.kafka.record_batch import TRANSACTIONAL, iter_records
 from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, ORDERED
 
 MAX_OPEN = "odradek.share.max.open.records"
@@ -211,6 +214,22 @@ def test_the_backlog_of_one_key_is_passed_and_its_large_batch_decoded_once(queue
     assert len(decoded) == 1
 
 
+def test_an_operator_sees_what_waits_and_the_key_that_fills_the_look_ahead(stage):
+    queue = OrderedQueue(stage, {MAX_OPEN: 100})
+    queue.publish("bb" + "a" * 50)
+    consumer = Consumer(queue)
+    assert consumer.fetch() == [0, 2]
+    counts = queue.manage("DESCRIBE").counts
+    assert (counts.ready, counts.blocked, counts.blocking_key) == (50, 50, None)
+    (entry,) = queue.manage("PEEK", "READY", limit=1).entries
+    assert iter_records(entry.batch)[0].offset == 1
+
+    queue.publish("a" * 50 + "c")
+    assert consumer.fetch() == []
+    counts = queue.manage("DESCRIBE").counts
+    assert (counts.ready, counts.blocked, counts.blocking_key) == (101, 98, b"a")
+
+
 def test_the_order_is_turned_on_and_off_while_consumers_hold_records(stage):
     queue = OrderedQueue(stage, {ORDERED: "false"})
     queue.publish("aaaaa")
@@ -242,6 +261,19 @@ def alias_client(queue):
     return client
 
 
+@pytest.mark.parametrize("backlog", [1, 150], ids=["short", "beyond the look-ahead"])
+def test_a_get_finds_nothing_behind_a_busy_key_and_the_successor_right_after_the_ack(stage, backlog):
+    queue = OrderedQueue(stage, {MAX_OPEN: 100})
+    queue.publish("a", value=b"first")
+    queue.publish("a" * backlog, value=b"later")
+    client = alias_client(queue)
+    first = client.get(queue.name)
+    assert first.body == b"first"
+    assert client.get(queue.name) is None
+    client.ack(first)
+    assert client.get(queue.name).body == b"later"
+
+
 def test_the_accepts_of_an_amqp_consumer_do_not_linger(queue, monkeypatch):
     monkeypatch.setattr(pending_verdicts, "_LINGER_S", 3_600)
     queue.publish("aa")
@@ -249,3 +281,24 @@ def test_the_accepts_of_an_amqp_consumer_do_not_linger(queue, monkeypatch):
     client.consume(queue.name)
     client.ack(client.receive())
     assert client.receive()
+
+
+def test_only_a_reader_of_the_topic_is_told_the_key_that_fills_the_look_ahead():
+    with Stage(AUTHORIZER | {"allow.everyone.if.no.acl.found": "true", "super.users": ""}) as stage:
+        queue = OrderedQueue(stage, {MAX_OPEN: 100})
+        queue.publish("a" * 101)
+        assert Consumer(queue).fetch() == [0]
+        assert Consumer(queue).fetch() == []
+
+        def counts():
+            groups = [{"group_id": queue.name, "topics": None}]
+            (group,) = stage.ask("DESCRIBE_SHARE_GROUP_OFFSETS", groups=groups, include_counts=True).groups
+            return decode(ShareCounts, 0, group.topics[0].partitions[0].counts)
+
+        assert counts().blocking_key == b"a"
+        allowed = acl(f"DESCRIBE TOPIC {queue.name}", "User:ANONYMOUS")._asdict()
+        allowed["resource_name"] = allowed.pop("name")
+        allowed["resource_pattern_type"] = allowed.pop("pattern_type")
+        assert not stage.ask("CREATE_ACLS", creations=[allowed]).results[0].error_code
+        stage.wait(0.1)
+        assert (counts().blocked, counts().blocking_key) == (99, None)

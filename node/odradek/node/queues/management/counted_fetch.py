@@ -16,6 +16,7 @@ from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.leader.sweeping import selection_of
 from odradek.node.queues.management.actions import manage
+from odradek.node.queues.state import look_ahead
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.open_records import BACKING_OFF, READY, REDRIVEN
 from odradek.node.requests.context import RequestContext
@@ -116,8 +117,17 @@ async def _count_exactly(shares: ShareService, group_id: str, keys: list[Partiti
         request = ManageSharePartitionRequest(
             group_id=group_id, topic_id=topic_id, partition=index, action=ShareAction.DESCRIBE, is_use=True
         )
-        ready += (await manage(shares, request)).counts.ready
+        count = (await manage(shares, request)).counts.ready
+        if not _is_all_blocked(shares.loaded(group_id, (topic_id, index)), count):
+            ready += count
     return ready
+
+
+def _is_all_blocked(share: SharePartition | None, ready: int) -> bool:
+    """Whether the queue is ordered, and none of its ready records can be delivered before another one ends."""
+    if share is None or share.queue is None or share.ordering is None:
+        return False
+    return not look_ahead.may_deliver(share.queue, share.view(), ready)
 
 
 async def _count_quickly(shares: ShareService, group_id: str, keys: list[PartitionId]) -> int:

@@ -17,6 +17,7 @@ from odradek.node.queues.management.looking import (
     ready_by_lane,
 )
 from odradek.node.queues.management.redrive import drop_deleted_letters
+from odradek.node.queues.state import look_ahead
 from odradek.node.queues.state.open_records import ACQUIRED, ARCHIVING, BACKING_OFF, READY, REDRIVEN, Span
 from odradek.node.queues.state.progress import recent_deaths
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
@@ -47,6 +48,9 @@ async def describe(share: SharePartition, queue: ShareQueue, *, for_consumer: bo
     if queue.open.archiving:
         counts.problem = letters.problem
     counts.problem = counts.problem or log_problem(share, queue)
+    if share.ordering is not None:
+        counts.blocked = min(look_ahead.count_blocked(queue), counts.ready)
+        counts.blocking_key = look_ahead.blocking_key(queue)
     _add_times(queue, counts)
     if queue.settings.is_queue and (counts.lag or counts.dead or share.log.index_error):
         counts.held_bytes = await slices.run(_held_bytes(share, queue, counts))

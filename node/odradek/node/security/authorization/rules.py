@@ -32,8 +32,10 @@ from odradek.node.security.authorization.check import (
 )
 from odradek.proto.kafka.api import ApiKey as Key
 from odradek.proto.kafka.api import response_class
+from odradek.proto.kafka.codec import decode, encode_to_bytes
 from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import ShareCounts
 from odradek.proto.kafka.messages.metadata import MetadataResponse
 from odradek.proto.kafka.record_batch import HEADER_SIZE, parse_header
 from odradek.proto.kafka.schema import ZERO_UUID
@@ -222,7 +224,9 @@ def _reads_share_topics(check: Check) -> Steps[None]:
 
 
 def _visible_share_offsets(check: Check) -> Steps[None]:
-    """Require Describe on each topic of DescribeShareGroupOffsets. A list of all topics leaves the others out."""
+    """Require Describe on each topic of DescribeShareGroupOffsets. A list of all topics leaves the others out.
+
+    The counts may have the key of a record, which needs Read."""
     listed = set(
         (yield from collect(one.group_id if one.topics is None else None for one in check.request.groups))
     )
@@ -238,10 +242,21 @@ def _visible_share_offsets(check: Check) -> Steps[None]:
                         type(one)(partition_index=one.partition_index, start_offset=-1, error_code=_HIDDEN)
                         for one in topic.partitions
                     )
+                elif check.request.include_counts and not check.allows(Op.READ, TOPIC, topic.topic_name):
+                    yield from _hide_blocking_keys(topic.partitions)
                 yield
             yield
 
     check.amendments.append(amend)
+
+
+def _hide_blocking_keys(partitions: list[Any]) -> Steps[None]:
+    for partition in partitions:
+        if partition.counts:
+            counts = decode(ShareCounts, 0, partition.counts)
+            counts.blocking_key = None
+            partition.counts = encode_to_bytes(counts, 0)
+        yield
 
 
 def _topology_topics(message: Any) -> Iterable[str]:

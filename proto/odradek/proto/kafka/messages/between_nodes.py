@@ -307,6 +307,10 @@ class ShareCounts(Message, versions="0", flexible="0+"):
     """How many messages were ever refused for that limit. A change of leader may lose the latest."""
     dropped: int = int64("0+", tag=6)
     """How many were ever given up for it, with or without a dead letter."""
+    blocked: int = int64("0+", tag=7)
+    """In an ordered queue, how many of the `ready` ones the look-ahead has found to wait behind their key."""
+    blocking_key: bytes | None = octets("0+", nullable="0+", default=None, tag=8)
+    """If those fill the look-ahead, the first 64 bytes of the key with the most. Only readers of the topic get it."""
 
     @property
     def lag(self) -> int:
