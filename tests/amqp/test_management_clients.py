@@ -71,11 +71,15 @@ def test_flower_shows_the_length_of_a_queue(flower_python, node, vhost):
         ):
             return response.read().decode()
 
+    def queues():
+        """Flower has none if the node needs two seconds, as it may for its first HTTP request on a busy machine."""
+        text = page("api/queues/length")
+        return (text and json.loads(text)["active_queues"]) or None
+
     with subprocess.Popen(command, env={"FLOWER_UNAUTHENTICATED_API": "true"}) as flower:
         try:
-            lengths = wait_until(lambda: page("api/queues/length"), 120, "Flower")
-            (queue,) = json.loads(lengths)["active_queues"]
+            (queue,) = wait_until(queues, 120, "Flower's queues")
             assert (queue["name"], queue["messages"], queue["consumers"]) == ("celery", 3, 0)
-            assert "<td>3</td>" in page("broker")
+            wait_until(lambda: "<td>3</td>" in page("broker"), 60, "the length on Flower's page")
         finally:
             flower.kill()
