@@ -26,7 +26,7 @@ SHOP = {
 }
 NATIVE = b"""
 topics:
-  - {name: events, partitions: 2, config: {retention.ms: 7d}}
+  - {name: events, partitions: '2', config: {retention.ms: 7d}}
 native_queues:
   - {name: mails, max_deliveries: 3, backoff: 30s, ordered: true, max_bytes: 1MiB}
   - {name: audit, topic: events, bind: 'order.#', no_dead_letters: true}

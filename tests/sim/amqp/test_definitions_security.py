@@ -147,6 +147,8 @@ def test_each_entry_needs_the_permissions_of_its_change_and_an_export_has_only_w
     assert [item.verdict.cause for item in report.items] == [ObstacleCause.PERMISSION] * 10
     assert outcomes(bob.load({"queues": [queue("own.q")]}, vhost=v)) == ["create"]
     root.load({"bindings": [binding("amq.topic", "own.q")]}, vhost=v)
+    assert bob.export()["queues"] == []  # without its arguments, it would come back as another queue
+    teams.grant("bob", "DESCRIBE_CONFIGS GROUP own.*")
     visible = {section: entries for section, entries in bob.export().items() if entries}
     assert visible.keys() == {"odradek_version", "vhosts", "queues"}
     assert [one["name"] for one in visible["queues"]] == ["own.q"]

@@ -30,6 +30,7 @@ _LOOK_S: Final = 0.1
 _RETRY_S: Final = 1.0
 _USUAL_HOSTS: Final = 3
 _NOTES_LOGGED_MAX: Final = 100
+_ADVICE: Final = "Change or remove these entries, or start without the definitions"
 
 log = logging.getLogger(__name__)
 
@@ -69,7 +70,9 @@ class StartDefinitions:
         if report.obstacles:
             state = "are loaded only in part" if report.is_applied else "are not loaded"
             listed = "".join(f"\n  {item}" for item in report.obstacles)
-            raise ConfigError(f"{self._source}: the definitions {state}, because of these entries:{listed}")
+            raise ConfigError(
+                f"{self._source}: the definitions {state}, because of these entries:{listed}\n{_ADVICE}"
+            )
         self._log(report)
         self._contents = Contents()  # they have passwords, and may be large
         self._is_loaded.set()

@@ -103,14 +103,21 @@ class _Exporter:
     def _queue_entries(self) -> Steps[_Entries]:
         entries = []
         for queue in (yield from slices.in_order(self._image.amqp_queues.values(), attrgetter("key"))):
-            is_of_connection = queue.owner or queue.name.startswith(_RESERVED)
-            is_dead_alias = self._image.topic(queue.topic) is None
-            if not (is_of_connection or is_dead_alias) and self._is_exported(queue):
+            may_see_arguments = self._may(
+                Operation.DESCRIBE_CONFIGS, queue.group or queue.key, Resource.GROUP
+            )
+            if may_see_arguments and self._is_exported(queue) and self._can_be_declared(queue):
                 self._queues[queue.key] = queue
                 self._vhosts.add(queue.vhost)
                 entries.append(for_rabbitmq.adapted_queue(json_forms.queue_to_json(queue)))
             yield
         return entries
+
+    def _can_be_declared(self, queue: AmqpQueueRecord) -> bool:
+        if queue.owner or queue.name.startswith(_RESERVED):
+            return False
+        has_lost_group = queue.target_group and not self._image.config(ResourceType.GROUP, queue.target_group)
+        return not has_lost_group and self._image.topic(queue.topic) is not None
 
     def _binding_entries(self) -> Steps[_Entries]:
         entries = []

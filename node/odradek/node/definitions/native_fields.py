@@ -37,10 +37,12 @@ def check_not_both(fields: JsonObject, one: str, other: str) -> None:
 
 
 def count_of(fields: JsonObject, field: str) -> int | None:
-    value = fields.get(field)
-    if value is not None and (type(value) is not int or not 1 <= value <= _INT32_MAX):
-        raise FormError(f"'{field}' must be a whole number from 1 up, not {described(value)}")
-    return value
+    """A template may have put the number in quotes."""
+    if (text := _quantity_of(fields, field)) is None:
+        return None
+    if not (text.isdecimal() and 1 <= int(text) <= _INT32_MAX):
+        raise FormError(f"'{field}' must be a whole number from 1 up, not {described(fields[field])}")
+    return int(text)
 
 
 def duration_ms_of(fields: JsonObject, field: str) -> int | None:

@@ -69,7 +69,7 @@ def test_an_error_says_where_and_why(content, message):
 
 
 def test_json_may_have_comments_and_last_commas():
-    contents = read(b'{ // all\n"queues": [/* "a"\n */ {"name": "a,]//", "l": [1, /* 2 */], },\n],}')
+    contents = read(b'// all\n{"queues": [/* "a"\n */ {"name": "a,]//", "l": [1, /* 2 */], },\n],}')
     assert contents.entries[Section.QUEUES] == [({"name": "a,]//", "l": [1]}, "queues[0], line 3")]
 
 

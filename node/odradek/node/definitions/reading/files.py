@@ -77,7 +77,7 @@ def _parse(content: bytes) -> Steps[Document]:
     first = _FIRST_CHARACTER.search(text)
     if first is None:
         raise UnreadableError("the file is empty")
-    if first[0] == "{":
+    if first[0] in "{/":  # JSON may begin with a comment
         return (yield from read_json(text))
     from odradek.node.definitions.reading.yaml_text import read_yaml  # PyYAML takes long to import
 

@@ -143,7 +143,7 @@ class SecurityChecker:
         if not self._is_closed_by_default() and not is_unrestricted:
             return "the file restricts this user, and in this cluster a user without ACLs may do everything"
         if is_at_start and self._held[principal]:
-            return "this name has ACLs and no password, as a user has that was deleted"
+            return "this name has ACLs and no password, so the user may have been deleted"
         prefixes = tuple(resource_name(vhost, "") for vhost in self._granted_vhosts[name])
         if any(not acl.name.startswith(prefixes) for acl in self._held[principal]):
             return "this name has ACLs outside the virtual hosts that the file gives it"
