@@ -2,6 +2,8 @@
 
 import shutil
 import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 from tests.support.places import ROOT
@@ -26,4 +28,10 @@ class EarlierNode(OdradekFromFile):
         self._path = ":".join(str(package.parent) for package in root.glob("*/odradek"))
 
     def command(self, *arguments):
-        return ["env", f"PYTHONPATH={self._path}", "ODRADEK_PURE_PYTHON=1", *super().command(*arguments)]
+        _, *start = super().command(*arguments)
+        return self.tool(*start)
+
+    def tool(self, *arguments):
+        """The command line of that checkout's `odradek`."""
+        program = str(Path(sys.executable).parent / "odradek")
+        return ["env", f"PYTHONPATH={self._path}", "ODRADEK_PURE_PYTHON=1", program, *arguments]
