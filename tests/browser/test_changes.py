@@ -120,7 +120,7 @@ def test_a_partition_without_a_committed_offset_is_shown_and_reset_too(page, nod
 
 def test_a_queue_is_created_with_order_and_limits(page, admin, change):
     page.goto("#/queues")
-    fields = {"Name": "payouts", "Most messages": "1000", "Most bytes": "2 MiB", "Deliver in order": True}
+    fields = {"Name": "payouts", "Length limit": "1000", "Size limit": "2 MiB", "Deliver in order": True}
     change("Create queue", fields, effect="reach 1,000 messages or 2 MiB")
     queue = admin.describe_queue("payouts")
     assert (queue.ordered, queue.max_length, queue.max_bytes) == (True, 1000, 2 * 1024 * 1024)

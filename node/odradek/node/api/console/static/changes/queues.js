@@ -48,8 +48,8 @@ export function CreateQueue() {
       <${Field} label="Name" ...${bind("name")} />
       <${Field} label="Topic" hint="optional" placeholder="the queue's name" ...${bind("topic")} />
       <div class="fields">
-        <${Field} label="Most messages" type="number" min="1" placeholder="no limit" ...${bind("maxLength")} />
-        <${Field} label="Most bytes" hint="such as 500MB" placeholder="no limit" ...${bind("maxBytes")} />
+        <${Field} label="Length limit" type="number" min="1" placeholder="no limit" ...${bind("maxLength")} />
+        <${Field} label="Size limit" hint="such as 500MB" placeholder="no limit" ...${bind("maxBytes")} />
       </div>
       <${Check} label="Deliver in order by key" ...${bind("isOrdered")} />
     <//>
