@@ -255,6 +255,30 @@ tests:
               summary: "A classic group has been rebalancing for 3m 0s."
               runbook_url: docs/operate/alerts.md#odradekrebalancestuck
 
+  - name: a full queue has an alert unless it drops messages, and so has one that a key blocks
+    interval: 1m
+    input_series:
+      - {series: 'odradek_queue_full_partitions{instance="a",queue="mails",topic="mails",partition="0",overflow="reject-publish"}', values: 0 0 1x8}
+      - {series: 'odradek_queue_full_partitions{instance="a",queue="amqp.r",topic="amqp.r",partition="0",overflow="drop-head"}', values: 1x10}
+      - {series: 'odradek_queue_blocked_partitions{instance="a",queue="mails",topic="mails",partition="0"}', values: 0 0 1x8}
+    alert_rule_test:
+      - {alertname: OdradekQueueFull, eval_time: 2m, exp_alerts: []}
+      - alertname: OdradekQueueFull
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: mails}
+            exp_annotations:
+              summary: "Queue mails is full, and refuses publishers."
+              runbook_url: docs/operate/alerts.md#odradekqueuefull
+      - {alertname: OdradekQueueBlockedByKey, eval_time: 6m, exp_alerts: []}
+      - alertname: OdradekQueueBlockedByKey
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: mails}
+            exp_annotations:
+              summary: "The messages of one key keep the ordered queue mails from reaching other keys."
+              runbook_url: docs/operate/alerts.md#odradekqueueblockedbykey
+
   - name: a queue has one alert for all its partitions
     interval: 1m
     input_series:

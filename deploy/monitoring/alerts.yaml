@@ -173,6 +173,27 @@ groups:
           summary: A message of queue {{ $labels.queue }} has waited {{ $value | humanizeDuration }} for a worker.
           runbook_url: docs/operate/alerts.md#odradekqueuebacklog
 
+      # A queue that drops its oldest messages is usually meant to be full.
+      - alert: OdradekQueueFull
+        expr: |
+          sum without (instance, pod, topic, partition, overflow) (odradek_queue_full_partitions{overflow!="drop-head"})
+          > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: Queue {{ $labels.queue }} is full, and refuses publishers.
+          runbook_url: docs/operate/alerts.md#odradekqueuefull
+
+      - alert: OdradekQueueBlockedByKey
+        expr: sum without (instance, pod, topic, partition) (odradek_queue_blocked_partitions) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The messages of one key keep the ordered queue {{ $labels.queue }} from reaching other keys.
+          runbook_url: docs/operate/alerts.md#odradekqueueblockedbykey
+
       # A time also shows what happened before a queue's first scrape, which the increase of a counter would miss.
       - alert: OdradekQueueMessagesFail
         expr: |

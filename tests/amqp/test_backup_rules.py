@@ -11,7 +11,7 @@ from tests.support.processes.clusters import Cluster
 from tests.support.processes.earlier_code import EarlierNode, unpack_commit
 from tests.support.processes.servers import HOST, free_port
 
-from odradek.client import OdradekError, sync
+from odradek.client import OdradekError, QueueFullError, sync
 from odradek.client.cli import exits
 from odradek.client.policies import AmqpPolicy
 from odradek.node.cli import main
@@ -82,7 +82,7 @@ def assert_ordered(broker):
 
 
 def assert_full_and_whole(broker, topic):
-    with broker.producer(delivery_timeout_ms=3000) as producer, pytest.raises(OdradekError, match="full"):
+    with broker.producer() as producer, pytest.raises(QueueFullError):
         producer.publish(topic, b"4")
     with broker.admin() as admin:
         assert [one.record.value for one in admin.peek_queue("bounded")] == [b"1", b"2", b"3"]

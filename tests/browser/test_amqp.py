@@ -1,5 +1,6 @@
 """AMQP's queues, exchanges, bindings and policies in the console."""
 
+import json
 from types import SimpleNamespace
 
 import pytest
@@ -80,7 +81,14 @@ def test_a_policy_is_set_shown_on_its_queue_and_deleted(client, page, tmp_path):
     definition = '{"max-length": 1, "overflow": "reject-publish"}'
     run_command(open_dialog(page, f"Change {MARKUP}", {"Definition": definition}), tmp_path)
     publish(client, "", "orders", b"fills it")
-    page.goto("#/queues/amqp.orders")
+    page.goto("#/queues")
+    expect(page.locator("tbody .badge")).to_have_text(["full", "single active consumer"])
+    screenshot(page, "amqp/queues")
+    with page.expect_download() as download:
+        page.get_by_role("button", name="Download definitions").click()
+    assert [one["name"] for one in json.loads(download.value.path().read_text())["policies"]] == [MARKUP]
+    page.get_by_role("link", name="amqp.orders").click()
+    expect(page.locator(".notice")).to_contain_text("is full, and refuses publishers")
     rules = page.locator(".facts")
     for text in "1 ready message, then it refuses publishers", '"x-max-length": 1', "stand by", "2 min":
         expect(rules).to_contain_text(text)

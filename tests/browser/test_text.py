@@ -2,7 +2,7 @@
 
 import pytest
 from playwright.sync_api import expect
-from tests.browser.pages import open_dialog, run_command, submit
+from tests.browser.pages import open_dialog, run_command, screenshot, submit
 
 from odradek.client import TopicPartition
 from odradek.client.descriptions import QuotaEntity
@@ -94,3 +94,19 @@ def test_a_name_with_hidden_characters_shows_them_and_is_confirmed_as_shown(page
     faults.expect_refused(404)
     submit(dialog, shown)
     assert [one.group_id for one in admin.list_groups() if one.group_id.startswith("billing")] == ["billing"]
+
+
+def test_the_key_that_blocks_an_ordered_queue_stays_text(page, nodes, admin, producer):
+    key = "<b class=injected>\u202e"
+    admin.create_queue("keyed", ordered=True, configs={"odradek.share.max.open.records": 100})
+    for _ in range(120):
+        producer.send("keyed", b"v", key.encode())
+    producer.flush()
+    with QueueConsumer(nodes.grpc, "keyed", credit=2) as worker:
+        worker.receive()
+        page.goto("#/queues/keyed/settings")
+        expect(page.locator(".notice")).to_contain_text("with the key <b class=injected>\\u202e")
+        expect(page.locator(".facts")).to_contain_text("99 ready messages")
+        expect(page.locator("main .injected")).to_have_count(0)
+        screenshot(page, "queues/blocked")
+        page.goto("about:blank")  # before the queue is deleted

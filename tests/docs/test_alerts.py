@@ -19,9 +19,9 @@ _, *_PARTS = re.split(r"^## (\w+)\n", (ROOT / "docs/operate/alerts.md").read_tex
 SECTIONS = dict(zip(_PARTS[::2], _PARTS[1::2], strict=True))
 
 
-def queue(error="", **numbers):
+def queue(error="", full=False, blocking_key=None, **numbers):
     counts = QueueCounts(**dict.fromkeys(QueueCounts._fields, 0) | numbers)
-    partition = QueuePartition("mails", 0, 0, counts, error, None)
+    partition = QueuePartition("mails", 0, 0, counts, error, None, full=full, blocking_key=blocking_key)
     mails = Queue("mails", {}, counts, (partition,), (), 5, 0, 0, 0, "dlq.mails", {})
     return Facts(now_ms=3_601_000, queues=(mails,))
 
@@ -69,6 +69,8 @@ CONDITIONS = {
         for ms in (70_001, 70_000)
     ),
     "OdradekQueueBacklog": (queue(oldest_ready_age_ms=600_001), queue(oldest_ready_age_ms=600_000)),
+    "OdradekQueueFull": (queue(full=True), queue(refused=1)),
+    "OdradekQueueBlockedByKey": (queue(blocking_key=b""), queue(blocked=1)),
     "OdradekQueueMessagesFail": (queue(last_failure_ms=1001), queue(last_failure_ms=1000, dead=1)),
     "OdradekQueueMessagesExpire": (queue(last_expiry_ms=1001), queue(last_expiry_ms=1000, expired=1)),
     "OdradekDeadLetterTopicGrows": (Facts(growing_letter_topics=("t.dlq",)), Facts()),

@@ -105,11 +105,16 @@ class QueueCounts(ExtendedTuple, _QueueCountsItems):
     last_expiry_ms: int = 0
     #: When `lost` last rose, or 0 if it never has.
     last_loss_ms: int = 0
+    #: In an ordered queue, the ready messages that are known to wait for an earlier message with their key.
+    blocked: int = 0
+    #: The total number of messages that the queue refused because it was full.
+    refused: int = 0
+    #: The total number of messages that the queue gave up on to stay within its length limit.
+    dropped: int = 0
 
 
-class QueuePartition(NamedTuple):
-    """The message counts of a queue in one partition. If the partition is unreachable, `error` is set and the counts
-    are 0."""
+class _QueuePartitionItems(NamedTuple):
+    """The items of a `QueuePartition` as a tuple."""
 
     topic: str
     partition: int
@@ -119,6 +124,17 @@ class QueuePartition(NamedTuple):
     #: Why the queue cannot write to its dead-letter topic, or "" if there is no such problem.
     dead_letter_error: str
     error: OdradekError | None
+
+
+class QueuePartition(ExtendedTuple, _QueuePartitionItems):
+    """The message counts of a queue in one partition. If the partition is unreachable, `error` is set and the counts
+    are 0."""
+
+    #: Whether the partition has reached its part of the queue's length limit.
+    full: bool = False
+    #: The first 64 bytes of the key whose waiting messages keep an ordered queue from reaching further messages, or
+    #: None. To see it, you need the Read permission on the topic.
+    blocking_key: bytes | None = None
 
 
 class QueueWorker(NamedTuple):
@@ -234,6 +250,11 @@ class Queue(ExtendedTuple, _QueueItems):
     #: (give up on the oldest message).
     overflow: str = ""
 
+    @property
+    def full(self) -> bool:
+        """Whether the queue has reached its length limit in at least one partition."""
+        return any(one.full for one in self.partitions)
+
 
 class _PeekedMessageItems(NamedTuple):
     """The items of a `PeekedMessage` as a tuple."""
@@ -307,16 +328,23 @@ def exchanges_of(messages: Iterable[Any]) -> list[AmqpExchange]:
     return [_with_bindings(AmqpExchange, one) for one in found.values()]
 
 
+def _partition_of(message: Any) -> QueuePartition:
+    return value_of(
+        QueuePartition,
+        message,
+        counts=value_of(QueueCounts, message.counts),
+        error=error_of(message),
+        blocking_key=_present(message, "blocking_key"),
+    )
+
+
 def queue_of(message: Any) -> Queue:
     return value_of(
         Queue,
         message,
         topics={one.topic: tuple(one.bindings) for one in message.topics},
         counts=value_of(QueueCounts, message.counts),
-        partitions=tuple(
-            value_of(QueuePartition, one, counts=value_of(QueueCounts, one.counts), error=error_of(one))
-            for one in message.partitions
-        ),
+        partitions=tuple(map(_partition_of, message.partitions)),
         workers=tuple(
             value_of(QueueWorker, one, partitions=tuple((tp.topic, tp.partition) for tp in one.partitions))
             for one in message.workers

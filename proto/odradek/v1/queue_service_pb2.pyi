@@ -466,7 +466,7 @@ class QueueTopic(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., bindings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class QueueCounts(_message.Message):
-    __slots__ = ("ready", "in_progress", "backing_off", "delayed", "dead", "dead_pending", "oldest_ready_age_ms", "next_due_ms", "expired", "discarded", "lost", "held_bytes", "last_failure_ms", "last_expiry_ms", "last_loss_ms")
+    __slots__ = ("ready", "in_progress", "backing_off", "delayed", "dead", "dead_pending", "oldest_ready_age_ms", "next_due_ms", "expired", "discarded", "lost", "held_bytes", "last_failure_ms", "last_expiry_ms", "last_loss_ms", "blocked", "refused", "dropped")
     READY_FIELD_NUMBER: _ClassVar[int]
     IN_PROGRESS_FIELD_NUMBER: _ClassVar[int]
     BACKING_OFF_FIELD_NUMBER: _ClassVar[int]
@@ -482,6 +482,9 @@ class QueueCounts(_message.Message):
     LAST_FAILURE_MS_FIELD_NUMBER: _ClassVar[int]
     LAST_EXPIRY_MS_FIELD_NUMBER: _ClassVar[int]
     LAST_LOSS_MS_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_FIELD_NUMBER: _ClassVar[int]
+    REFUSED_FIELD_NUMBER: _ClassVar[int]
+    DROPPED_FIELD_NUMBER: _ClassVar[int]
     ready: int
     in_progress: int
     backing_off: int
@@ -497,23 +500,30 @@ class QueueCounts(_message.Message):
     last_failure_ms: int
     last_expiry_ms: int
     last_loss_ms: int
-    def __init__(self, ready: _Optional[int] = ..., in_progress: _Optional[int] = ..., backing_off: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., dead_pending: _Optional[int] = ..., oldest_ready_age_ms: _Optional[int] = ..., next_due_ms: _Optional[int] = ..., expired: _Optional[int] = ..., discarded: _Optional[int] = ..., lost: _Optional[int] = ..., held_bytes: _Optional[int] = ..., last_failure_ms: _Optional[int] = ..., last_expiry_ms: _Optional[int] = ..., last_loss_ms: _Optional[int] = ...) -> None: ...
+    blocked: int
+    refused: int
+    dropped: int
+    def __init__(self, ready: _Optional[int] = ..., in_progress: _Optional[int] = ..., backing_off: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., dead_pending: _Optional[int] = ..., oldest_ready_age_ms: _Optional[int] = ..., next_due_ms: _Optional[int] = ..., expired: _Optional[int] = ..., discarded: _Optional[int] = ..., lost: _Optional[int] = ..., held_bytes: _Optional[int] = ..., last_failure_ms: _Optional[int] = ..., last_expiry_ms: _Optional[int] = ..., last_loss_ms: _Optional[int] = ..., blocked: _Optional[int] = ..., refused: _Optional[int] = ..., dropped: _Optional[int] = ...) -> None: ...
 
 class QueuePartition(_message.Message):
-    __slots__ = ("topic", "partition", "start_offset", "counts", "dead_letter_error", "error")
+    __slots__ = ("topic", "partition", "start_offset", "counts", "dead_letter_error", "error", "full", "blocking_key")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     START_OFFSET_FIELD_NUMBER: _ClassVar[int]
     COUNTS_FIELD_NUMBER: _ClassVar[int]
     DEAD_LETTER_ERROR_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    FULL_FIELD_NUMBER: _ClassVar[int]
+    BLOCKING_KEY_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     start_offset: int
     counts: QueueCounts
     dead_letter_error: str
     error: _error_pb2.Error
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., start_offset: _Optional[int] = ..., counts: _Optional[_Union[QueueCounts, _Mapping]] = ..., dead_letter_error: _Optional[str] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ...) -> None: ...
+    full: bool
+    blocking_key: bytes
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., start_offset: _Optional[int] = ..., counts: _Optional[_Union[QueueCounts, _Mapping]] = ..., dead_letter_error: _Optional[str] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ..., full: _Optional[bool] = ..., blocking_key: _Optional[bytes] = ...) -> None: ...
 
 class QueueWorker(_message.Message):
     __slots__ = ("member_id", "client_id", "client_host", "partitions")

@@ -401,6 +401,23 @@ def a_queue_has_no_worker(stage):
     stage.admin("purge_queue", "q")
 
 
+@scenario("A full queue refuses publishers", SINGLE)
+def a_queue_reaches_its_limit(stage):
+    _queue(stage, max_length=1)
+    stage.write("q")
+    yield stage.node
+    stage.admin("create_queue", "q", max_length=0)
+
+
+@scenario("One key blocks an ordered queue", SINGLE)
+def one_key_fills_the_look_ahead(stage):
+    worker = _queue(stage, ordered=True, configs={"odradek.share.max.open.records": 100})
+    stage.write("q", times=110)
+    worker.fetch()
+    yield stage.node
+    stage.admin("purge_queue", "q")
+
+
 # States in which nothing is wrong
 
 
@@ -459,6 +476,14 @@ def an_amqp_queue_delays_messages(stage):
     _amqp_queue(stage, TO_EXCHANGE | {"x-message-ttl": 100})
     stage.wait(2)
     assert stage.admin("describe_queue", "amqp.work").counts.last_expiry_ms
+    yield stage.node
+
+
+@scenario("", SINGLE)
+def an_amqp_queue_keeps_only_its_newest_messages(stage):
+    _amqp_queue(stage, {"x-max-length": 1}).publish("", "work", b"newer")
+    stage.wait(2)
+    assert stage.admin("describe_queue", "amqp.work").counts.dropped == 1
     yield stage.node
 
 

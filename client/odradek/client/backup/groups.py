@@ -6,16 +6,16 @@ Members may run meanwhile, because they are assigned a topic only when its resto
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from odradek.client.backup.amqp import queue_topics
 from odradek.client.backup.archive import BackupError
 from odradek.client.backup.calls import Calls, for_each
 from odradek.client.backup.plan import RestorePlan
-from odradek.client.backup.settings import bindings_of, group_settings
+from odradek.client.backup.settings import bindings_of, group_settings, limited_topics_of
 from odradek.client.errors import OdradekError
-from odradek.proto.queue_configs import BINDINGS, RULES, is_queue
+from odradek.proto.queue_configs import BINDINGS, LIMITED_TOPICS, RULES, has_limit, is_queue
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import config_service_pb2 as config_pb
 
@@ -52,7 +52,10 @@ class RestoredGroups:
             name = group.group_id
             saved = of_source.get(name, {})
             own = of_target.get(name, {})
-            lacking = [f"{rule}={saved[rule]}" for rule in RULES if rule in saved and rule not in own]
+            rules = [rule for rule in RULES if rule in saved and rule not in own]
+            lacking = [
+                f"{rule}={saved[rule]}" for rule in rules if rule != LIMITED_TOPICS or has_limit(saved)
+            ]
             if lacking and name in self._present and is_queue(own):
                 command = shlex.join(["odradek", "config", "set", f"group:{name}", *lacking])
                 yield f"queue {name} exists, and keeps its settings: for the backup's rules, first run `{command}`"
@@ -61,24 +64,28 @@ class RestoredGroups:
         await for_each(self._updates(validate_only), lambda one: self._send(one.resource.name, one))
 
     def _updates(self, validate_only: bool) -> Iterator[config_pb.UpdateConfigsRequest]:
-        """A group that exists keeps its settings, which apply to its other topics too. Bindings belong to one topic."""
-        of_source, of_target = group_settings(self._plan.snapshot), group_settings(self._target)
+        """A group that exists keeps its settings, which apply to its other topics too."""
+        of_source = group_settings(self._plan.snapshot)
+        of_target = group_settings(self._target)
         for group in self._plan.groups:
-            saved, own = of_source.get(group.group_id, {}), of_target.get(group.group_id, {})
+            saved = of_source.get(group.group_id, {})
+            own = of_target.get(group.group_id, {})
             request = config_pb.UpdateConfigsRequest(validate_only=validate_only)
-            request.resource.type, request.resource.name = (
-                config_pb.CONFIG_RESOURCE_TYPE_GROUP,
-                group.group_id,
-            )
+            request.resource.type = config_pb.CONFIG_RESOURCE_TYPE_GROUP
+            request.resource.name = group.group_id
             # The workers of a deleted queue make a plain share group of its name.
-            if group.group_id not in self._present or (is_queue(saved) and not is_queue(own)):
-                for name in sorted(set(saved) - {*own, BINDINGS}):
+            takes_settings = group.group_id not in self._present or (is_queue(saved) and not is_queue(own))
+            lacking = sorted(set(saved) - {*own, BINDINGS, LIMITED_TOPICS}) if takes_settings else []
+            for name in lacking:
+                request.changes.add(name=name, operation=config_pb.CONFIG_OPERATION_SET, value=saved[name])
+            additions = {BINDINGS: _added_bindings(saved, own)}
+            if takes_settings or has_limit(own):
+                additions[LIMITED_TOPICS] = _added_limited_topics(saved, own)
+            for name, entries in additions.items():
+                if entries:
                     request.changes.add(
-                        name=name, operation=config_pb.CONFIG_OPERATION_SET, value=saved[name]
+                        name=name, operation=config_pb.CONFIG_OPERATION_APPEND, value=",".join(entries)
                     )
-            bound = dict(bindings_of(own))
-            if added := ",".join(f"{topic}:{its}" for topic, its in bindings_of(saved) if topic not in bound):
-                request.changes.add(name=BINDINGS, operation=config_pb.CONFIG_OPERATION_APPEND, value=added)
             if request.changes:
                 yield request
 
@@ -107,6 +114,17 @@ class RestoredGroups:
                 raise _in_use(group_id) from None
             error.message = f"group {group_id[:200]!r}: {error.message} (--skip-group leaves a group out)"
             raise
+
+
+def _added_bindings(saved: Mapping[str, str], own: Mapping[str, str]) -> list[str]:
+    """Return the saved bindings of the topics for which the queue has none."""
+    bound = dict(bindings_of(own))
+    return [f"{topic}:{pattern}" for topic, pattern in bindings_of(saved) if topic not in bound]
+
+
+def _added_limited_topics(saved: Mapping[str, str], own: Mapping[str, str]) -> list[str]:
+    limited = limited_topics_of(own)
+    return [topic for topic in limited_topics_of(saved) if topic not in limited]
 
 
 def _in_use(first: str, *others: str) -> BackupError:

@@ -8,10 +8,16 @@ from typing import Any
 from odradek.client.backup.amqp import queue_topics
 from odradek.client.backup.archive import Archive, BackupError
 from odradek.client.backup.calls import Calls
-from odradek.client.backup.settings import RESTORE_ID, bindings_of, group_settings, takes_dead_letters
+from odradek.client.backup.settings import (
+    RESTORE_ID,
+    bindings_of,
+    group_settings,
+    limited_topics_of,
+    takes_dead_letters,
+)
 from odradek.client.errors import OdradekError
 from odradek.proto.kafka.record_batch import HEADER_SIZE, iter_headers, parse_header
-from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC
+from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, LIMITED_TOPICS
 from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1.log_service_pb2 import FetchRequest
@@ -157,6 +163,8 @@ class TopicSelection:
                 values[BINDINGS] = ",".join(
                     f"{names[topic]}:{its}" for topic, its in bindings if topic in names
                 )
+            if limited := limited_topics_of(values):
+                values[LIMITED_TOPICS] = ",".join(names[topic] for topic in limited if topic in names)
 
 
 def _replace(items: MutableSequence[Any], kept: list[Any]) -> None:

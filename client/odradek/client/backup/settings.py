@@ -10,7 +10,7 @@ from collections.abc import Mapping, MutableMapping
 from typing import Final
 
 from odradek.proto.kafka.config_types import split_list
-from odradek.proto.queue_configs import BINDINGS
+from odradek.proto.queue_configs import BINDINGS, LIMITED_TOPICS
 from odradek.v1.backup_service_pb2 import ClusterSnapshot, TopicSnapshot
 
 RESTORE_ID: Final = "internal.restore.id"
@@ -54,6 +54,11 @@ def bindings_of(settings: Mapping[str, str]) -> list[tuple[str, str]]:
     """Return the topic and the pattern of each binding in a queue's settings."""
     parts = (one.partition(":") for one in split_list(settings.get(BINDINGS, "")))
     return [(topic.strip(), pattern) for topic, _, pattern in parts]
+
+
+def limited_topics_of(settings: Mapping[str, str]) -> list[str]:
+    """Return the topics to which a queue's length limit applies."""
+    return list(split_list(settings.get(LIMITED_TOPICS, "")))
 
 
 def effective(snapshot: ClusterSnapshot, topic: TopicSnapshot) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""The rules of `diagnosis` about queues: messages that wait, fail, expire or are lost."""
+"""The rules of `diagnosis` about queues: messages that wait, are refused, fail, expire or are lost."""
 
 from __future__ import annotations
 
@@ -22,6 +22,8 @@ NEWS_MS: Final = 60 * 60_000
 def queue_findings(queue: Queue, now_ms: int) -> Iterator[DoctorFinding]:
     """Apply all rules to one queue. `now_ms` is the time on the cluster."""
     yield from _backlog(queue)
+    yield from _fullness(queue)
+    yield from _blocking_key(queue)
     yield from _deaths(queue, now_ms)
     yield from _stuck_letters(queue)
     yield from _retention(queue, now_ms)
@@ -47,6 +49,40 @@ def _backlog(queue: Queue) -> Iterator[DoctorFinding]:
             "Start more workers, or see why they are slow." if queue.workers else "Start its workers.",
             "OdradekQueueBacklog",
         )  # fmt: skip
+
+
+def _fullness(queue: Queue) -> Iterator[DoctorFinding]:
+    """Find a queue that refuses publishers. One that drops its oldest messages is usually meant to be full."""
+    refuses = queue.amqp is None or queue.overflow.startswith("reject-publish")
+    if not (queue.full and refuses):
+        return
+    name = printable(queue.name)
+    remedy = (
+        "a policy" if queue.amqp else command_for("queue create --max-length N --max-bytes SIZE", queue.name)
+    )
+    yield DoctorFinding(
+        "warning", "queue", name,
+        f"Queue {name} is full, and refuses publishers"
+        f" (ready: {queue.counts.ready}, workers: {len(queue.workers)}, refused so far: {queue.counts.refused}).",
+        f"{'Start more workers' if queue.workers else 'Start its workers'}, or change its limit with {remedy}.",
+        "OdradekQueueFull",
+    )  # fmt: skip
+
+
+def _blocking_key(queue: Queue) -> Iterator[DoctorFinding]:
+    keys = [one.blocking_key for one in queue.partitions if one.blocking_key is not None]
+    if not keys:
+        return
+    name = printable(queue.name)
+    key = printable(keys[0].decode(errors="backslashreplace"))
+    yield DoctorFinding(
+        "warning", "queue", name,
+        f"The key '{key}' blocks the ordered queue {name}: {queue.counts.blocked} messages wait for earlier ones,"
+        " and the queue does not reach the messages behind them.",
+        f"{command_for('queue peek --backing-off', queue.name)} and `--in-progress` show the key's first message."
+        " Let it finish or cancel it, or raise the queue's odradek.share.max.open.records.",
+        "OdradekQueueBlockedByKey",
+    )  # fmt: skip
 
 
 def _deaths(queue: Queue, now_ms: int) -> Iterator[DoctorFinding]:

@@ -59,6 +59,7 @@ def queue_data(queue: Queue) -> dict[str, Any]:
             {"topic": topic, "bindings": list(bindings) if is_shown else None}
             for topic, bindings in queue.topics.items()
         ],
+        "full": queue.full,
         "ordered": queue.ordered,
         **(settings if is_shown else dict.fromkeys(settings)),
         **({"amqp": amqp_data(queue.amqp)} if queue.amqp else {}),
@@ -128,11 +129,12 @@ def _counts_data(counts: QueueCounts) -> dict[str, Any]:
 
 
 def _partition_data(one: QueuePartition) -> dict[str, Any]:
-    numbers = {"start_offset": one.start_offset, **_counts_data(one.counts)}
+    numbers = {"start_offset": one.start_offset, **_counts_data(one.counts), "full": one.full}
     return {
         "topic": one.topic,
         "partition": one.partition,
         **(numbers if one.error is None else dict.fromkeys(numbers)),
+        "blocking_key": None if one.blocking_key is None else readable(one.blocking_key),
         "dead_letter_error": one.dead_letter_error or None,
         "error": one.error and str(one.error),
     }
@@ -146,10 +148,26 @@ def _with_age(data: dict[str, Any]) -> dict[str, Any]:
 def queues_table(queues: Iterable[Queue]) -> Table:
     rows = [
         _with_age(_counts_data(one.counts))
-        | {"queue": one.name, "workers": len(one.workers), "topics": list(one.topics)}
+        | {"queue": one.name, "workers": len(one.workers), "topics": list(one.topics), "notes": _notes(one)}
         for one in queues
     ]
-    return Table(rows, ("queue", *_COUNT_COLUMNS, "workers", "topics"))
+    notes = ["notes"] if any(row["notes"] for row in rows) else []
+    return Table(rows, ("queue", *_COUNT_COLUMNS, "workers", "topics", *notes))
+
+
+def _notes(queue: Queue) -> list[str]:
+    """Return a word or two for each of a queue's rules that most queues lack."""
+    notes = []
+    if queue.ordered:
+        is_blocked = any(one.blocking_key is not None for one in queue.partitions)
+        notes.append("blocked" if is_blocked else "ordered")
+    if queue.full or queue.overflow:
+        notes.append("full" if queue.full else "limited")
+    if queue.amqp and queue.amqp.single_active_consumer:
+        notes.append("single-active")
+    if queue.amqp and queue.amqp.policy:
+        notes.append(f"policy={queue.amqp.policy}")
+    return notes
 
 
 def queue_text(queue: Queue) -> str:
@@ -207,7 +225,13 @@ def _declaration(amqp: AmqpQueue) -> Iterable[str]:
 
 def _order(queue: Queue) -> Iterable[str]:
     if queue.ordered:
-        yield "  order:        by key"
+        yield f"  order:        by key, with at least {counted(queue.counts.blocked, 'message')} behind an earlier one"
+    for one in queue.partitions:
+        if one.blocking_key is not None:
+            yield (
+                f"  blocked:      {one.topic}/{one.partition} reaches no further messages,"
+                f" because too many wait with the key '{readable(one.blocking_key)}'"
+            )
 
 
 def _limits(queue: Queue) -> Iterable[str]:
@@ -218,6 +242,16 @@ def _limits(queue: Queue) -> Iterable[str]:
         limits.append(format_size(queue.max_bytes))
     if limits:
         yield f"  limit:        {' or '.join(limits)}, then it {_WHEN_FULL.get(queue.overflow, queue.overflow)}"
+    if limits or queue.full or queue.counts.refused or queue.counts.dropped:
+        totals = f"{queue.counts.refused} refused and {queue.counts.dropped} dropped so far"
+        yield f"  full:         {_fullness(queue)}; {totals}"
+
+
+def _fullness(queue: Queue) -> str:
+    full = sum(one.full for one in queue.partitions)
+    if 0 < full < len(queue.partitions):
+        return f"in {full} of {len(queue.partitions)} partitions"
+    return "yes" if full else "no"
 
 
 def _settings(queue: Queue) -> Iterable[str]:

@@ -11,6 +11,7 @@ import asyncio
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final
 
+from odradek.node.api.http.queue_rules import RuleFamilies
 from odradek.node.api.http.text import Page, labels
 from odradek.node.coordinator.runtime import Shard
 from odradek.node.groups.share.state import ShareStates
@@ -109,6 +110,7 @@ class _QueueFamilies:
             "Unix time at which a message last expired. It is 0 if none has, and while a queue with a dead-letter"
             " topic has no dead letters",
         )
+        self._rules = RuleFamilies(page, node)
         self._unknown = page.gauge(
             prefix + "unknown_partitions",
             "Partitions of a queue that are missing from this scrape because their leader did not respond",
@@ -117,18 +119,22 @@ class _QueueFamilies:
     def write(self, group: Any) -> Iterator[None]:
         amqp = self._image.amqp_queue_of(group.group_id)
         arguments = {} if amqp is None else read_table(amqp.effective_arguments or amqp.arguments)
+        rules = self._rules.of_queue(group.group_id)
         for topic in group.topics:
             series, known = labels(queue=group.group_id, topic=topic.topic_name), []
             for partition in topic.partitions:
                 if partition.counts:
                     known.append(decode(ShareCounts, 0, partition.counts))
                     if self._per_partition:
-                        self._add(f'{series},partition="{partition.partition_index}"', known[-1:], arguments)
+                        of_partition = f'{series},partition="{partition.partition_index}"'
+                        self._add(of_partition, known[-1:], arguments)
+                        self._rules.add(of_partition, known[-1:], rules)
                 yield
             self._unknown.add(len(topic.partitions) - len(known), series)
             # A partial sum would look like the reset of a counter.
             if not self._per_partition and len(known) == len(topic.partitions):
                 self._add(series, known, arguments)
+                self._rules.add(series, known, rules)
 
     def _add(self, series: str, counts: Sequence[ShareCounts], arguments: Collection[str]) -> None:
         """Add the series of some partitions. `arguments` are those of an AMQP queue."""

@@ -83,6 +83,23 @@ def test_create_sets_changes_and_removes_limits(odradek, described):
     assert "is not a size" in odradek("queue", "create", "bounded", "--max-bytes", "much").err
 
 
+def test_a_full_queue_and_a_blocking_key_are_shown(odradek, server, described):
+    look_ahead = "odradek.share.max.open.records=100"
+    odradek("queue", "create", "keyed", "--ordered", "--max-length", "110", "-c", look_ahead)
+    with Producer(server) as producer:
+        producer.send_many("keyed", [b"v"] * 120, keys=[b"busy\x1b"] * 120)
+    with QueueConsumer(server, "keyed", credit=2) as worker:
+        worker.receive()
+        queue = described("keyed", blocked=99, full=True)
+        assert queue["ordered"] and queue["partitions"][0]["blocking_key"].startswith("busy")
+        text = odradek("queue", "describe", "keyed").out
+        assert "110 ready messages, then it refuses publishers" in text and "full:         yes" in text
+        assert "with the key 'busy\\x1b'" in text
+        assert re.search(r"^keyed .* blocked,? ?full$", odradek("queue", "list").out, re.MULTILINE)
+    odradek("queue", "create", "keyed", "--unordered", "--max-length", "none")
+    assert described("keyed", ordered=False, full=False)["blocked"] == 0
+
+
 def test_a_long_backoff_raises_the_longest_one(odradek, described):
     assert "every pause is 30 min" in odradek("queue", "create", "slow", "--backoff", "30m").err
     assert described("slow")["backoff_ms"] == 1_800_000

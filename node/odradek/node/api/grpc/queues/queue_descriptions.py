@@ -34,6 +34,9 @@ _SUMMED: Final = {
     "discarded": "discarded",
     "lost": "lost",
     "held_bytes": "held_bytes",
+    "blocked": "blocked",
+    "refused": "refused",
+    "dropped": "dropped",
 }
 """The field of `ShareCounts` for each sum in QueueCounts."""
 _LATEST: Final = ("last_failure_ms", "last_expiry_ms", "last_loss_ms")
@@ -113,6 +116,9 @@ def _add_partitions(queue: pb.Queue, topics: list[Any], now_ms: int) -> Steps[No
                 continue
             found, counts = decode(ShareCounts, 0, one.counts), partition.counts
             partition.dead_letter_error = found.problem
+            partition.full = found.is_full
+            if found.blocking_key is not None:
+                partition.blocking_key = bytes(found.blocking_key)
             for field, source in _SUMMED.items():
                 setattr(counts, field, getattr(found, source))
                 setattr(total, field, getattr(total, field) + getattr(found, source))

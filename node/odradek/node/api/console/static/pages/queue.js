@@ -11,9 +11,10 @@ import { Empty, Figures, Loaded, Name, Notice, Page, Tabs } from "../ui/parts.js
 import { Record, RecordList } from "../ui/records.js";
 import { Settings } from "../ui/settings.js";
 import { Table } from "../ui/table.js";
+import { Line } from "../ui/value.js";
 import { Bindings, flagsOf } from "./exchanges.js";
 import { CLIENT_COLUMNS } from "./group.js";
-import { describe } from "./queues.js";
+import { describe, isBlocked, refusesPublishers } from "./queues.js";
 
 const PEEKED_MAX = 50;
 const NO_LIMIT = 32768;
@@ -113,10 +114,12 @@ const figuresOf = ({ counts, workers }) => [
 
 /** Lists those of a queue's rules that most queues lack. */
 function Rules({ queue }) {
-  const { amqp } = queue;
+  const { amqp, counts } = queue;
   const rules = [
     queue.ordered && ["Order", "Messages with one key run one after the other"],
+    queue.ordered && ["Behind their key", `At least ${plural(counts.blocked, "ready message")}`],
     queue.overflow && ["Limit", limitOf(queue)],
+    queue.overflow && ["Full", fullnessOf(queue)],
     amqp?.policy && ["Policy", html`<${Name} text=${amqp.policy} to=${["policies"]} />`],
     amqp?.policy && ["Arguments in effect", html`<${Name} text=${amqp.effectiveArguments} />`],
     amqp?.singleActiveConsumer && ["Consumers", "One is active, and the others stand by"],
@@ -136,7 +139,15 @@ function limitOf({ maxLength, maxBytes, overflow }) {
   return `${limits.filter(Boolean).join(" or ")}, then it ${WHEN_FULL[overflow]}`;
 }
 
-function Problems({ queue: { partitions, counts } }) {
+function fullnessOf({ partitions, counts }) {
+  const full = partitions.filter((one) => one.full);
+  const where = full.length === partitions.length ? "Yes" : `In ${partitionList(full)}`;
+  return `${full.length > 0 ? where : "No"} · ${count(counts.refused)} refused and ${count(counts.dropped)} dropped so far`;
+}
+
+function Problems({ queue }) {
+  const { partitions, counts } = queue;
+  const blocked = partitions.find(isBlocked);
   const silent = partitions.filter((one) => one.error);
   const stuck = partitions.find((one) => one.deadLetterError);
   return html`
@@ -149,6 +160,14 @@ function Problems({ queue: { partitions, counts } }) {
       html`<${Notice} tone="warning">
         Dead letters cannot be written (waiting: ${count(counts.deadPending)}): <${Name} text=${stuck.deadLetterError}
       /><//>`
+    }
+    ${refusesPublishers(queue) && html`<${Notice} tone="warning">The queue is full, and refuses publishers.<//>`}
+    ${
+      blocked &&
+      html`<${Notice} tone="warning">
+        The queue reaches no further messages in ${partitionList([blocked])}, because too many wait with the key${" "}
+        <${Line} base64=${blocked.blockingKey} />
+      <//>`
     }
     ${
       counts.lost > 0 &&

@@ -9,6 +9,7 @@ import { html } from "../lib/preact.js";
 import { link } from "../lib/route.js";
 import { useSession } from "../lib/session.js";
 import { ChangeButton } from "../ui/change.js";
+import { DownloadDefinitions } from "../ui/definitions.js";
 import { Badge, Empty, Loaded, Name, Page, Section } from "../ui/parts.js";
 import { Table } from "../ui/table.js";
 
@@ -16,6 +17,22 @@ export const describe = async (queue, options) => (await call("QueueService/Desc
 const details = (names, { signal }) => callEach(names, (name) => describe(name, { signal }));
 /** Finding the queues of a topic takes a call for each queue of the cluster. */
 const FIND_EVERY_MS = 30_000;
+
+export const isBlocked = (partition) => partition.blockingKey !== undefined;
+export const refusesPublishers = ({ partitions, amqp, overflow }) =>
+  partitions.some((one) => one.full) && (!amqp || overflow.startsWith("reject-publish"));
+
+function Badges({ queue }) {
+  const { partitions, ordered, amqp } = queue;
+  const badges = [
+    partitions.some((one) => one.error) && ["numbers incomplete", "warning"],
+    partitions.some((one) => one.full) && ["full", refusesPublishers(queue) ? "warning" : ""],
+    partitions.some(isBlocked) && ["blocked by a key", "warning"],
+    ordered && ["ordered"],
+    amqp?.singleActiveConsumer && ["single active consumer"],
+  ];
+  return badges.filter(Boolean).map(([text, tone]) => html` <${Badge} tone=${tone}>${text}<//>`);
+}
 
 const number = (title, show, isMinor) => ({
   title,
@@ -29,7 +46,7 @@ const COLUMNS = [
     value: (name) => name,
     show: (name, queue) => html`
       <${Name} text=${name} to=${["queues", name]} />
-      ${queue?.partitions.some((one) => one.error) && html`<${Badge} tone="warning">numbers incomplete<//>`}
+      ${queue && html`<${Badges} queue=${queue} />`}
     `,
   },
   number("Ready", (counts) => count(counts.ready)),
@@ -50,6 +67,7 @@ export function Queues() {
   const actions = html`
     <a class="button" href=${link(["exchanges"])}>AMQP exchanges</a>
     <a class="button" href=${link(["policies"])}>AMQP policies</a>
+    <${DownloadDefinitions} />
     <${ChangeButton} label="Create queue" kind="primary" icon="plus" dialog=${CreateQueue} />
   `;
   return html`
