@@ -78,6 +78,31 @@ def test_the_command_shows_purges_and_deletes_a_queue(broker, client, odradek):
     declare(client, "jobs")
 
 
+def test_the_command_shows_a_policy_weights_and_the_active_consumer(broker, odradek):
+    odradek("""queue policy set short '^jobs' '{"max-length": 5, "dead-letter-exchange": "failed"}'""")
+    with channel_of(broker) as client:
+        declare(client, "jobs", {"x-single-active-consumer": True, "x-consumer-timeout": 60_000})
+        exchange(client, "spread", "x-consistent-hash")
+        bind(client, "spread", "jobs", "3")
+        for _ in range(2):
+            client.call(1, "Basic.Consume", queue="jobs")
+        text = odradek("queue describe amqp.jobs")
+        (data,) = json.loads(odradek("queue describe amqp.jobs -o json"))
+    for line in (
+        "policy:       'short'",
+        "binding:      exchange 'spread', weight 3",
+        "consumers:    one is active",
+        "timeout:      a consumer must acknowledge within 60.0 s",
+        "dead letters: to exchange 'failed'",
+        "limit:        5 ready messages, then it gives up on the oldest message",
+    ):
+        assert line in text
+    assert sorted(one["active"] for one in data["workers"]) == [False, True]
+    assert data["amqp"]["effective_arguments"]["x-max-length"] == data["max_length"] == 5
+    assert "weight 3" in odradek("queue exchanges")
+    assert "policy=short" in odradek("queue list")
+
+
 @pytest.mark.ci
 def test_the_command_refuses_what_would_break_a_queue(client, odradek):
     for line in (

@@ -94,6 +94,11 @@ def test_a_policy_is_set_shown_on_its_queue_and_deleted(client, page, tmp_path):
         expect(rules).to_contain_text(text)
     assert_only_text(page)
     assert_accessible(page)
+    for _ in range(2):
+        client.call(1, "Basic.Consume", queue="orders")
+    page.get_by_role("link", name="Workers").click()
+    for role in "Active", "Stands by":
+        expect(page.get_by_role("cell", name=role, exact=True)).to_have_count(1)
     screenshot(page, "amqp/rules")
 
     rules.get_by_role("link").click()

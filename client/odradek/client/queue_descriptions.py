@@ -137,13 +137,20 @@ class QueuePartition(ExtendedTuple, _QueuePartitionItems):
     blocking_key: bytes | None = None
 
 
-class QueueWorker(NamedTuple):
-    """A worker that is connected to a queue, with the partitions that it gets messages from."""
+class _QueueWorkerItems(NamedTuple):
+    """The items of a `QueueWorker` as a tuple."""
 
     member_id: str
     client_id: str
     client_host: str
     partitions: tuple[tuple[str, int], ...]
+
+
+class QueueWorker(ExtendedTuple, _QueueWorkerItems):
+    """A worker that is connected to a queue, with the partitions that it gets messages from."""
+
+    #: In a queue with a single active consumer, whether this worker is that consumer. For other queues, it is False.
+    active: bool = False
 
 
 class _AmqpBindingItems(NamedTuple):

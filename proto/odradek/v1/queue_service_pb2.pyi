@@ -526,16 +526,18 @@ class QueuePartition(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., start_offset: _Optional[int] = ..., counts: _Optional[_Union[QueueCounts, _Mapping]] = ..., dead_letter_error: _Optional[str] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ..., full: _Optional[bool] = ..., blocking_key: _Optional[bytes] = ...) -> None: ...
 
 class QueueWorker(_message.Message):
-    __slots__ = ("member_id", "client_id", "client_host", "partitions")
+    __slots__ = ("member_id", "client_id", "client_host", "partitions", "active")
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
     CLIENT_HOST_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    ACTIVE_FIELD_NUMBER: _ClassVar[int]
     member_id: str
     client_id: str
     client_host: str
     partitions: _containers.RepeatedCompositeFieldContainer[_record_pb2.TopicPartition]
-    def __init__(self, member_id: _Optional[str] = ..., client_id: _Optional[str] = ..., client_host: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[_record_pb2.TopicPartition, _Mapping]]] = ...) -> None: ...
+    active: bool
+    def __init__(self, member_id: _Optional[str] = ..., client_id: _Optional[str] = ..., client_host: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[_record_pb2.TopicPartition, _Mapping]]] = ..., active: _Optional[bool] = ...) -> None: ...
 
 class DescribeQueueRequest(_message.Message):
     __slots__ = ("queue",)

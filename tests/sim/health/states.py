@@ -413,7 +413,8 @@ def a_queue_reaches_its_limit(stage):
 def one_key_fills_the_look_ahead(stage):
     worker = _queue(stage, ordered=True, configs={"odradek.share.max.open.records": 100})
     stage.write("q", times=110)
-    worker.fetch()
+    assert worker.fetch() == [0]
+    assert worker.fetch() == [], "the queue has looked as far as it may"
     yield stage.node
     stage.admin("purge_queue", "q")
 

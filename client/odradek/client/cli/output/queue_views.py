@@ -70,10 +70,15 @@ def queue_data(queue: Queue) -> dict[str, Any]:
                 "client": one.client_id,
                 "host": one.client_host,
                 "partitions": [f"{topic}/{partition}" for topic, partition in one.partitions],
+                "active": one.active if _has_active_worker(queue) else None,
             }
             for one in queue.workers
         ],
     }
+
+
+def _has_active_worker(queue: Queue) -> bool:
+    return any(one.active for one in queue.workers)
 
 
 def amqp_data(declared: AmqpQueue | AmqpExchange) -> dict[str, Any]:
@@ -174,7 +179,8 @@ def queue_text(queue: Queue) -> str:
     data = queue_data(queue)
     tables = [Table(list(map(_with_age, data["partitions"])), ("topic", "partition", *_COUNT_COLUMNS))]
     if queue.workers:
-        tables.append(Table(data["workers"], ("worker", "client", "host", "partitions")))
+        active = ["active"] if _has_active_worker(queue) else []
+        tables.append(Table(data["workers"], ("worker", "client", "host", "partitions", *active)))
     lines = "".join(f"{printable(line)}\n" for line in _summary(queue))
     return f"{lines}\n{render(None, tables, 'table')}"
 

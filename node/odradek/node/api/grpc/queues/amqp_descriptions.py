@@ -37,7 +37,9 @@ def describe_amqp(call: GrpcCall, queue: pb.Queue) -> Steps[None]:
         amqp.policy = row.policy
         amqp.effective_arguments = _arguments(row.effective_arguments or row.arguments)
         amqp.single_active_consumer = options.is_single_active
-        amqp.consumer_timeout_ms = options.consumer_timeout_ms or 0
+        amqp.consumer_timeout_ms = (
+            options.consumer_timeout_ms or call.node.node_config.amqp_consumer_timeout_ms
+        )
     bindings = yield from collect(bindings_at(image.amqp_binding_index, TO_QUEUE, row.key))
     for one in (yield from in_order(bindings, _key)):
         if _is_visible(call, one):

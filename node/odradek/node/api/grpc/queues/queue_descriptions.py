@@ -136,7 +136,10 @@ def _add_partitions(queue: pb.Queue, topics: list[Any], now_ms: int) -> Steps[No
 def _add_workers(queue: pb.Queue, members: list[Any]) -> Steps[None]:
     for one in members:
         worker = queue.workers.add(
-            member_id=one.member_id, client_id=one.client_id, client_host=one.client_host
+            member_id=one.member_id,
+            client_id=one.client_id,
+            client_host=one.client_host,
+            active=one.is_active,
         )
         for topic in one.assignment.topic_partitions:
             for index in sorted(topic.partitions):

@@ -25,6 +25,8 @@ const WHEN_FULL = {
   "drop-head": "gives up on the oldest message",
 };
 const DELIVERIES = { title: "Deliveries", isMinor: true, show: (item) => item.deliveryCount };
+const ASSIGNMENT = { title: "Assignment", show: (worker) => partitionList(worker.partitions) };
+const ROLE = { title: "Role", show: (worker) => (worker.active ? "Active" : "Stands by") };
 const DUE = { title: "Due", isWide: true, show: (item) => time(item.dueMs) };
 /** By the word in the address: the label, the field of QueueCounts, the MessageState, and further columns. */
 const STATES = {
@@ -55,7 +57,7 @@ export function Queue({ name, rest: [word] }) {
     <${ChangeButton} label="Delete" dialog=${DeleteQueue} queue=${queue} />
     <${ChangeButton} label="Redrive" kind=${queue.counts.dead > 0 ? "primary" : ""} dialog=${Redrive} queue=${queue} />
   `;
-  const workers = [...CLIENT_COLUMNS, { title: "Assignment", show: (one) => partitionList(one.partitions) }];
+  const workers = [...CLIENT_COLUMNS, queue?.workers.some((one) => one.active) ? ROLE : ASSIGNMENT];
   const content = () => html`
     <${Problems} queue=${queue} />
     <${Figures} figures=${figuresOf(queue)} />
