@@ -144,6 +144,7 @@ def test_each_entry_needs_the_permissions_of_its_change_and_an_export_has_only_w
         "permissions": [permission("bob", v)],
     }
     report = bob.load(refused, is_partial=True)
+    assert outcomes(report) == ["blocking"] * 10
     assert [item.verdict.cause for item in report.items] == [ObstacleCause.PERMISSION] * 10
     assert outcomes(bob.load({"queues": [queue("own.q")]}, vhost=v)) == ["create"]
     root.load({"bindings": [binding("amq.topic", "own.q")]}, vhost=v)
