@@ -1,5 +1,7 @@
 """An ordered queue delivers the records of a key one after the other, and those of different keys in parallel."""
 
+import gc
+import weakref
 from contextlib import contextmanager
 from itertools import chain
 
@@ -10,6 +12,8 @@ from tests.sim.settings.of_groups import REJECT, RELEASE
 from tests.sim.settings.stage import Stage
 from tests.support.security.kafka_permissions import AUTHORIZER, acl
 
+from odradek.node.controller import features
+from odradek.node.metadata.image import ResourceType
 from odradek.node.queues.consuming import pending_verdicts
 from odradek.node.queues.leader import key_reader
 from odradek.proto.kafka.codec import decode
@@ -302,3 +306,39 @@ def test_only_a_reader_of_the_topic_is_told_the_key_that_fills_the_look_ahead():
         assert not stage.ask("CREATE_ACLS", creations=[allowed]).results[0].error_code
         stage.wait(0.1)
         assert (counts().blocked, counts().blocking_key) == (99, None)
+
+
+def order(stage, group_id, **fields):
+    """Set the config, and return the answer."""
+    configs = [{"name": ORDERED, "value": "true"}]
+    resource = {"resource_type": ResourceType.GROUP, "resource_name": group_id, "configs": configs}
+    return stage.ask("INCREMENTAL_ALTER_CONFIGS", resources=[resource], **fields).responses[0]
+
+
+def test_a_declared_queue_cannot_be_ordered(stage):
+    StagedClient(stage).declare("keyless")
+    assert "declare an alias of an ordered queue" in order(stage, "amqp.keyless").error_message
+
+
+def test_the_config_raises_the_data_format_unless_it_is_only_validated(monkeypatch):
+    earlier = {**features.BOOTSTRAP_LEVELS, features.DATA_VERSION: features.RULES_LEVEL - 1}
+    monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)
+    with Stage() as stage:
+        node = stage.node.broker.node
+        assert not order(stage, "q", validate_only=True).error_code
+        assert node.image.features[features.DATA_VERSION] < features.RULES_LEVEL
+        assert not order(stage, "q").error_code
+        assert node.image.features[features.DATA_VERSION] == features.RULES_LEVEL
+
+
+def test_the_order_of_an_unloaded_queue_is_freed_without_the_garbage_collector(queue):
+    queue.publish("aab")
+    assert Consumer(queue).fetch() == [0, 2]
+    share = queue.leader.broker.node.shares.loaded(queue.name, (queue.stage.topic_ids[queue.name], 0))
+    state = weakref.ref(share.queue)
+    gc.disable()
+    try:
+        queue.move_leader()
+        assert state() is None
+    finally:
+        gc.enable()

@@ -409,6 +409,8 @@ async def _create(options: argparse.Namespace) -> int:
                 complain(printable(f"queue {name} gets {earlier}: `odradek queue purge` drops them"))
             if (options.backoff is None) != (options.backoff_max is None):
                 await _tell_of_backoff(admin, name)
+            if options.ordered:
+                await _tell_of_partitions(admin, name)
             if not queue.created and (options.start or has_topic_options):
                 unused = "--from-start, --from-end, -p, -r and --topic-config"
                 complain(printable(f"{name} exists, so {unused} change neither it nor its topic"))
@@ -465,6 +467,17 @@ async def _tell_of_backoff(admin: Admin, name: str) -> None:
     if queue.backoff_ms and queue.backoff_ms >= queue.backoff_max_ms:
         pause = format_duration_ms(queue.backoff_max_ms)
         complain(printable(f"{name}: every pause is {pause}: it doubles only up to --backoff-max"))
+
+
+async def _tell_of_partitions(admin: Admin, name: str) -> None:
+    """Warn that the order of a key depends on its publishers, if it could reach several partitions."""
+    queue = await admin.describe_queue(name)
+    if len(queue.partitions) > 1:
+        text = (
+            f"{name} has {len(queue.partitions)} partitions, and keeps the order within each: all publishers must"
+            " hash keys alike, for which librdkafka needs partitioner=murmur2_random"
+        )
+        complain(printable(text))
 
 
 async def _described(

@@ -100,6 +100,11 @@ def test_a_full_queue_and_a_blocking_key_are_shown(odradek, server, described):
     assert described("keyed", ordered=False, full=False)["blocked"] == 0
 
 
+def test_an_ordered_queue_with_several_partitions_gets_a_warning(odradek):
+    assert not odradek("queue", "create", "lined", "--ordered").err
+    assert "hash keys alike" in odradek("queue", "create", "hashed", "--ordered", "-p", "2").err
+
+
 def test_a_long_backoff_raises_the_longest_one(odradek, described):
     assert "every pause is 30 min" in odradek("queue", "create", "slow", "--backoff", "30m").err
     assert described("slow")["backoff_ms"] == 1_800_000
