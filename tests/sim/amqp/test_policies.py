@@ -58,6 +58,9 @@ def test_a_running_consumers_rejections_follow_each_change_of_the_policy(teams, 
     assert policies.put("p", "^jobs$", letters_by_policy("first"))
     client.declare("jobs")  # a redeclaration compares only the arguments
     reject(b"1")
+    subscriptions = teams.stage.node.broker._node.queues.subscriptions
+    (subscription,) = subscriptions.touched_by({f"amqp-{teams.vhost}.jobs"})
+    assert subscription.verdicts.keeps_order
     assert not policies.put("p", "^jobs$", letters_by_policy("second"))
     reject(b"2")
     assert policies.delete("p") and not policies.delete("p")
