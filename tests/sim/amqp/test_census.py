@@ -12,11 +12,13 @@ from tests.sim.settings.stage import Stage
 from odradek.common.slices import Wait
 from odradek.node.api.kafka.handlers import queue_counts
 from odradek.node.controller.features import RULES_LEVEL
+from odradek.node.coordinator.runtime import Shard
 from odradek.node.queues.catalog import bulk_counts, census, publish_rates
 from odradek.node.queues.upkeep import declared
 from odradek.node.queues.upkeep.visits import PAUSE_MS, VisitSchedule
 from odradek.node.requests.router import Router
 from odradek.node.runtime.deadline_timer import DeadlineTimer
+from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.queue.index import QueueIndex
 
 
@@ -221,6 +223,17 @@ def test_a_queue_that_takes_too_long_is_unknown_and_the_others_are_counted(stage
     assert listing(stage) == {"a": (1, 0, 0, 0), "b": None, "c": (1, 0, 0, 0)}
 
 
+def test_a_listing_waits_for_a_shard_that_is_loading(stage, client, monkeypatch):
+    fill(client, "jobs", 1)
+    loaded_ms = stage.now_ms() + 2000
+
+    async def confirm(shard):
+        return ErrorCode.COORDINATOR_LOAD_IN_PROGRESS if stage.now_ms() < loaded_ms else ErrorCode.NONE
+
+    monkeypatch.setattr(Shard, "confirm", confirm)
+    assert listing(stage) == {"jobs": (1, 0, 0, 0)}
+
+
 def test_the_publish_rate_is_known_from_the_second_sample_on(stage, client):
     fill(client, "jobs", 1)
     began_ms = stage.now_ms()
@@ -257,4 +270,10 @@ def test_a_frozen_node_costs_only_the_numbers_of_its_queues(is_in_bulk, requests
         found = listing(stage)
         assert stage.now_ms() - began_ms < 2200
         assert [found[name] for name in "abcde"] == [None] * 5
-        assert found["near"] in (None, (1, 1, 0, 1))
+        assert found["near"] == (1, 1, 0, 1)
+
+        (coordinator,) = stage.cluster.voters
+        coordinator.freeze()
+        began_ms = stage.now_ms()
+        assert set(listing(stage).values()) == {None}
+        assert stage.now_ms() - began_ms < 2200

@@ -15,6 +15,7 @@ from odradek.common.slices import Steps
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.image import TopicImage
 from odradek.node.requests.router import Router, after
+from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     CountQueuesRequest,
     CountQueuesResponse,
@@ -25,6 +26,8 @@ ANSWER_S: Final = 1.0
 """A node counts as silent after so long."""
 LISTING_S: Final = 10.0
 """No request begins after so long, even if all nodes answer. A node that has just started must first read its logs."""
+_SHARD_LOAD_S: Final = 3.0
+"""How long a listing waits for a shard whose leader says that it is still loading."""
 QUEUES_PER_REQUEST: Final = 500
 
 
@@ -65,7 +68,10 @@ def _by_shard(ports: CallPorts, keys: list[str]) -> Steps[dict[int, list[TopicIm
 
 async def _ask_shard(router: Router, shard: int, topics: list[TopicImage]) -> list[_WithConsumers]:
     request = ReadShareGroupsRequest(shard=shard, group_ids=[topic.name for topic in topics])
+    loading_until_s = after(_SHARD_LOAD_S)
     response = await router.send(router.own, request, after(ANSWER_S))
+    while response.error_code == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS and after(0) < loading_until_s:
+        response = await router.send(router.own, request, after(ANSWER_S))
     if response.error_code:
         return []
     return list(map(_WithConsumers, topics, response.members))

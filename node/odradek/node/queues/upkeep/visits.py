@@ -15,7 +15,8 @@ from odradek.storage.log.retention import NEVER
 SOON_MS: Final = 50
 """The least time between two visits of a queue, so that one visit serves many changes."""
 _VISITS_AT_ONCE: Final = 32
-PAUSE_MS: Final = 1_500
+PAUSE_MS: Final = 3_000
+"""Enough for a listing of 10,000 queues, also if the coordinator shards must load first."""
 
 
 class VisitSchedule:
