@@ -183,3 +183,26 @@ def test_a_policy_waits_for_the_last_upgrade_and_then_reaches_a_queue_of_the_ear
         inbox.take(1)
         assert inbox.deliveries[0][2] == b"expired"
         cluster.disconnect()
+
+
+def test_a_hash_and_a_single_active_consumer_wait_for_all_nodes_and_a_timeout_or_priority_does_not(tmp_path):
+    unpack_commit(RELEASE_0_4_0, tmp_path)
+    with AmqpCluster(tmp_path) as cluster:
+        for server in cluster.nodes.values():
+            server.flavour = EarlierNode(tmp_path)
+        cluster.start()
+        queue = cluster.queue()
+        cluster.stop(1)
+        cluster.nodes[1].flavour = OdradekFromFile()
+        cluster.start([1])
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="needs data format 19"):
+            cluster.channel(1).exchange_declare("spread", "x-consistent-hash")
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="needs data format 19"):
+            cluster.channel(1).queue_declare(
+                "single", durable=True, arguments={"x-single-active-consumer": True}
+            )
+        channel = cluster.channel(1)
+        channel.queue_declare("patient", durable=True, arguments={"x-consumer-timeout": 3_600_000})
+        channel.basic_publish("", queue, b"task")
+        _, _, body = next(channel.consume(queue, arguments={"x-priority": 5}, inactivity_timeout=SOON_S))
+        assert body == b"task"
