@@ -2,19 +2,16 @@
 
 import json
 import subprocess
-import sys
 from contextlib import suppress
 from urllib.request import ProxyHandler, build_opener
 
 import pytest
 from celery import Celery
 from tests.support.clients import toolchains
-from tests.support.places import CACHE, ROOT
 from tests.support.processes.servers import HOST, free_port
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
-FLOWER = "flower==2.2.0"
 
 
 @pytest.fixture
@@ -43,25 +40,15 @@ def test_a_client_library_declares_reads_and_deletes(request, node, client):
     assert toolchains.run(command, timeout_s=120).splitlines()[-1] == "done"
 
 
-@pytest.fixture(scope="module")
-def flower_python():
-    """The Python of an environment with Flower, which brings a web server that no other test needs."""
-    folder = CACHE / "compat" / "flower"
-    uv = [sys.executable, "-m", "uv"]
-    toolchains.run([*uv, "venv", "--allow-existing", "--python", sys.executable, str(folder)])
-    install = ["pip", "install", f"--python={folder}", f"--constraints={ROOT / 'constraints.txt'}", FLOWER]
-    toolchains.run([*uv, *install], timeout_s=600)
-    return folder / "bin" / "python"
-
-
 @pytest.mark.parametrize("vhost", ["/", "shop"])
-def test_flower_shows_the_length_of_a_queue(flower_python, node, vhost):
+def test_flower_shows_the_length_of_a_queue(node, vhost):
     with Celery(broker=node.url(vhost), broker_transport_options={"confirm_publish": True}) as app:
         for _ in range(3):
             app.send_task("add")
         app.send_task("add", countdown=3600)
     port = free_port()
-    command = [flower_python, "-m", "celery", f"--broker={node.url(vhost)}", "flower"]
+    python = toolchains.flower_environment() / "bin" / "python"
+    command = [python, "-m", "celery", f"--broker={node.url(vhost)}", "flower"]
     command += [f"--broker-api={http_url(node)}/api/", f"--address={HOST}", f"--port={port}"]
 
     def page(path):

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from tests.support.places import CACHE
+from tests.support.places import CACHE, ROOT
 from tests.support.processes.servers import java
 
 from odradek.jepsen.db.kafka_jars import (
@@ -113,3 +114,13 @@ def node_programs() -> Path:
 def kafkajs() -> Path:
     """The folder in which Node finds kafkajs."""
     return node_programs()
+
+
+def flower_environment():
+    """Return a virtual environment with Celery and Flower, which brings a web server that no other test needs."""
+    folder = CACHE / "compat" / "flower"
+    uv = [sys.executable, "-m", "uv"]
+    run([*uv, "venv", "--allow-existing", "--python", sys.executable, str(folder)])
+    install = ["pip", "install", f"--python={folder}", f"--constraints={ROOT / 'constraints.txt'}"]
+    run([*uv, *install, "flower==2.2.0"], timeout_s=600)
+    return folder
