@@ -4,11 +4,10 @@ import subprocess
 from types import SimpleNamespace
 
 import pytest
-from tests.amqp.test_rolling_upgrade import RELEASE_0_4_0
 from tests.support.clients.amqp_admin import bind, channel_of, declare, exchange, publish, take
 from tests.support.clients.amqp_wire import Refused
 from tests.support.processes.clusters import Cluster
-from tests.support.processes.earlier_code import EarlierNode, unpack_commit
+from tests.support.processes.earlier_code import RELEASE_0_4_0, EarlierNode, unpack_commit
 from tests.support.processes.servers import HOST, free_port
 
 from odradek.client import OdradekError, QueueFullError, sync

@@ -8,7 +8,7 @@ from tests.amqp.player import REPLY_TO
 from tests.amqp.three_nodes import NODES, SOON_S, AmqpCluster, Inbox
 from tests.support.clients.large_requests import Request
 from tests.support.processes.clusters import OdradekFromFile
-from tests.support.processes.earlier_code import EarlierNode, unpack_commit
+from tests.support.processes.earlier_code import RELEASE_0_4_0, EarlierNode, unpack_commit
 from tests.support.waiting import wait_until
 
 from odradek.client import OdradekError
@@ -17,7 +17,6 @@ from odradek.client.sync import Admin
 from odradek.node.controller.features import DATA_VERSION, QUEUES_LEVEL
 from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest
 
-RELEASE_0_4_0 = "7fc65c85"
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
 

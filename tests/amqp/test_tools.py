@@ -99,7 +99,9 @@ def test_the_command_shows_a_policy_weights_and_the_active_consumer(broker, odra
         assert line in text
     assert sorted(one["active"] for one in data["workers"]) == [False, True]
     assert data["amqp"]["effective_arguments"]["x-max-length"] == data["max_length"] == 5
-    assert "weight 3" in odradek("queue exchanges")
+    odradek("""queue policy set unrouted '^spread' '{"alternate-exchange": "failed"}'""")
+    (row,) = odradek("queue exchanges").splitlines()[1:]
+    assert "weight 3" in row and row.endswith("unrouted")
     assert "policy=short" in odradek("queue list")
 
 

@@ -12,6 +12,7 @@ from playwright.sync_api import expect
 from tests.support.places import ROOT
 
 SCREENSHOTS = ROOT / "build/screenshots"
+MARKUP = """<img src=x onerror=alert(1)><script>alert(2)</script>"'><b class=injected>&amp;/?#%"""
 _REPORT_VIOLATIONS = """
 addEventListener("securitypolicyviolation", (event) =>
   console.error(`CSP violation: ${event.violatedDirective} ${event.blockedURI} ${event.sample}`), true);
@@ -74,6 +75,12 @@ def assert_accessible(page, impacts=("serious", "critical")):
         if node["impact"] in impacts
     ]
     assert not found, f"axe-core on {page.url}:\n" + "\n".join(found)
+
+
+def assert_only_text(page):
+    """Fail unless the page shows `MARKUP` as text."""
+    expect(page.locator("main")).to_contain_text(MARKUP)
+    expect(page.locator("main :is(img, script, .injected)")).to_have_count(0)
 
 
 def screenshot(page, name, **options):

@@ -5,8 +5,15 @@ from types import SimpleNamespace
 
 import pytest
 from playwright.sync_api import expect
-from tests.browser.pages import assert_accessible, open_dialog, run_command, screenshot, submit
-from tests.browser.test_text import MARKUP, assert_only_text
+from tests.browser.pages import (
+    MARKUP,
+    assert_accessible,
+    assert_only_text,
+    open_dialog,
+    run_command,
+    screenshot,
+    submit,
+)
 from tests.support.clients.amqp_admin import bind, channel_of, declare, exchange, publish
 from tests.support.processes.servers import HOST, Odradek, Server, free_port
 

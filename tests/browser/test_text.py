@@ -2,20 +2,14 @@
 
 import pytest
 from playwright.sync_api import expect
-from tests.browser.pages import open_dialog, run_command, screenshot, submit
+from tests.browser.pages import MARKUP, assert_only_text, open_dialog, run_command, screenshot, submit
 
 from odradek.client import TopicPartition
 from odradek.client.descriptions import QuotaEntity
 from odradek.client.sync import Consumer, Producer, QueueConsumer
 
-MARKUP = """<img src=x onerror=alert(1)><script>alert(2)</script>"'><b class=injected>&amp;/?#%"""
 #: Each would run `touch`, or become another word, if it were quoted wrongly.
 WORDS = ["-x $(touch a) `touch b`; 'c' \\' !! \"d\" \\", "a\ntouch b\t\u202e\x1b[2J"]
-
-
-def assert_only_text(page):
-    expect(page.locator("main")).to_contain_text(MARKUP)
-    expect(page.locator("main :is(img, script, .injected)")).to_have_count(0)
 
 
 def test_markup_in_every_field_runs_nothing(page, nodes, admin):

@@ -68,7 +68,7 @@ def used_node(folder):
 def use(grpc, ca):
     root = login(ca, "root")
     with sync.Admin(grpc, security=root) as admin, sync.Producer(grpc, security=root) as producer:
-        admin.create_queue("jobs")
+        admin.create_queue("jobs", ordered=True, max_length=10)
         producer.publish("jobs", b"job")
         admin.set_group_offsets("readers", {TopicPartition("jobs", 0): 0})
     with sync.Admin(grpc, security=login(ca, "alice")) as admin, pytest.raises(AccessDeniedError):

@@ -376,7 +376,7 @@ class Admin(DefinitionsCalls):
         * `start`: "earliest" includes the messages that the topic already has, and "latest" skips them.
         * `start_offsets`: the offset at which a new queue starts, by partition number.
         * `ordered` (False): deliver the messages with one key one after the other. Different keys still run in
-          parallel. The new topic of an ordered queue has one partition by default.
+          parallel. The new topic of a queue with order or a limit has one partition by default.
         * `max_length`, `max_bytes` (no limit): the number of ready messages, and the size of their values, at which the
           queue is full and refuses publishers. The value 0 removes a limit.
         * `configs`: further settings of the queue, which the settings reference lists as group settings.

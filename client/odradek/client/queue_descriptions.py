@@ -176,9 +176,8 @@ class AmqpBinding(ExtendedTuple, _AmqpBindingItems):
     weight: float = 0
 
 
-class AmqpExchange(NamedTuple):
-    """An exchange: a named router to which RabbitMQ (AMQP) clients publish messages. Its `bindings` are the rules that
-    decide which queues get each message."""
+class _AmqpExchangeItems(NamedTuple):
+    """The items of an `AmqpExchange` as a tuple."""
 
     virtual_host: str
     name: str
@@ -191,6 +190,14 @@ class AmqpExchange(NamedTuple):
     internal: bool
     arguments: Mapping[str, Any]
     bindings: tuple[AmqpBinding, ...]
+
+
+class AmqpExchange(ExtendedTuple, _AmqpExchangeItems):
+    """An exchange: a named router to which RabbitMQ (AMQP) clients publish messages. Its `bindings` are the rules that
+    decide which queues get each message."""
+
+    #: The name of the policy that applies to the exchange, or "".
+    policy: str = ""
 
 
 class _AmqpQueueItems(NamedTuple):

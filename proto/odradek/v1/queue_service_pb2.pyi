@@ -344,7 +344,7 @@ class AmqpQueue(_message.Message):
     def __init__(self, virtual_host: _Optional[str] = ..., name: _Optional[str] = ..., durable: _Optional[bool] = ..., auto_delete: _Optional[bool] = ..., exclusive: _Optional[bool] = ..., arguments: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[AmqpBinding, _Mapping]]] = ..., policy: _Optional[str] = ..., effective_arguments: _Optional[str] = ..., single_active_consumer: _Optional[bool] = ..., consumer_timeout_ms: _Optional[int] = ...) -> None: ...
 
 class AmqpExchange(_message.Message):
-    __slots__ = ("virtual_host", "name", "resource", "type", "durable", "auto_delete", "internal", "arguments", "bindings")
+    __slots__ = ("virtual_host", "name", "resource", "type", "durable", "auto_delete", "internal", "arguments", "bindings", "policy")
     VIRTUAL_HOST_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     RESOURCE_FIELD_NUMBER: _ClassVar[int]
@@ -354,6 +354,7 @@ class AmqpExchange(_message.Message):
     INTERNAL_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
+    POLICY_FIELD_NUMBER: _ClassVar[int]
     virtual_host: str
     name: str
     resource: str
@@ -363,7 +364,8 @@ class AmqpExchange(_message.Message):
     internal: bool
     arguments: str
     bindings: _containers.RepeatedCompositeFieldContainer[AmqpBinding]
-    def __init__(self, virtual_host: _Optional[str] = ..., name: _Optional[str] = ..., resource: _Optional[str] = ..., type: _Optional[str] = ..., durable: _Optional[bool] = ..., auto_delete: _Optional[bool] = ..., internal: _Optional[bool] = ..., arguments: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[AmqpBinding, _Mapping]]] = ...) -> None: ...
+    policy: str
+    def __init__(self, virtual_host: _Optional[str] = ..., name: _Optional[str] = ..., resource: _Optional[str] = ..., type: _Optional[str] = ..., durable: _Optional[bool] = ..., auto_delete: _Optional[bool] = ..., internal: _Optional[bool] = ..., arguments: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[AmqpBinding, _Mapping]]] = ..., policy: _Optional[str] = ...) -> None: ...
 
 class AmqpBinding(_message.Message):
     __slots__ = ("exchange", "destination", "routing_key", "arguments", "topic", "queue", "weight")

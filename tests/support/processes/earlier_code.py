@@ -9,6 +9,8 @@ import pytest
 from tests.support.places import ROOT
 from tests.support.processes.clusters import OdradekFromFile
 
+RELEASE_0_4_0 = "7fc65c85"
+
 
 def unpack_commit(commit, folder):
     """Put the files of a commit into `folder`, or skip the test and say why."""

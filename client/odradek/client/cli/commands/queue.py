@@ -193,7 +193,7 @@ def _fill_create(verbs: Verbs) -> None:
         "--partitions",
         type=count,
         metavar="N",
-        help="partitions of a new topic; default: num.partitions, or 1 with --ordered",
+        help="partitions of a new topic; default: num.partitions, or 1 with --ordered or a limit",
     )
     add(
         "-r",

@@ -100,7 +100,8 @@ def exchanges_table(exchanges: Iterable[AmqpExchange]) -> Table:
         "to",
         "binding_arguments",
     )
-    return Table(rows, columns)
+    policy = ("policy",) if any(row["policy"] for row in rows) else ()
+    return Table(rows, (*columns, *policy))
 
 
 def _binding_row(one: AmqpBinding) -> dict[str, str]:

@@ -16,6 +16,7 @@ from odradek.node.api.http.text import Page, labels
 from odradek.node.coordinator.runtime import Shard
 from odradek.node.groups.share.state import ShareStates
 from odradek.node.node import Node
+from odradek.node.queues.state.settings import share_settings
 from odradek.node.requests.api import settled
 from odradek.node.requests.router import after
 from odradek.proto.amqp.names import EXPIRY_ARGUMENTS, PLANNED_EXPIRY_ARGUMENTS
@@ -91,6 +92,7 @@ class _QueueFamilies:
         prefix = "odradek_queue_"
         self._per_partition, self._now_ms = node.config.http_metrics_partitions, node.wall_ms()
         self._image = node.image
+        self._config = node.node_config
         self._messages = page.gauge(prefix + "messages", "Number of messages in a queue, by state")
         self._oldest = page.gauge(
             prefix + "oldest_ready_seconds", "How long the oldest ready message has waited for a worker"
@@ -110,7 +112,7 @@ class _QueueFamilies:
             "Unix time at which a message last expired. It is 0 if none has, and while a queue with a dead-letter"
             " topic has no dead letters",
         )
-        self._rules = RuleFamilies(page, node)
+        self._rules = RuleFamilies(page)
         self._unknown = page.gauge(
             prefix + "unknown_partitions",
             "Partitions of a queue that are missing from this scrape because their leader did not respond",
@@ -119,7 +121,7 @@ class _QueueFamilies:
     def write(self, group: Any) -> Iterator[None]:
         amqp = self._image.amqp_queue_of(group.group_id)
         arguments = {} if amqp is None else read_table(amqp.effective_arguments or amqp.arguments)
-        rules = self._rules.of_queue(group.group_id)
+        settings = share_settings(self._config, self._image, group.group_id)
         for topic in group.topics:
             series, known = labels(queue=group.group_id, topic=topic.topic_name), []
             for partition in topic.partitions:
@@ -128,13 +130,13 @@ class _QueueFamilies:
                     if self._per_partition:
                         of_partition = f'{series},partition="{partition.partition_index}"'
                         self._add(of_partition, known[-1:], arguments)
-                        self._rules.add(of_partition, known[-1:], rules)
+                        self._rules.add(of_partition, known[-1:], settings)
                 yield
             self._unknown.add(len(topic.partitions) - len(known), series)
             # A partial sum would look like the reset of a counter.
             if not self._per_partition and len(known) == len(topic.partitions):
                 self._add(series, known, arguments)
-                self._rules.add(series, known, rules)
+                self._rules.add(series, known, settings)
 
     def _add(self, series: str, counts: Sequence[ShareCounts], arguments: Collection[str]) -> None:
         """Add the series of some partitions. `arguments` are those of an AMQP queue."""

@@ -81,6 +81,8 @@ def test_create_sets_changes_and_removes_limits(odradek, described):
     assert "odradek.share.max.messages" not in queue["configs"]
     assert "ambiguous" in odradek("queue", "create", "bounded", "--max-length", "0").err
     assert "is not a size" in odradek("queue", "create", "bounded", "--max-bytes", "much").err
+    odradek("queue", "create", "bounded", "--max-bytes", "none")
+    assert described("bounded")["overflow"] is None
 
 
 def test_a_full_queue_and_a_blocking_key_are_shown(odradek, server, described):

@@ -9,6 +9,7 @@ from typing import Any
 
 from odradek.common.slices import Steps, collect, in_order, run
 from odradek.node.amqp.arguments import is_consistent_hash, weight_of
+from odradek.node.amqp.policies.matching import policy_of
 from odradek.node.api.grpc.admin.topic_service import is_allowed
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Key, Paging
@@ -64,12 +65,20 @@ async def list_exchanges(call: GrpcCall, request: pb.ListExchangesRequest) -> pb
                     one.is_auto_delete,
                     one.is_internal,
                 )
+                added.policy = _policy_name(call, one)
             if isinstance(row, AmqpBindingRecord):
                 answer.exchanges[-1].bindings.append(_binding(image, row))
             yield
 
     await run(describe())
     return answer
+
+
+def _policy_name(call: GrpcCall, exchange: AmqpExchangeRecord) -> str:
+    policy = policy_of(call.node.image, exchange)
+    if policy is None or not is_allowed(call, Operation.DESCRIBE_CONFIGS, exchange.key):
+        return ""
+    return policy.name
 
 
 def _key(row: _Row) -> Key:

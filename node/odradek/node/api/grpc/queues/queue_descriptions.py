@@ -13,14 +13,14 @@ from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.queues.catalog.lookup import offsets_by_topic, patterns_of, queue_exists, settings_of
-from odradek.node.queues.options import Overflow, options_of
+from odradek.node.queues.limits.rule import NO_LIMIT, LengthLimit
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.amqp.names import DEFAULT_VHOST, PREFIXES, resource_name
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import ShareCounts
 from odradek.proto.kafka.messages.share import ShareGroupDescribeRequest
-from odradek.proto.queue_configs import DELETING, MAX_BYTES, MAX_MESSAGES, is_ordered
+from odradek.proto.queue_configs import DELETING, is_ordered
 from odradek.v1 import queue_service_pb2 as pb
 
 _SUMMED: Final = {
@@ -77,7 +77,8 @@ async def describe(call: GrpcCall, name: str, queue: pb.Queue) -> None:
         queue.dead_letter_topic, bindings = settings.dead_letter_topic, patterns_of(settings)
         queue.configs.update(call.node.image.config(ResourceType.GROUP, name))
         queue.configs.pop(DELETING, None)
-        _add_limits(call, queue)
+        if settings.length_limit is not None:
+            _add_limit(queue, settings.length_limit)
     for topic in sorted({*bindings, *(one.topic_name for one in topics)}):
         queue.topics.add(topic=topic, bindings=bindings.get(topic))
     await run(_add_partitions(queue, topics, call.node.wall_ms()))
@@ -86,17 +87,12 @@ async def describe(call: GrpcCall, name: str, queue: pb.Queue) -> None:
     await run(describe_amqp(call, queue))
 
 
-def _add_limits(call: GrpcCall, queue: pb.Queue) -> None:
-    max_length = int(queue.configs.get(MAX_MESSAGES, 0)) or None
-    max_bytes = int(queue.configs.get(MAX_BYTES, 0)) or None
-    overflow = Overflow.REJECT
-    if (declared := call.node.image.amqp_queue_of(queue.name)) is not None:
-        options = options_of(declared)
-        max_length = options.max_length
-        max_bytes = options.max_length_bytes
-        overflow = options.overflow
-    if max_length is not None or max_bytes is not None:
-        queue.MergeFrom(pb.Queue(max_length=max_length, max_bytes=max_bytes, overflow=overflow.value))
+def _add_limit(queue: pb.Queue, limit: LengthLimit) -> None:
+    queue.overflow = limit.overflow.value
+    if limit.most.messages != NO_LIMIT:
+        queue.max_length = limit.most.messages
+    if limit.most.size != NO_LIMIT:
+        queue.max_bytes = limit.most.size
 
 
 def _add_partitions(queue: pb.Queue, topics: list[Any], now_ms: int) -> Steps[None]:

@@ -29,7 +29,14 @@ function destination({ queue, topic, destination }) {
 const COLUMNS = [
   EXCHANGE,
   text("Virtual host", ({ of }) => of.virtualHost, true),
-  text("Type", ({ of }) => [of.type, ...flagsOf(of), unlessEmpty(of.arguments)].filter(Boolean).join(", "), true),
+  text(
+    "Type",
+    ({ of }) =>
+      [of.type, ...flagsOf(of), unlessEmpty(of.arguments), of.policy && `policy ${of.policy}`]
+        .filter(Boolean)
+        .join(", "),
+    true,
+  ),
   KEY,
   { title: "To", value: (row) => row.queue || row.topic || row.destination || "", show: destination },
   ARGUMENTS,
