@@ -6,6 +6,7 @@ Start at `service`, which holds the parts. A queue is a topic of one partition w
   controller, the leader and the coordinator of a queue.
 * Publishing: `routing` finds the queues, `permissions` checks them, and `copies` makes a record for each, in the
   format of `messages`. `queues/publishing` stores the records.
+  `consistent_hash` chooses the binding of an exchange of that type.
 * Consuming: each `consumer` of a node gets its messages from that node's one `subscription` of the queue.
 * Arguments for many queues at once, which can change: `policies`.
 * Direct reply-to, which needs no queue: `replies`.
@@ -37,6 +38,7 @@ docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the small
 * A client that holds a message from `basic.get` is not counted as a consumer.
 * A consumer gets no messages while its node lacks its lease, or has not reached the queue's coordinator for a session
   timeout. It is cancelled if a consumer that excludes it has begun meanwhile.
+* A consumer timeout is noticed when it is due, and a consumer's own `x-consumer-timeout` counts.
 * An exclusive consumer of an alias is refused beside other workers, but keeps out only AMQP consumers. A message that a
   Kafka client held when the leader crashed may come to an alias without `redelivered`.
 * A mandatory direct reply is returned if its receiver has gone. Replies that wait for a slow client ignore their

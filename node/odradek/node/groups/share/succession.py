@@ -7,7 +7,7 @@ coordinator, and the queue's leader has no part in it. `queues/members/standby` 
 Invariant: a term begins only when the last active member delivers no more. That member has left, has yielded its term,
 has timed out (it counts its own session too), or has ended with its node, which then has no lease.
 
-To learn who is active, send ShareGroupDescribe: that member has `is_active`.
+To learn who is active, send ShareGroupDescribe: that member has `is_active`, which gRPC shows as `active`.
 """
 
 from __future__ import annotations
