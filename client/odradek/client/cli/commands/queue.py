@@ -409,8 +409,7 @@ async def _create(options: argparse.Namespace) -> int:
                 complain(printable(f"queue {name} gets {earlier}: `odradek queue purge` drops them"))
             if (options.backoff is None) != (options.backoff_max is None):
                 await _tell_of_backoff(admin, name)
-            if options.ordered:
-                await _tell_of_partitions(admin, name)
+            await _tell_of_partitions(admin, name, options)
             if not queue.created and (options.start or has_topic_options):
                 unused = "--from-start, --from-end, -p, -r and --topic-config"
                 complain(printable(f"{name} exists, so {unused} change neither it nor its topic"))
@@ -469,8 +468,10 @@ async def _tell_of_backoff(admin: Admin, name: str) -> None:
         complain(printable(f"{name}: every pause is {pause}: it doubles only up to --backoff-max"))
 
 
-async def _tell_of_partitions(admin: Admin, name: str) -> None:
+async def _tell_of_partitions(admin: Admin, name: str, options: argparse.Namespace) -> None:
     """Warn that the order of a key depends on its publishers, if it could reach several partitions."""
+    if not options.ordered:
+        return
     queue = await admin.describe_queue(name)
     if len(queue.partitions) > 1:
         text = (
