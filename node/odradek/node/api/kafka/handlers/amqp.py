@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 
 from odradek.common.slices import Steps
-from odradek.node.amqp.policies.changes import change_policy, with_policy
 from odradek.node.controller import amqp_topology
 from odradek.node.controller.features import AMQP_LEVEL, RULES_LEVEL
 from odradek.node.controller.item_error import ItemError
@@ -48,6 +47,9 @@ async def change(
 
 
 def _records(node: Node, image: MetadataImage, request: ChangeAmqpRequest) -> Steps[list[Record]]:
+    # A node loads `amqp` only when it is used.
+    from odradek.node.amqp.policies.changes import change_policy, with_policy
+
     if request.change == AmqpChange.EXCHANGE:
         return (yield from amqp_topology.change_exchange(image, decode(AmqpExchangeRecord, 0, request.row)))
     if request.change == AmqpChange.BINDING:

@@ -7,7 +7,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from odradek.common.slices import Steps, collect, run
-from odradek.node.amqp.policies.changes import with_policy
 from odradek.node.controller import amqp_authorization
 from odradek.node.controller.features import AMQP_LEVEL
 from odradek.node.controller.operations import ControllerError
@@ -182,6 +181,15 @@ def _note_records(image: MetadataImage, request: RestoreMetadataRequest) -> Iter
             yield inheriting_record(topic, dict(zip(one.names, one.values)))
 
 
+def _under_its_policy(image: MetadataImage, row: Record) -> Steps[Record]:
+    # A node loads `amqp` only when it is used.
+    from odradek.node.amqp.policies.changes import with_policy
+
+    if isinstance(row, AmqpQueueRecord):
+        return (yield from with_policy(image, row))
+    return row
+
+
 def _amqp_records(image: MetadataImage, request: RestoreMetadataRequest) -> Iterator[Record]:
     """Yield the rows that the cluster lacks. Raises ControllerError and DecodeError."""
     exchanges, queues = set(), set()
@@ -232,7 +240,7 @@ async def restore_metadata(
         except DecodeError as error:
             raise ControllerError(ErrorCode.INVALID_REQUEST, str(error)) from None
         for row in rows:
-            records.append((yield from with_policy(image, row)) if isinstance(row, AmqpQueueRecord) else row)
+            records.append((yield from _under_its_policy(image, row)))
         # A backup of a cluster with the rule `exchange` has that setting, which is restored before these rows.
         records += yield from amqp_authorization.decision(
             image, node.node_config, records, for_new=amqp_authorization.AT_EACH_QUEUE
