@@ -192,7 +192,7 @@ def test_messages_are_counted_and_shown_in_each_state(odradek, server, described
 
     assert described("shown", ready=1)["oldest_ready_age_ms"] > 0
     assert odradek("queue", "peek", "shown").out.endswith("  held\n")
-    assert re.search(r"\nshown +1 +0 +1 +1 +1  [\d.]+ m?s +0  shown\n", odradek("queue", "list").out)
+    assert re.search(r"\nshown +1 +0 +1 +1 +1  [\d.]+ m?s +0  shown\s", odradek("queue", "list").out)
 
 
 def test_a_message_for_a_past_time_is_no_older_than_its_record(odradek, server, described):
