@@ -22,6 +22,7 @@ QUEUES = (WORK, AUDIT, DELAY, DEAD)
 EVENTS = "events"
 BALANCED = {"x-queue-leader-locator": "balanced"}
 """One client declares all queues. With this argument, dead letters and copies still cross nodes."""
+_SMALL_LIMIT = {"x-max-length": 3, "x-max-length-bytes": 100_000, "x-overflow": "reject-publish"}
 
 
 class Route(NamedTuple):
@@ -52,10 +53,12 @@ class Topology:
         self._exchange_type = random.choice(["fanout", "topic"])
         self._queue_type = random.choice(["classic", "quorum"])
         self._ttl_ms = random.choice([100, 700, 2_000])
+        is_limited = self._exchange_type == "fanout"
+        self._audit_limit = _SMALL_LIMIT if is_limited else {}
 
     async def declare(self, client: AmqpClient) -> None:
         await client.declare(DEAD, BALANCED)
-        await client.declare(AUDIT, BALANCED)
+        await client.declare(AUDIT, BALANCED | self._audit_limit)
         await client.declare(WORK, BALANCED | _dead_letters_to(DEAD) | {"x-queue-type": self._queue_type})
         await client.declare(DELAY, BALANCED | _dead_letters_to(WORK) | {"x-message-ttl": self._ttl_ms})
         await client.declare_exchange(EVENTS, self._exchange_type)
