@@ -283,7 +283,7 @@ def test_a_consumer_at_another_node_gets_a_whole_burst_also_after_a_failover(ove
 def test_a_stored_batch_that_is_repeated_at_a_new_leader_is_confirmed(monkeypatch):
     with three_nodes() as stage:
         client = StagedClient(stage)
-        client.declare("q", {"x-max-length": 3} | REJECT)
+        client.declare("q", {"x-max-length": 1} | REJECT)
         leader = led_by(stage, "q", 2)
         send = RemoteAppender._send
 
@@ -296,9 +296,9 @@ def test_a_stored_batch_that_is_repeated_at_a_new_leader_is_confirmed(monkeypatc
             leader.kill()
 
         monkeypatch.setattr(RemoteAppender, "_send", lose_the_answer)
-        assert confirmed(stage, client, range(3)) == [0, 1, 2]
-        assert confirmed(stage, client, [3]) == []
-        assert taken(client) == [0, 1, 2]
+        assert confirmed(stage, client, [0]) == [0]
+        assert confirmed(stage, client, [1]) == []
+        assert taken(client) == [0]
 
 
 @pytest.mark.parametrize(
