@@ -165,10 +165,9 @@ class LimitGate:
 
     # -- batches
 
-    def refusal(self, partition: LocalPartition, records: Records | None) -> Steps[AppendResult | None]:
+    def refusal(self, partition: LocalPartition, records: Records) -> Steps[AppendResult | None]:
         """Return why a batch must not be appended. Otherwise the caller appends it without a pause."""
-        config = partition.log.config
-        if not records or config.restore_id:
+        if partition.log.config.restore_id:
             return None
         try:
             weighed = yield from self._weigh(partition, records)
@@ -259,7 +258,9 @@ def _full(
     """Return the refusal of a batch. It has `places` only if the other records have room."""
     most = length.limit.most
     limits = [
-        f"{value} {unit}" for value, unit in zip(most, ("messages", "bytes"), strict=True) if value < NO_LIMIT
+        f"{value} {unit}" if value == 1 else f"{value} {unit}s"
+        for value, unit in zip(most, ("message", "byte"), strict=True)
+        if value < NO_LIMIT
     ]
     message = f"{QUEUE_FULL.format(group_id)}: its limit is {' or '.join(limits)}"
     if length.most != most:

@@ -173,8 +173,6 @@ class _PendingProduce(Deferred[Outcome]):
     def append_all(self, request: ProduceRequest) -> Steps[None]:
         produces, by_id = self._node.produce, self._version >= _FIRST_WITH_TOPIC_IDS
         is_transactional = request.transactional_id is not None
-        limited = produces.limiting_queues
-        limits = self._node.queues.limits
         seen: set[LocalPartition] = set()
         for topic in request.topic_data:
             name = self._name_of(topic)
@@ -195,10 +193,8 @@ class _PendingProduce(Deferred[Outcome]):
                     self._results.append(_INTERNAL if is_internal else partition)
                 elif partition in seen:
                     self._results.append(_NAMED_TWICE)
-                elif refusal := self._guard(name, is_transactional):
+                elif refusal := (yield from self._refusal(partition, records, is_transactional)):
                     self._results.append(refusal)
-                elif name in limited and (refusal := (yield from limits.refusal(partition, records))):
-                    self._results.append(self._for_client(refusal, records))
                 else:
                     seen.add(partition)
                     if records and produces.takes_long(partition, records):
@@ -215,23 +211,29 @@ class _PendingProduce(Deferred[Outcome]):
         if not self._waiting:
             self._end()
 
-    def _guard(self, name: str, is_transactional: bool) -> AppendResult | None:
-        """Return why the client may not write to this kind of topic."""
+    def _refusal(
+        self, partition: LocalPartition, records: Records | None, is_transactional: bool
+    ) -> Steps[AppendResult | None]:
+        """Return why the client may not write to this kind of topic, or why its queues have no room."""
+        name = partition.topic
         if name == SCHEMAS_TOPIC and not self.context.is_registry:
             return _INTERNAL
         if is_transactional and (refusal := guards.transactional_write(self._node.image, name)):
             return AppendResult(refusal.error, error_message=refusal.message)
+        if records and name in self._node.produce.limiting_queues:
+            return (yield from self._limit_refusal(partition, records))
         return None
 
-    def _for_client(self, refusal: AppendResult, records: Records | None) -> AppendResult:
-        """Give a full queue's refusal an error that the client's producer survives.
+    def _limit_refusal(self, partition: LocalPartition, records: Records) -> Steps[AppendResult | None]:
+        """Return why a length limit keeps a batch out, with an error that the client's producer survives.
 
         An idempotent producer of kafka-python 3.0 fails for good at any lasting error but one about its sequence."""
-        software, _ = self._node.client_metrics.software(self.context)
-        if records is None or software != "kafka-python" or refusal.error is not ErrorCode.POLICY_VIOLATION:
+        refusal = yield from self._node.queues.limits.refusal(partition, records)
+        if refusal is None or refusal.error is not ErrorCode.POLICY_VIOLATION:
             return refusal
+        software, _ = self._node.client_metrics.software(self.context)
         header = parse_header(records)
-        if header.is_transactional or not header.has_producer_id:
+        if software != "kafka-python" or header.is_transactional or not header.has_producer_id:
             return refusal
         return replace(refusal, error=ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, record_errors=())
 

@@ -119,7 +119,7 @@ async def test_resources_are_listed_by_type(kafka):
 async def test_a_group_shows_the_broker_settings_behind_its_configs_and_internal_ones_once_set(kafka):
     interval, internal = "consumer.assignment.interval.ms", "streams.task.offset.interval.ms"
     every = {one.name: one.value for one in (await describe(kafka, GROUP, "g")).configs}
-    assert len(every) == 26 and internal not in every and every["streams.assignor.name"] == "sticky"
+    assert len(every) == 30 and internal not in every and every["streams.assignor.name"] == "sticky"
     await alter(
         kafka, resource(BROKER, "", f"group.{interval}", "2000"), resource(GROUP, "g", internal, " 020000")
     )
