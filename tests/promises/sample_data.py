@@ -7,14 +7,16 @@ from datetime import timedelta
 from functools import partial
 from pathlib import Path
 
+import pytest
 from tests.support.clients import amqp_admin as amqp
 from tests.support.security.kafka_permissions import AUTHORIZER
 from tests.support.waiting import wait_until
 
-from odradek.client import TopicPartition
+from odradek.client import QueueFullError, TopicPartition
 from odradek.client.backup.calls import Calls
 from odradek.client.connection import ClusterConnection
 from odradek.client.descriptions import Acl, ConfigChange, ConfigResource, QuotaEntity
+from odradek.client.policies import AmqpPolicy
 from odradek.node.cli import main
 from odradek.testing import BrokerThread
 from odradek.v1.backup_service_pb2 import GetSnapshotRequest, SetMigrationNotesRequest
@@ -26,6 +28,9 @@ ORDERS = TopicPartition("orders", 0)
 ACL = Acl("User:alice", "read", "topic", "ord", prefixed=True)
 QUOTA = QuotaEntity(user="alice"), {"producer_byte_rate": 1e6}
 NOTES = {"brokers of-kafka": '[["kafka", 9092]]'}
+POLICY = AmqpPolicy("short", "^newest$", {"max-length": 2}, virtual_host="rules")
+HASHED_TO_LEFT = [0, 2]
+"""Of the keys 0 to 9. Another hash would move keys to other queues in an upgrade."""
 CONFIGS = [
     (ConfigResource.topic("orders"), "max.message.bytes", "50000"),
     (ConfigResource.group("billing"), "consumer.session.timeout.ms", "50000"),
@@ -46,6 +51,7 @@ def store(release, folder):
         fill_format_14(broker)
         fill_format_17(broker)
         fill_format_18(broker)
+        fill_format_19(broker)
         broker.run(_call(broker, SetMigrationNotesRequest(notes=NOTES)))
         assert main(["backup", "create", str(folder / "backup"), "-s", broker.grpc_servers]) == 0
         groups = broker.broker._server._node.quorum.groups
@@ -228,6 +234,48 @@ def check_format_18(broker):
         counts = admin.describe_queue("amqp-mail.gaps").counts
         assert (counts.ready, counts.lost) == (2, 0)
         assert amqp.take(client, "gaps") == [b"first", b"second"]
+
+
+def fill_format_19(broker):
+    """Store a policy, a consistent-hash exchange, a single active consumer's queue, and a full, ordered queue."""
+    with amqp.channel_of(broker, virtual_host="rules") as client, broker.admin() as admin:
+        amqp.declare(client, "newest")
+        admin.set_policy(POLICY)
+        for body in b"dropped", b"old", b"kept":
+            amqp.publish(client, "", "newest", body)
+        amqp.exchange(client, "spread", "x-consistent-hash")
+        for queue, weight in ("left", "1"), ("right", "2"):
+            amqp.declare(client, queue)
+            amqp.bind(client, "spread", queue, weight)
+        amqp.declare(client, "single", {"x-single-active-consumer": True})
+        amqp.publish(client, "", "single", b"first")
+        admin.create_queue("payouts", ordered=True, max_length=3)
+    with broker.producer() as producer:
+        for value in b"a1", b"a2", b"b1":
+            producer.publish("payouts", value, key=value[:1])
+
+
+def check_format_19(broker):
+    with amqp.channel_of(broker, virtual_host="rules") as client, broker.admin() as admin:
+        assert admin.list_policies() == [POLICY]
+        amqp.publish(client, "", "newest", b"new")
+        assert amqp.take(client, "newest") == [b"kept", b"new"]
+        for key in range(10):
+            amqp.publish(client, "spread", str(key), b"%d" % key)
+        left = list(map(int, amqp.take(client, "left")))
+        assert left == HASHED_TO_LEFT, left
+        client.call(1, "Basic.Qos", prefetch_count=1)
+        amqp.publish(client, "", "single", b"second")
+        for tag in "active", "standby":
+            client.call(1, "Basic.Consume", queue="single", consumer_tag=tag)
+        for body in b"first", b"second":
+            delivery = client.expect(1, "Basic.Deliver")
+            assert (delivery["consumer_tag"], delivery.body) == ("active", body)
+            client.send(1, "Basic.Ack", delivery_tag=delivery["delivery_tag"])
+    with broker.producer() as producer, pytest.raises(QueueFullError):
+        producer.publish("payouts", b"refused")
+    with broker.queue_consumer("payouts", credit=3) as worker:
+        assert [worker.receive().value for _ in range(2)] == [b"a1", b"b1"]
 
 
 async def _call(broker, request):

@@ -83,6 +83,7 @@ def test_the_data_of_a_release_comes_back(release, form, tmp_path, monkeypatch):
         if release not in ("release-0.3.0", "release-0.4.0"):
             sample_data.check_format_17(broker)
             sample_data.check_format_18(broker)
+            sample_data.check_format_19(broker)
         assert broker.run(topics_seen_by(broker.broker, "alice", "alice-secret")) == "orders"
 
 
