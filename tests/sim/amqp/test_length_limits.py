@@ -213,6 +213,7 @@ def test_two_full_queues_do_not_pass_a_letter_back_and_forth(stage, client, over
     assert [(one.ready, one.dead_pending) for one in (counts(stage), counts(stage, "other"))] == [(1, 0)] * 2
 
 
+@pytest.mark.ci
 def test_a_policy_that_lowers_the_limit_trims_at_once_also_a_queue_that_is_not_loaded(stage, client):
     client.declare("q", letters_to("dead"))
     confirmed(stage, client, range(6))
@@ -226,6 +227,7 @@ def test_a_policy_that_lowers_the_limit_trims_at_once_also_a_queue_that_is_not_l
     assert taken(client) == [5, 6]
 
 
+@pytest.mark.ci
 def test_a_publish_does_not_count_the_backlog_again(stage, client, monkeypatch):
     client.declare("q", {"x-max-length-bytes": 3000 * 8, "x-message-ttl": 3_600_000})
     confirmed(stage, client, range(3000), size=8)
@@ -240,6 +242,7 @@ def test_a_publish_does_not_count_the_backlog_again(stage, client, monkeypatch):
     assert read == [(3000, 3001)]
 
 
+@pytest.mark.ci
 def test_dropped_messages_leave_the_disk(stage, client):
     client.declare("q", {"x-max-length": 2})
     for first in range(0, 30, 3):
