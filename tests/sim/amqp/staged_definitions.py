@@ -19,12 +19,12 @@ class StagedDefinitions:
 
     def load(self, definitions, **options):
         content = definitions if isinstance(definitions, bytes) else json.dumps(definitions).encode()
-        return self._run(import_file(self.node, self._context, content, ImportOptions(**options)))
+        return self.run(import_file(self.node, self._context, content, ImportOptions(**options)))
 
     def export(self, vhost=None):
-        return json.loads("".join(self._run(export_definitions(self.node, self._context, vhost))))
+        return json.loads("".join(self.run(export_definitions(self.node, self._context, vhost))))
 
-    def _run(self, coroutine):
+    def run(self, coroutine):
         task = self._stage.node.machine.loop.create_task(coroutine)
         self._stage.until(task.done)
         return task.result()

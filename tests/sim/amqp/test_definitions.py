@@ -164,7 +164,7 @@ def test_a_partial_import_loads_what_does_not_depend_on_a_blocking_entry(definit
     }
     report = definitions.load(file, vhost=v, is_partial=True)
     assert outcomes(report) == ["blocking", "create", "blocking", "create"]
-    assert report.items[2].verdict.note == "its queue 's' blocks"
+    assert report.items[2].verdict.note == "its queue 's' cannot be loaded"
     assert [one["destination"] for one in definitions.export(v)["bindings"]] == ["q"]
 
 

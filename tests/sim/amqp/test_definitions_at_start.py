@@ -5,9 +5,10 @@ from collections import Counter
 
 import pytest
 from tests.sim.amqp.staged import StagedClient, listening
-from tests.sim.amqp.staged_definitions import StagedDefinitions, binding, queue
+from tests.sim.amqp.staged_definitions import StagedDefinitions, binding, exchange, queue
 from tests.sim.settings.stage import Stage
 
+from odradek.node.config import ConfigError
 from odradek.node.definitions import at_start
 
 
@@ -67,3 +68,46 @@ def test_a_kafka_client_gets_no_metadata_before_the_load(tmp_path, monkeypatch):
     assert not stage.node.is_started
     assert "events" in [one.name for one in stage.ask("METADATA", topics=None).topics]
     stage.__exit__()
+
+
+def staged_with(folder, file):
+    (folder / "definitions.json").write_text(json.dumps(file))
+    return listening(Stage({"odradek.definitions": folder / "definitions.json"}))
+
+
+def test_what_clients_have_changed_neither_stops_a_restart_nor_gets_the_files_bindings(tmp_path):
+    with staged_with(tmp_path, {"queues": []}) as stage:
+        client = StagedClient(stage)
+        stage.create("ledger")
+        stage.create("amqp.taken")
+        client.declare("alias", {"x-odradek-topic": "ledger"})
+        client.call("Exchange.Declare", exchange="x", exchange_type="fanout", durable=True)
+        file = {
+            "topics": [{"name": "wide", "replicas": 3}],
+            "exchanges": [exchange("x", "direct")],
+            "queues": [queue("q"), queue("alias"), queue("taken")],
+            "bindings": [
+                binding("x", "q"),
+                *(binding("amq.topic", name) for name in ("q", "alias", "taken", "gone")),
+            ],
+        }
+        (tmp_path / "definitions.json").write_text(json.dumps(file))
+        stage.restart()
+        bindings = stage.node.broker._node.image.amqp_bindings.values()
+        assert [(one.source, one.destination) for one in bindings] == [("amqp.amq.topic", "amqp.q")]
+
+
+@pytest.mark.parametrize(
+    ("is_in_use", "file"),
+    [
+        (False, {"bindings": [binding("amq.topic", "gone")]}),
+        (True, {"queues": [queue("q", {"x-queue-type": "stream"})]}),
+        (True, {"topics": [{"name": "t", "config": {"retention.mss": 1}}]}),
+    ],
+)
+def test_which_files_stop_a_start(tmp_path, is_in_use, file):
+    with staged_with(tmp_path, {"topics": [{"name": "used"}] * is_in_use}) as stage:
+        definitions = StagedDefinitions(stage)
+        start = at_start.StartDefinitions("", json.dumps(file).encode())
+        with pytest.raises(ConfigError, match="are not loaded"):
+            definitions.run(start.load(definitions.node))

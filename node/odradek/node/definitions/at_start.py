@@ -3,12 +3,15 @@
 Every node loads them for itself, after it has been unfenced and before it serves clients. It waits for no other node
 to be ready, only for them to join, so nodes that start together cannot block each other. They make the same changes,
 each of which may be repeated.
+
+A new cluster starts with the whole file or not at all. Once it is in use, only an invalid file stops a start.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -19,13 +22,16 @@ from odradek.node.definitions.plan import EntryOutcome, ImportOptions, ObstacleC
 from odradek.node.definitions.reading.document import UnreadableError
 from odradek.node.definitions.reading.files import DefinitionsFile, files_at
 from odradek.node.definitions.sections import Contents
+from odradek.node.metadata.image import MetadataImage
 from odradek.node.node import Node
 from odradek.node.requests.api import Route, settled
 from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import after
 from odradek.proto.kafka.schema import Message
 
 _JOINING_S: Final = 30.0
 _UNFENCING_S: Final = 5.0
+_PATIENCE_S: Final = 10.0
 _LOOK_S: Final = 0.1
 _RETRY_S: Final = 1.0
 _USUAL_HOSTS: Final = 3
@@ -63,38 +69,70 @@ class StartDefinitions:
         return route._replace(call=call)
 
     async def load(self, node: Node) -> None:
-        report = await self._import(node, is_dry_run=True)
-        if report.obstacles or report.counts[EntryOutcome.CREATE]:
-            await _wait_for_brokers(node)
-            report = await self._import(node, is_dry_run=False)
-        if report.obstacles:
-            state = "are loaded only in part" if report.is_applied else "are not loaded"
-            listed = "".join(f"\n  {item}" for item in report.obstacles)
-            raise ConfigError(
-                f"{self._source}: the definitions {state}, because of these entries:{listed}\n{_ADVICE}"
-            )
+        if _is_in_use(node.image):
+            report = await self._load_into_used_cluster(node)
+        else:
+            report = await self._load_into_new_cluster(node)
         self._log(report)
         self._contents = Contents()  # they have passwords, and may be large
         self._is_loaded.set()
 
-    async def _import(self, node: Node, *, is_dry_run: bool) -> Report:
-        """Repeat an import for as long as only the state of the cluster is in its way."""
-        options = ImportOptions(is_dry_run=is_dry_run, is_at_start=True)
+    async def _load_into_new_cluster(self, node: Node) -> Report:
+        """Load all entries, or raise."""
+        report = await self._import(node, ImportOptions(is_at_start=True, is_dry_run=True))
+        if not (report.obstacles or report.counts[EntryOutcome.CREATE]):
+            return report
+        await _wait_for_brokers(node)
+        report = await self._import(node, ImportOptions(is_at_start=True))
+        if report.obstacles:
+            raise self._refusal(report)
+        return report
+
+    async def _load_into_used_cluster(self, node: Node) -> Report:
+        """Raise only for an invalid file. Clients depend on this node, whatever has become of the cluster."""
+        options = ImportOptions(is_at_start=True, skips_conflicts=True)
+        report = await self._import(node, options, give_up_s=after(_PATIENCE_S))
+        if not report.is_applied and not _awaits_cluster(report):
+            raise self._refusal(report)
+        return report
+
+    async def _import(self, node: Node, options: ImportOptions, give_up_s: float = math.inf) -> Report:
+        """Repeat an import for as long as only the silence of the cluster is in its way."""
         while True:
             report = await import_definitions(node, node.router.own, self._contents, options)
-            if {item.verdict.cause for item in report.obstacles} != {ObstacleCause.UNAVAILABLE}:
+            if not _awaits_cluster(report) or after(0) >= give_up_s:
                 return report
             log.warning("%s: this node waits for the cluster: %s", self._source, report.obstacles[0])
             await asyncio.sleep(_RETRY_S)
 
+    def _refusal(self, report: Report) -> ConfigError:
+        state = "are loaded only in part" if report.is_applied else "are not loaded"
+        listed = "".join(f"\n  {item}" for item in report.obstacles)
+        return ConfigError(
+            f"{self._source}: the definitions {state}, because of these entries:{listed}\n{_ADVICE}"
+        )
+
     def _log(self, report: Report) -> None:
         noted = [item for item in report.items if item.verdict.note]
         for item in noted[:_NOTES_LOGGED_MAX]:
-            level = logging.WARNING if item.verdict.outcome is EntryOutcome.SKIPPED else logging.INFO
-            log.log(level, "%s", item)
+            is_left_out = item.is_obstacle or item.verdict.outcome is EntryOutcome.SKIPPED
+            log.log(logging.WARNING if is_left_out else logging.INFO, "%s", item)
         if len(noted) > _NOTES_LOGGED_MAX:
             log.warning("%d entries have notes: `odradek definitions import --dry-run` lists all", len(noted))
-        log.info("%s is loaded: %s", self._source, report.summary())
+        if report.obstacles:
+            text = "%s is not loaded as a whole: %s. Run `odradek definitions import`"
+            log.error(text, self._source, report.summary())
+        else:
+            log.info("%s is loaded: %s", self._source, report.summary())
+
+
+def _is_in_use(image: MetadataImage) -> bool:
+    """A file that blocks leaves a new cluster empty, so it blocks each further start too."""
+    return any((image.topics_by_name, image.amqp_exchanges, image.amqp_bindings, image.amqp_policies))
+
+
+def _awaits_cluster(report: Report) -> bool:
+    return {item.verdict.cause for item in report.obstacles} == {ObstacleCause.UNAVAILABLE}
 
 
 async def _wait_for_brokers(node: Node) -> None:

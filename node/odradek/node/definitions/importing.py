@@ -17,6 +17,7 @@ from odradek.node.definitions import unserved
 from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.native import NativeChecker
 from odradek.node.definitions.plan import (
+    ConflictError,
     EntryVerdict,
     FileEntry,
     ImportOptions,
@@ -25,6 +26,8 @@ from odradek.node.definitions.plan import (
     Report,
     ReportItem,
     blocking,
+    reason_of,
+    skipped,
 )
 from odradek.node.definitions.policies import PolicyChecker
 from odradek.node.definitions.reading.document import UnreadableError
@@ -42,6 +45,7 @@ _CHECKS_PER_TURN: Final = 16
 _CHANGES_AT_ONCE: Final = 64
 """The controller writes the changes that wait together as one entry of its log."""
 _REFUSALS: Final = (FormError, AmqpError, QueueError, RequestError)
+_INVALID_ANYWHERE: Final = (ErrorCode.INVALID_CONFIG, ErrorCode.INVALID_TOPIC_EXCEPTION)
 _VHOST_SECTIONS: Final = (Section.POLICIES, Section.EXCHANGES, Section.QUEUES, Section.BINDINGS)
 
 _Check = Callable[[FileEntry], Awaitable[EntryVerdict]]
@@ -146,17 +150,21 @@ class _ImportRun:
         try:
             return await check(entry)
         except _REFUSALS as refusal:
-            return blocking(_reason_of(refusal), self._note_cause(refusal))
+            if self._scope.options.skips_conflicts and _is_conflict(refusal):
+                return skipped(reason_of(refusal))
+            return blocking(reason_of(refusal), self._note_cause(refusal))
 
     async def apply(self) -> None:
         self.report.is_applied = True
-        for items in self._changing.values():
+        for items in filter(None, self._changing.values()):
             waiting = iter(items)
             async with asyncio.TaskGroup() as workers:
                 for _ in range(min(len(items), _CHANGES_AT_ONCE)):
                     workers.create_task(self._make_changes(waiting))
             await self._scope.node.router.catch_up()  # the next section may need these changes
-        await self._spread()
+        # A restart that changes nothing must not wait for a broker that has just died.
+        if any(self._changing.values()) or not self._scope.options.is_at_start:
+            await self._spread()
 
     async def _make_changes(self, waiting: Iterator[ReportItem]) -> None:
         for item in waiting:
@@ -170,7 +178,7 @@ class _ImportRun:
             try:
                 await item.verdict.change()
             except _REFUSALS as refusal:
-                self.report.fail(item, _reason_of(refusal), self._note_cause(refusal))
+                self.report.fail(item, reason_of(refusal), self._note_cause(refusal))
 
     async def _spread(self) -> None:
         """Wait until all nodes know the changes, so that the caller may use them at any node."""
@@ -187,12 +195,13 @@ class _ImportRun:
         return cause
 
 
-def _reason_of(refusal: Exception) -> str:
-    if isinstance(refusal, AmqpError):
-        return str(refusal).partition(" - ")[2]
+def _is_conflict(refusal: Exception) -> bool:
+    """Whether another cluster, or this one at another time, could take the entry."""
+    if _cause_of(refusal) is not ObstacleCause.CONTENT:
+        return False
     if isinstance(refusal, RequestError):
-        return refusal.message or refusal.error.name
-    return str(refusal)
+        return refusal.error not in _INVALID_ANYWHERE
+    return isinstance(refusal, ConflictError | QueueError)
 
 
 def _cause_of(refusal: Exception) -> ObstacleCause:

@@ -11,10 +11,10 @@ from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.definitions import native_fields
 from odradek.node.definitions.plan import (
     UNCHANGED,
+    ConflictError,
     EntryVerdict,
     FileEntry,
     ImportScope,
-    blocking,
     repeated,
     skipped,
     to_create,
@@ -99,7 +99,7 @@ class NativeChecker:
             return repeated(first.place, is_same=first.fields == entry.fields)
         self._require(Operation.READ, Resource.GROUP, spec.name)
         if not self._scope.image.features.get(SHARE_VERSION):
-            return blocking(
+            raise ConflictError(
                 f"queues need the feature {SHARE_VERSION}: run `odradek cluster features upgrade`"
             )
         call = self._scope.new_call()

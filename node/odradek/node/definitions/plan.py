@@ -9,12 +9,14 @@ from difflib import get_close_matches
 from enum import Enum, StrEnum
 from typing import Any, Final, NamedTuple
 
-from odradek.node.amqp.json_forms import text_of
+from odradek.node.amqp.errors import AmqpError
+from odradek.node.amqp.json_forms import FormError, text_of
 from odradek.node.gateway.call import ClientCall
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.proto.amqp.names import DEFAULT_VHOST
+from odradek.proto.kafka.request_error import RequestError
 
 _COMPARED_LENGTH_MAX: Final = 40
 
@@ -41,6 +43,10 @@ class ObstacleCause(Enum):
     UNAVAILABLE = "unavailable"
 
 
+class ConflictError(FormError):
+    """An entry is valid, but the cluster as it is today cannot take it."""
+
+
 class ImportOptions(NamedTuple):
     """How to import."""
 
@@ -51,6 +57,8 @@ class ImportOptions(NamedTuple):
     """Whether to load the rest if some entries block."""
     is_at_start: bool = False
     """Whether what exists stays as it is, because a restart must not undo an operator's changes."""
+    skips_conflicts: bool = False
+    """Whether to skip the valid entries that the cluster cannot take, so that they do not stop a restart."""
 
 
 class FileEntry(NamedTuple):
@@ -89,6 +97,14 @@ def repeated(first_place: str, *, is_same: bool) -> EntryVerdict:
     if is_same:
         return EntryVerdict(EntryOutcome.UNCHANGED, f"it repeats {first_place}")
     return blocking(f"it differs from {first_place}, which has the same name: remove one of them")
+
+
+def reason_of(refusal: Exception) -> str:
+    if isinstance(refusal, AmqpError):
+        return str(refusal).partition(" - ")[2]
+    if isinstance(refusal, RequestError):
+        return refusal.message or refusal.error.name
+    return str(refusal)
 
 
 def closest(name: str, known: Iterable[str], cutoff: float = 0.75) -> str | None:

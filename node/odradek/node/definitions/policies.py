@@ -12,10 +12,10 @@ from odradek.node.controller.features import RULES_LEVEL
 from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.plan import (
     UNCHANGED,
+    ConflictError,
     EntryVerdict,
     FileEntry,
     ImportScope,
-    blocking,
     repeated,
     to_create,
 )
@@ -47,7 +47,7 @@ class PolicyChecker:
         if current is not None:
             return self._scope.update(change, "it exists with another pattern, priority or definition")
         if self._count >= POLICIES_MAX:
-            return blocking(f"a cluster may have {POLICIES_MAX} policies")
+            raise ConflictError(f"a cluster may have {POLICIES_MAX} policies")
         await self._levels.check(RULES_LEVEL)
         self._count += 1
         return to_create(change, _note_on(policy))

@@ -15,7 +15,7 @@ from typing import Final, Generic, NamedTuple, TypeVar
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.amqp import arguments, json_forms
-from odradek.node.amqp.errors import AmqpError, named, precondition_failed
+from odradek.node.amqp.errors import AmqpError, named
 from odradek.node.amqp.json_forms import FormError, text_of
 from odradek.node.amqp.routing import find_exchange, routing_type
 from odradek.node.amqp.topology import ClientTopology, check_alias, check_same_exchange, check_same_queue
@@ -25,11 +25,13 @@ from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.native import QUEUE_FIELDS, NativeChecker
 from odradek.node.definitions.plan import (
     UNCHANGED,
+    ConflictError,
     EntryVerdict,
     FileEntry,
     ImportScope,
     blocking,
     closest,
+    reason_of,
     repeated,
     skipped,
     to_create,
@@ -184,7 +186,7 @@ class TopologyChecker:
         if options.target_topic is not None or options.target_group is not None:
             await self._find_target(client, queue)
         elif self._is_name_taken(queue.key):
-            raise precondition_failed(f"a topic or a group that is no AMQP queue has the name '{queue.key}'")
+            raise ConflictError(f"a topic or a group that is no AMQP queue has the name '{queue.key}'")
         await self._levels.check(RULES_LEVEL if options.needs_rules_level else AMQP_LEVEL)
         self._take_room("queues", self._image.amqp_queues)
 
@@ -202,7 +204,7 @@ class TopologyChecker:
             topic = group if group in topics else topics[0]
         client.require("queue.declare", Operation.DESCRIBE, topic)
         if not self._native.has_topic(topic):
-            raise precondition_failed(f"there is no topic '{topic}': declare it in the section topics")
+            raise ConflictError(f"there is no topic '{topic}': declare it in the section topics")
         alias.target_topic = topic
 
     # -- bindings
@@ -225,11 +227,18 @@ class TopologyChecker:
         elif (queue := self._queue(vhost, asked.destination)).owner:
             return self._scope.conflict("its queue is exclusive to a client: close that client's connection")
         elif queue.target_topic:
+            self._check_same_target(queue)
             client.require(method, Operation.WRITE, queue.target_topic)
         table = read_table(asked.arguments)
         what = f"a binding of {named('exchange', asked.source, vhost)}"
-        arguments.check_binding_key(asked.routing_key, routing_type(source), what)
-        stored.arguments = arguments.of_binding(table, routing_type(source), what)
+        self._check_same_routing(source)
+        try:
+            arguments.check_binding_key(asked.routing_key, routing_type(source), what)
+            stored.arguments = arguments.of_binding(table, routing_type(source), what)
+        except AmqpError as refusal:
+            if source.key in self._first_exchanges:
+                raise
+            raise ConflictError(reason_of(refusal)) from None  # a client has chosen the exchange's type
         if stored.key in self._first_bindings:
             return repeated(self._first_bindings[stored.key], is_same=True)
         self._first_bindings[stored.key] = entry.place
@@ -237,6 +246,20 @@ class TopologyChecker:
             return UNCHANGED
         self._take_room("bindings", self._image.amqp_bindings)
         return to_create(partial(client.bind, asked, table), _misspellings(entry))
+
+    def _check_same_routing(self, source: AmqpExchangeRecord) -> None:
+        """A binding for a direct exchange would get all messages of a fanout exchange."""
+        declared = self._first_exchanges.get(source.key)
+        if declared is not None and routing_type(declared.row) != routing_type(source):
+            raise ConflictError(f"its exchange exists with another type, {routing_type(source)}")
+
+    def _check_same_target(self, alias: AmqpQueueRecord) -> None:
+        """A start has all permissions. With its binding, a client's alias would lead into any topic."""
+        if not self._scope.options.is_at_start:
+            return
+        declared = self._first_queues.get(alias.key)
+        if declared is None or _target_of(declared.row) != _target_of(alias):
+            raise ConflictError(f"its queue stands for '{alias.target_topic}', and the file does not say so")
 
     async def _has_binding(self, binding: AmqpBindingRecord) -> bool:
         if binding.key in self._image.amqp_bindings:
@@ -279,7 +302,7 @@ class TopologyChecker:
         try:
             check_same()
         except AmqpError as difference:
-            reason = str(difference).partition(" - ")[2]
+            reason = reason_of(difference)
             return self._scope.conflict(f"it exists and differs: {reason}. Delete it, or change the file")
         return UNCHANGED
 
@@ -288,7 +311,7 @@ class TopologyChecker:
         setting = "bindings" if what == "bindings" else "queues"
         most = config.amqp_max_bindings if what == "bindings" else config.amqp_max_queues
         if len(existing) + self._added[what] >= most:
-            raise precondition_failed(f"the cluster may have {most} {what}: raise odradek.amqp.max.{setting}")
+            raise ConflictError(f"the cluster may have {most} {what}: raise odradek.amqp.max.{setting}")
         self._added[what] += 1
 
 
@@ -300,6 +323,11 @@ def _read_binding(entry: FileEntry) -> AmqpBindingRecord:
     source = text_of(fields, "source")
     destination = text_of(fields, "destination")
     return json_forms.binding_from_json(source, destination, fields, is_to_exchange=kind == "exchange")
+
+
+def _target_of(queue: AmqpQueueRecord) -> str | None:
+    options = queue_options(queue.arguments)
+    return options.target_topic or options.target_group
 
 
 def _widened_keys(bindings: Iterable[AmqpBindingRecord]) -> Steps[set[BindingKey]]:
@@ -314,10 +342,10 @@ def _widened_keys(bindings: Iterable[AmqpBindingRecord]) -> Steps[set[BindingKey
     return keys
 
 
-def _missing_end(kind: str, name: str, *, is_in_file: bool) -> FormError:
+def _missing_end(kind: str, name: str, *, is_in_file: bool) -> ConflictError:
     if is_in_file:
-        return FormError(f"its {kind} '{name}' blocks")
-    return FormError(
+        return ConflictError(f"its {kind} '{name}' cannot be loaded")
+    return ConflictError(
         f"neither the file nor the cluster has its {kind} '{name}' in this virtual host: declare it"
     )
 
