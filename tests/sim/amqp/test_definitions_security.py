@@ -2,12 +2,14 @@
 
 import asyncio
 import itertools
+import json
 
 import pytest
 from tests.sim.amqp.staged_definitions import StagedDefinitions, binding, exchange, outcomes, queue
 from tests.sim.amqp.teams import Teams, secured_stage
 from tests.sim.settings.stage import Stage
 
+from odradek.node.definitions.at_start import StartDefinitions
 from odradek.node.definitions.plan import ObstacleCause
 from odradek.node.security.authentication.scram import MECHANISMS
 
@@ -87,6 +89,26 @@ def test_a_password_makes_a_user_and_is_never_replaced(teams, root):
     assert outcomes(root.load(file_with("second", "other"))) == ["skipped", "skipped"]
     assert SHA_256.matches("first", root.node.authenticator.users.find("new", SHA_256))
     assert outcomes(root.load(file_with("first", "other"), is_at_start=True)) == ["unchanged", "skipped"]
+
+
+def test_a_start_brings_back_no_user_and_no_acls_that_were_removed(stage, teams, root):
+    names = ["left", "locked", "later"]
+
+    def start(count):
+        file = {
+            "users": [{"name": name, "password": name} for name in names[:count]],
+            "permissions": [permission(name, teams.vhost) for name in names[:count]],
+        }
+        root.run(StartDefinitions("", json.dumps(file).encode()).load(root.node))
+
+    start(2)
+    teams.revoke("left")
+    teams.revoke("locked")
+    for mechanism in MECHANISMS.values():
+        stage.ask("ALTER_USER_SCRAM_CREDENTIALS", deletions=[{"name": "left", "mechanism": mechanism.number}])
+    start(3)
+    assert [name in root.node.image.scram for name in names] == [False, True, True]
+    assert [has_acls(root, name, teams.vhost) for name in names] == [False, False, True]
 
 
 @pytest.mark.parametrize(

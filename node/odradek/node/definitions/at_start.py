@@ -22,11 +22,13 @@ from odradek.node.definitions.plan import EntryOutcome, ImportOptions, ObstacleC
 from odradek.node.definitions.reading.document import UnreadableError
 from odradek.node.definitions.reading.files import DefinitionsFile, files_at
 from odradek.node.definitions.sections import Contents
+from odradek.node.definitions.security.once import note_loaded
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.node import Node
 from odradek.node.requests.api import Route, settled
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
+from odradek.proto.kafka.request_error import RequestError
 from odradek.proto.kafka.schema import Message
 
 _JOINING_S: Final = 30.0
@@ -74,6 +76,8 @@ class StartDefinitions:
         else:
             report = await self._load_into_new_cluster(node)
         self._log(report)
+        if report.is_applied or not report.obstacles:
+            await self._note_users(node, report)
         self._contents = Contents()  # they have passwords, and may be large
         self._is_loaded.set()
 
@@ -104,6 +108,13 @@ class StartDefinitions:
                 return report
             log.warning("%s: this node waits for the cluster: %s", self._source, report.obstacles[0])
             await asyncio.sleep(_RETRY_S)
+
+    async def _note_users(self, node: Node, report: Report) -> None:
+        try:
+            await note_loaded(node, report)
+        except RequestError as failure:
+            text = "%s: the next start would bring back users and ACLs that are removed until then: %s"
+            log.warning(text, self._source, failure)
 
     def _refusal(self, report: Report) -> ConfigError:
         state = "are loaded only in part" if report.is_applied else "are not loaded"

@@ -36,7 +36,9 @@ UNASSIGNED_DIRECTORY: Final = bytes(16)
 LOST_DIRECTORY: Final = bytes(15) + b"\x01"
 RESTORE_ID: Final = "internal.restore.id"
 MIGRATION_NOTES: Final = (98, "")
-"""The resource whose configs are the notes of `odradek migrate`. No request for configs can name its type."""
+"""The resource whose configs are the notes of `odradek migrate` and `definitions/security/once`.
+
+No request for configs can name its type."""
 CORDON: Final = "cordoned.log.dirs"
 PARTITIONS_PER_STEP: Final = 512
 """How many partitions a cheap loop (under a microsecond each) visits before it yields to the event loop."""
