@@ -57,7 +57,7 @@ def bodies(client):
     return "".join(one.body.decode() for one in client.deliveries)
 
 
-@pytest.mark.parametrize(("high", "low"), [(5, 0), (0, -1)])
+@pytest.mark.parametrize(("high", "low"), [(5, 0), pytest.param(0, -1, marks=pytest.mark.ci)])
 @pytest.mark.parametrize(("of_preferred", "of_spare"), PLACES)
 def test_the_spare_one_gets_only_what_the_preferred_one_has_no_credit_for(
     queue, of_preferred, of_spare, high, low
@@ -71,6 +71,7 @@ def test_the_spare_one_gets_only_what_the_preferred_one_has_no_credit_for(
     assert (bodies(preferred), bodies(spare)) == ("abcfg", "deh")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("of_preferred", "of_spare"), PLACES)
 def test_the_spare_one_begins_when_one_without_a_prefetch_ends(queue, of_preferred, of_spare):
     spare = queue.consumer(of_spare, -1)

@@ -106,7 +106,10 @@ def bring_back(stage, node):
     stage.can_connect("")  # the stage's own client notices that its connection is broken
 
 
-@pytest.mark.parametrize("places", [(0, 0, 0), (1, 1, 2), (0, 1, 2), (2, 0, 1)])
+@pytest.mark.parametrize(
+    "places",
+    [(0, 1, 2), *(pytest.param(one, marks=pytest.mark.ci) for one in [(0, 0, 0), (1, 1, 2), (2, 0, 1)])],
+)
 @pytest.mark.parametrize("end", ["close", "abort", "mistake", "timeout"])
 def test_the_next_one_gets_the_returned_messages_first(stage, new_queue, places, end):
     queue = new_queue()

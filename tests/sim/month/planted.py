@@ -154,8 +154,8 @@ def month_amqp_silent_clients_stay_connected(patch):
 
 
 def month_amqp_unused_queues_do_not_expire(patch):
-    options = unused.queue_options
-    patch.setattr(unused, "queue_options", lambda encoded: options(encoded)._replace(expires_ms=None))
+    options_of = unused.options_of
+    patch.setattr(unused, "options_of", lambda queue: options_of(queue)._replace(expires_ms=None))
 
 
 def month_amqp_groups_outlive_their_queues(patch):
