@@ -11,11 +11,14 @@ from tests.support.processes.earlier_code import RELEASE_0_4_0, EarlierNode, unp
 from tests.support.processes.servers import HOST, free_port
 
 from odradek.client import OdradekError, QueueFullError, sync
+from odradek.client.backup.rules import amqp_rules
 from odradek.client.cli import exits
 from odradek.client.policies import AmqpPolicy
 from odradek.node.cli import main
 from odradek.node.controller import features
+from odradek.proto.amqp.tables import field_of, write_table
 from odradek.testing import BrokerThread
+from odradek.v1.backup_service_pb2 import AmqpSnapshot
 
 KEYS = [f"key {number}" for number in range(20)]
 
@@ -117,6 +120,25 @@ def assert_times_out(client):
 def data_format(broker):
     with broker.admin() as admin:
         return next(one.level for one in admin.list_features() if one.name == features.DATA_VERSION)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "is_rule"),
+    [
+        ({"x-max-length": 0}, True),
+        ({"x-max-length": False, "x-single-active-consumer": False}, False),
+        ({"x-consumer-timeout": 60_000}, True),
+        ({"x-consumer-timeout": 3_600_000}, False),
+        ({"x-delayed-type": "x-consistent-hash"}, True),
+        ({"x-delayed-type": "topic"}, False),
+    ],
+)
+def test_only_what_release_0_4_0_did_not_accept_is_a_rule(arguments, is_rule):
+    encoded = write_table({name: field_of(value) for name, value in arguments.items()})
+    rows = AmqpSnapshot()
+    rows.queues.add(key="amqp.jobs", arguments=encoded)
+    rows.exchanges.add(key="amqp.later", kind="x-delayed-message", arguments=encoded)
+    assert any(amqp_rules(rows)) == is_rule
 
 
 @pytest.mark.ci

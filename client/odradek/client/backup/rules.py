@@ -36,8 +36,13 @@ def amqp_rules(rows: pb.AmqpSnapshot) -> Iterator[str]:
     """Name the rules of AMQP's queues and exchanges, and its policies."""
     for queue in rows.queues:
         yield from (f"{name} of {queue.key}" for name in _rule_arguments(queue.arguments))
-    yield from (f"the type of {one.key}" for one in rows.exchanges if one.kind == CONSISTENT_HASH_TYPE)
+    yield from (f"the type of {one.key}" for one in rows.exchanges if _routes_by_hash(one))
     yield from (f"the policy {one.name}" for one in rows.policies)
+
+
+def _routes_by_hash(exchange: pb.AmqpExchangeSnapshot) -> bool:
+    delayed_type = value_of(read_table(exchange.arguments).get("x-delayed-type"))
+    return CONSISTENT_HASH_TYPE in (exchange.kind, delayed_type)
 
 
 def _rule_arguments(encoded: bytes) -> Iterator[str]:
