@@ -233,6 +233,15 @@ def test_a_binding_is_found_and_deleted_at_its_location(stage, api, v):
     client.close()
 
 
+def test_a_binding_is_also_deleted_by_its_routing_key(api, v):
+    api.ok(f"PUT queues/{v}/q")
+    between = f"bindings/{v}/e/amq.topic/q/q"
+    for key in "orders.#", "*.eu", "a/b c:ä":
+        api.ok(f"POST {between}", {"routing_key": key})
+        assert api.ok(f"DELETE {between}/{quote(key, safe='')}") == 204
+    assert api.ok(f"GET {between}") == []
+
+
 def test_bindings_are_listed_by_their_ends_with_those_of_the_default_exchange(api):
     v = "a%20b"
     api.ok(f"PUT queues/{v}/q%2F")

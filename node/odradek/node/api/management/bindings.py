@@ -10,7 +10,7 @@ from base64 import urlsafe_b64encode
 from hashlib import blake2b
 from http import HTTPStatus
 from operator import attrgetter
-from urllib.parse import quote, quote_plus
+from urllib.parse import quote, quote_plus, unquote_plus
 
 from odradek.common.slices import Steps, collect, run
 from odradek.node.amqp.json_forms import binding_from_json, binding_to_json
@@ -137,8 +137,9 @@ async def unbind(call: ManagementCall, binding: NamedBinding) -> None:
 
 
 def _existing(call: ManagementCall) -> Steps[NamedBinding]:
+    wanted = _in_normal_form(call.parts["KEY"])
     for binding in (yield from _between(call)):
-        if properties_key(binding.record) == call.parts["KEY"]:
+        if properties_key(binding.record) == wanted:
             return binding
         yield
     raise missing()
@@ -146,11 +147,21 @@ def _existing(call: ManagementCall) -> Steps[NamedBinding]:
 
 def properties_key(binding: AmqpBindingRecord) -> str:
     """Return RabbitMQ's key for a binding without arguments. With arguments, only the hash differs from RabbitMQ's."""
-    key = quote_plus(binding.routing_key, safe="", errors="surrogateescape").replace("~", "%7E")
+    key = _quoted(binding.routing_key)
     if not binding.arguments:
         return key or "~"
     digest = blake2b(binding.arguments, digest_size=9).digest()
     return f"{key}~{urlsafe_b64encode(digest).decode()}"
+
+
+def _in_normal_form(properties: str) -> str:
+    """As in RabbitMQ, a path may have `a.#` for the properties key `a.%23`. Many clients put the routing key there."""
+    key, separator, digest = properties.partition("~")
+    return _quoted(unquote_plus(key, errors="surrogateescape")) + separator + digest
+
+
+def _quoted(routing_key: str) -> str:
+    return quote_plus(routing_key, safe="", errors="surrogateescape").replace("~", "%7E")
 
 
 def _fields(binding: NamedBinding) -> Fields:
