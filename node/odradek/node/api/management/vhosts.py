@@ -13,7 +13,7 @@ from functools import partial
 from typing import Final, TypeVar
 
 from odradek.common.slices import Steps, run
-from odradek.node.amqp.json_forms import flag_of
+from odradek.node.amqp.json_forms import flag_of, text_of
 from odradek.node.amqp.routing import PREDECLARED
 from odradek.node.api.management import inventory
 from odradek.node.api.management.answer import CREATED, DONE, LongAnswer, ShortAnswer
@@ -32,6 +32,8 @@ from odradek.node.requests.api import Operation
 from odradek.proto.amqp.names import resource_name
 
 _NOT_SERVED: Final = ("tracing", "protected_from_deletion")
+_QUEUE_TYPE_FIELDS: Final = ("default_queue_type", "defaultqueuetype")
+"""The second is that of RabbitMQ 3.11, which clients still send."""
 _DELETIONS_AT_ONCE: Final = 16
 
 T = TypeVar("T")
@@ -64,7 +66,18 @@ async def put_vhost(call: ManagementCall) -> ShortAnswer:
     for name in _NOT_SERVED:
         if flag_of(settings, name, False):
             raise bad_request(f"Odradek does not serve the setting '{name}' of a virtual host")
+    for name in _QUEUE_TYPE_FIELDS:
+        _check_queue_type(text_of(settings, name, ""))
     return DONE if call.vhost in await run(inventory.used_vhosts(call.node.image)) else CREATED
+
+
+def _check_queue_type(asked: str) -> None:
+    """If this were ignored, policies for quorum queues would match none, and their dead letters would be lost."""
+    if asked not in ("", "undefined", "classic"):
+        raise bad_request(
+            f"Odradek does not serve the default queue type '{asked}':"
+            " leave it out, and declare each queue with the argument x-queue-type"
+        )
 
 
 def _fields(name: str) -> Fields:
