@@ -82,6 +82,20 @@ def test_an_alias_is_counted_only_for_a_client_that_may_describe_its_target(stag
     assert api.ok("GET queues/aliases/a", **ALICE)["messages"] == 0
 
 
+def test_an_alias_of_a_queue_is_counted_only_for_a_client_that_may_describe_all_its_topics(stage, api):
+    for topic in "audit", "salaries":
+        stage.create(topic)
+        start = {"topic_name": topic, "partitions": [{"partition_index": 0, "start_offset": 0}]}
+        assert not stage.ask("ALTER_SHARE_GROUP_OFFSETS", group_id="audit", topics=[start]).error_code
+    api.ok("PUT queues/native/a", {"arguments": {"x-odradek-queue": "audit"}})
+    allow(api, "DESCRIBE TOPIC amqp-native.a", "DESCRIBE GROUP audit", "DESCRIBE TOPIC audit")
+    assert "messages" not in api.ok("GET queues/native", **ALICE)[0]
+    answer = api.ask("GET queues/native/a", **ALICE)
+    assert answer.status == 401 and b"salaries" not in answer.body
+    allow(api, "DESCRIBE TOPIC salaries")
+    assert api.ok("GET queues/native/a", **ALICE)["messages"] == 0
+
+
 def test_a_refusal_does_not_tell_whether_an_object_exists(api):
     for line in (
         "GET queues/shop/NAME",

@@ -22,7 +22,8 @@ def resources_to_count(queue: AmqpQueueRecord) -> dict[Resource, str]:
 
 
 async def count(call: ManagementCall, queues: Iterable[AmqpQueueRecord]) -> Census:
-    return await call.node.queues.catalog.census(await run(_countable(call, queues)))
+    census = await call.node.queues.catalog.census(await run(_countable(call, queues)))
+    return await run(_without_hidden_topics(call, census))
 
 
 def _countable(call: ManagementCall, queues: Iterable[AmqpQueueRecord]) -> Steps[list[AmqpQueueRecord]]:
@@ -33,6 +34,16 @@ def _countable(call: ManagementCall, queues: Iterable[AmqpQueueRecord]) -> Steps
             found.append(queue)
         yield
     return found
+
+
+def _without_hidden_topics(call: ManagementCall, census: Census) -> Steps[Census]:
+    """Leave out the aliases of native queues that also read a topic which the client may not describe."""
+    shown = {}
+    for key, numbers in census.items():
+        if numbers is None or all(call.allows(Operation.DESCRIBE, one) for one in numbers.native_topics):
+            shown[key] = numbers
+        yield
+    return shown
 
 
 def total(census: Census) -> Steps[QueueNumbers]:

@@ -14,7 +14,7 @@ from odradek.node.api.management import counting, inventory
 from odradek.node.api.management.answer import CREATED, DONE, LongAnswer, ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.counting import Census
-from odradek.node.api.management.errors import missing, unavailable
+from odradek.node.api.management.errors import missing, not_permitted, unavailable
 from odradek.node.api.management.listing import Describe, Fields, ItemKind, listed, one_item
 from odradek.node.api.management.overview import node_name
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
@@ -43,9 +43,11 @@ async def get_queue(call: ManagementCall) -> ShortAnswer:
     for resource, name in counting.resources_to_count(queue).items():
         call.require(Operation.DESCRIBE, name, resource)
     census = await counting.count(call, [queue])
-    if census.get(queue.key) is None:
+    what = named("queue", queue.name, queue.vhost)
+    if queue.key not in census:
+        raise not_permitted(f"counting {what} needs Describe on each topic of the queue '{queue.group}'")
+    if census[queue.key] is None:
         _existing(call, Operation.DESCRIBE)  # it may just have been deleted
-        what = named("queue", queue.name, queue.vhost)
         raise unavailable(f"the leader or the coordinator of {what} does not answer")
     return one_item(call, _fields(call, census, queue))
 

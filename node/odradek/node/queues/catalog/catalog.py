@@ -55,7 +55,7 @@ class QueueCatalog:
         self._changes = MetadataChanges(ports, node_id, data_format, spreads=not is_bulk)
         self.change = self._changes.change
         self.spread = self._changes.spread
-        self.census = Census(ports, node_id, self.count, self.consumers).count
+        self.census = Census(ports, node_id, self.count, self.consumers, self.topics_of).count
 
     def for_bulk(self) -> QueueCatalog:
         """Return a catalog for many declarations at once. Call this catalog's `spread` after the last of them.

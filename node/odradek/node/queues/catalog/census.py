@@ -9,7 +9,7 @@ are counted one by one. So are all queues of a cluster below `RULES_LEVEL`, whos
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -43,6 +43,8 @@ class QueueNumbers(NamedTuple):
     """How many messages it has ever had. Unknown for a queue that is counted one by one."""
     publish_rate: float | None = None
     """In messages per second. Unknown until this node has counted it before (`publish_rates`)."""
+    native_topics: Sequence[str] = ()
+    """For an alias of a native queue, the topics whose messages these are."""
 
 
 Listing = dict[str, QueueNumbers | None]
@@ -50,7 +52,7 @@ Listing = dict[str, QueueNumbers | None]
 
 
 class Census:
-    """The listings of one node. `count_messages` and `list_consumers` ask about one queue, and raise QueueError."""
+    """The listings of one node. The three callables ask about one queue, and raise QueueError."""
 
     def __init__(
         self,
@@ -58,11 +60,13 @@ class Census:
         node_id: int,
         count_messages: Callable[[AmqpQueueRecord], Awaitable[ShareCounts]],
         list_consumers: Callable[[AmqpQueueRecord], Awaitable[list[str]]],
+        list_topics: Callable[[str], Awaitable[list[str]]],
     ) -> None:
         self._ports = ports
         self._node_id = node_id
         self._count_messages = count_messages
         self._list_consumers = list_consumers
+        self._list_topics = list_topics
         self._rates = PublishRates()
         self._large_listing = asyncio.Lock()
         self._kept: Listing = {}
@@ -140,10 +144,13 @@ class Census:
         try:
             async with asyncio.timeout(ANSWER_S):
                 consumers = await self._list_consumers(queue)
+                topics = await self._list_topics(queue.group) if queue.target_group else ()
                 asked = leader
                 counts = await self._count_messages(queue)
         except TimeoutError:
             if asked != self._node_id:
                 silent.add(asked)
             raise
-        return QueueNumbers(counts.ready, counts.acquired, counts.delayed, len(consumers))
+        return QueueNumbers(
+            counts.ready, counts.acquired, counts.delayed, len(consumers), native_topics=topics
+        )
