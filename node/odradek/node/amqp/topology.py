@@ -300,9 +300,17 @@ class ClientTopology:
         except QueueError as failure:
             if failure.kind is not ErrorKind.NOT_FOUND:
                 raise
+        await self._delete(queue, topic_id)
+        return messages
+
+    async def discard_queue(self, name: str) -> None:
+        """Delete a queue without counting its messages, for which its leader would have to load it."""
+        if (queue := self._find_queue("queue.delete", Operation.DELETE, name)) is not None:
+            await self._delete(queue, self._catalog.topic_id(queue))
+
+    async def _delete(self, queue: AmqpQueueRecord, topic_id: bytes) -> None:
         await self._throttle()
         await self._audited("queue.delete", queue, self._catalog.delete(queue, topic_id))
-        return messages
 
     async def _check_deletion(self, queue: AmqpQueueRecord, *, if_unused: bool, if_empty: bool) -> int:
         """Return the number of waiting messages, if the client's conditions allow the deletion."""

@@ -34,7 +34,7 @@ from odradek.proto.amqp.names import resource_name
 _NOT_SERVED: Final = ("tracing", "protected_from_deletion")
 _QUEUE_TYPE_FIELDS: Final = ("default_queue_type", "defaultqueuetype")
 """The second is that of RabbitMQ 3.11, which clients still send."""
-_DELETIONS_AT_ONCE: Final = 16
+_DELETIONS_AT_ONCE: Final = 64
 
 T = TypeVar("T")
 
@@ -109,7 +109,7 @@ async def delete_vhost(call: ManagementCall) -> ShortAnswer:
         await policies.check_permission(call.vhost)
     topology = call.topology()
     await _each(contents.bindings, partial(unbind, call))
-    await _each(contents.queues, lambda one: topology.delete_queue(one.name, if_unused=False, if_empty=False))
+    await _each(contents.queues, lambda one: topology.discard_queue(one.name))
     await _each(contents.exchanges, lambda one: topology.delete_exchange(one.name, if_unused=False))
     await _each(contents.policies, partial(policies.delete, call.vhost))
     return DONE
