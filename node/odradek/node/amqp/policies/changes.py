@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, collect
@@ -27,6 +27,10 @@ from odradek.proto.kafka.errors import ErrorCode
 
 VHOST_PATTERNS_SIZE_MAX: Final = 100_000
 """Routing may search an exchange's name for all patterns of its virtual host without a pause. A usual one has 50."""
+SEARCH_TIME_NS_MAX: Final = 10 * 10**9
+"""For one change, by the estimate of `_SearchBudget`. The controller's other ordinary operations wait meanwhile."""
+_NS_PER_SEARCH: Final = 4000
+_NS_PER_INSTRUCTION_AND_BYTE: Final = 2
 
 
 class _Use(NamedTuple):
@@ -34,6 +38,26 @@ class _Use(NamedTuple):
 
     policy: str
     arguments: bytes
+
+
+class _SearchBudget:
+    """Adds up how long the searches of one change take at worst."""
+
+    def __init__(self) -> None:
+        self._left_ns = SEARCH_TIME_NS_MAX
+
+    def charged(self, policies: Iterable[AmqpPolicyRecord], name: str) -> Iterator[AmqpPolicyRecord]:
+        """Yield the policies, and count a search of `name` for each that is taken. Raises ItemError."""
+        ns_per_instruction = _NS_PER_INSTRUCTION_AND_BYTE * len(name.encode(errors="replace"))
+        for policy in policies:
+            self._left_ns -= _NS_PER_SEARCH + ns_per_instruction * name_pattern(policy.pattern).size
+            if self._left_ns < 0:
+                raise ItemError(
+                    ErrorCode.POLICY_VIOLATION,
+                    "the change needs too many searches in the names of queues: use a simpler pattern, or first"
+                    " delete some policies of lower priority",
+                )
+            yield policy
 
 
 def with_policy(image: MetadataImage, queue: AmqpQueueRecord) -> Steps[AmqpQueueRecord]:
@@ -52,12 +76,16 @@ def change_policy(image: MetadataImage, changed: AmqpPolicyRecord) -> Steps[list
     ranked = others if changed.is_removed else sorted([*others, changed], key=rank_of, reverse=True)
     if not changed.is_removed:
         yield from _check_room(image, changed, ranked)
+    # No policy above the current one matches its queues, or they would have that.
+    successors = [one for one in ranked if one is changed or (current and rank_of(one) < rank_of(current))]
+    budget = _SearchBudget()
     topic_ids: dict[_Use, bytearray] = defaultdict(bytearray)
     for queue in image.amqp_queues.values():
         yield
         if queue.vhost != changed.vhost:
             continue
-        policy = yield from first_match(_candidates(image, queue, changed, ranked), queue)
+        candidates = successors if queue.policy == changed.name else _challengers(image, queue, changed)
+        policy = yield from first_match(budget.charged(candidates, queue.name), queue)
         if policy is None and queue.policy != changed.name:
             continue
         use = _use_of(policy, queue)
@@ -85,15 +113,10 @@ def _check_room(
         raise ItemError(ErrorCode.POLICY_VIOLATION, message)
 
 
-def _candidates(
-    image: MetadataImage,
-    queue: AmqpQueueRecord,
-    changed: AmqpPolicyRecord,
-    ranked: Sequence[AmqpPolicyRecord],
-) -> Sequence[AmqpPolicyRecord]:
-    """Return the policies that the change may give a queue. Some programs set one for each of their queues."""
-    if queue.policy == changed.name:
-        return ranked
+def _challengers(
+    image: MetadataImage, queue: AmqpQueueRecord, changed: AmqpPolicyRecord
+) -> list[AmqpPolicyRecord]:
+    """Return the changed policy, if it could replace another that the queue has. Some programs set one per queue."""
     if changed.is_removed:
         return []
     is_outranked = queue.policy and rank_of(image.amqp_policies[queue.vhost, queue.policy]) > rank_of(changed)

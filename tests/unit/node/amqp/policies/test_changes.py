@@ -152,3 +152,17 @@ def test_the_patterns_of_a_virtual_host_have_a_limit_together(metadata, monkeypa
     metadata.put("p", "b{100}", TTL)
     with pytest.raises(ItemError, match="may compile to 150 instructions"):
         metadata.put("q", "a{100}", TTL)
+
+
+def test_a_change_searches_only_for_policies_that_could_win_and_not_without_end(metadata, monkeypatch):
+    metadata.declare("a", "b", "c")
+    for number in range(20):
+        metadata.put(f"own{number}", f"^other{number}$", TTL, priority=1)
+    metadata.put("rest", "", TTL)
+    monkeypatch.setattr(changes, "SEARCH_TIME_NS_MAX", 20_000)
+    metadata.put("rest", "", {"max-length": 1})
+    metadata.delete("rest")
+    metadata.put("top", "", TTL, priority=2)
+    with pytest.raises(ItemError, match="first delete some policies of lower priority"):
+        metadata.delete("top")
+    assert set(metadata.policies().values()) == {"top"}
