@@ -6,13 +6,15 @@ without them it would skip its messages, and without the queue they would keep c
 An exchange that already exists keeps its type and arguments, and gains the backup's bindings.
 
 A policy that already exists stays as it is. A restore of chosen queues must not change other queues, so a queue whose
-policy the cluster lacks gets a copy of it that matches only its own name.
+policy the cluster lacks gets a copy of it that matches only its own name. A restore of a whole cluster is refused if a
+policy that it adds could cost other queues their messages.
 """
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from odradek.client.backup.archive import BackupError
@@ -24,6 +26,9 @@ from odradek.v1 import backup_service_pb2 as pb
 _ROWS_AT_ONCE: Final = 200
 _KINDS: Final = ("policies", "exchanges", "queues", "bindings")
 """In the order of a restore, so that no queue is ever without its policy."""
+_DELETING_KEYS: Final = frozenset(
+    {"message-ttl", "expires", "max-length", "max-length-bytes", "delivery-limit"}
+)
 _AUTHORIZATION: Final = "odradek.amqp.authorization"
 
 
@@ -94,7 +99,30 @@ class RestoredAmqp:
             effect = _effect_of(policy)
             if present.get((policy.vhost, policy.name), effect) != effect:
                 self._policy_notes.append(f"the policy {policy.name} exists, and keeps its other definition")
+        self._protect_other_queues(one for one in saved.policies if (one.vhost, one.name) not in present)
         self.rows.policies.extend(saved.policies)
+
+    def _protect_other_queues(self, added: Iterable[pb.AmqpPolicySnapshot]) -> None:
+        """Refuse a policy that could delete messages of the cluster's own queues, or take the place of their policy.
+
+        Only a node can evaluate a pattern, so each queue of the virtual host counts."""
+        restored = {one.key for one in self.rows.queues}
+        others = [
+            one
+            for one in self._target.queues
+            if not (one.key in restored or one.target_topic or one.is_auto_delete)
+        ]
+        for policy in added:
+            if policy.apply_to == "exchanges":
+                continue
+            deletes = not _DELETING_KEYS.isdisjoint(json.loads(policy.definition))
+            for queue in others:
+                if queue.vhost == policy.vhost and (deletes or queue.policy):
+                    raise BackupError(
+                        f"the backup's policy {policy.name} could cost the AMQP queue {queue.key}, which is not in"
+                        " the backup, its messages: first delete that queue, or set a policy of that name, or restore"
+                        " with --topic"
+                    )
 
     def _add_own_policies(self, saved: pb.AmqpSnapshot, not_renamed: set[str]) -> None:
         """Keep the chosen queues from losing their policy, without which they would drop their dead letters."""
