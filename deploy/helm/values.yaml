@@ -25,6 +25,12 @@ amqp:
   # Opens port 5672 of the brokers and the service for RabbitMQ's clients and Celery, with the same `tls` and `auth`.
   enabled: false
 
+definitions:
+  # One of these: a ConfigMap, or for passwords a secret, with the files of docs/use/definitions.md. Their names end
+  # with .json, .yaml or .yml. Each broker loads them when it starts. A change of their content restarts no pod.
+  configMapName: ""
+  secretName: ""
+
 tls:
   # A secret with the certificate of the nodes. If it is named, every listener uses TLS.
   secretName: ""

@@ -25,6 +25,12 @@
 {{- if hasKey .Values.settings "odradek.amqp.listener" -}}
 {{- fail "the chart decides odradek.amqp.listener: remove it from settings, and set amqp.enabled=true" -}}
 {{- end -}}
+{{- if and (.Values.definitions).configMapName (.Values.definitions).secretName -}}
+{{- fail "give only one of definitions.configMapName and definitions.secretName" -}}
+{{- end -}}
+{{- if hasKey .Values.settings "odradek.definitions" -}}
+{{- fail "the chart decides odradek.definitions: remove it from settings, and set definitions.configMapName" -}}
+{{- end -}}
 {{- if gt (list (.Values.rack).nodeLabel (.Values.rack).names (get .Values.settings "broker.rack") | compact | len) 1 -}}
 {{- fail "give only one of rack.nodeLabel, rack.names and the setting broker.rack" -}}
 {{- end -}}

@@ -5,6 +5,8 @@
 {{- $isBroker := eq $component "broker" }}
 {{- $own := $isBroker | ternary $.Values $.Values.controllers }}
 {{- $rack := and $isBroker $.Values.rack | default dict }}
+{{- $definitions := and $isBroker $.Values.definitions | default dict }}
+{{- $hasDefinitions := or $definitions.configMapName $definitions.secretName }}
 {{- $selector := printf "%s\napp.kubernetes.io/component: %s" (include "odradek.selector" $) $component }}
 ---
 apiVersion: apps/v1
@@ -144,6 +146,9 @@ spec:
             {{- if ($.Values.amqp).enabled }}
             - {name: KAFKA_ODRADEK_AMQP_LISTENER, value: "0.0.0.0:5672"}
             {{- end }}
+            {{- if $hasDefinitions }}
+            - {name: KAFKA_ODRADEK_DEFINITIONS, value: /etc/odradek/definitions}
+            {{- end }}
             # For `kubectl exec POD -- odradek ...`.
             - {name: ODRADEK_SERVER, value: "$(POD_HOST):50051"}
             {{- if $tls.secretName }}
@@ -187,6 +192,9 @@ spec:
             - {name: data, mountPath: /var/lib/odradek}
             - {name: tmp, mountPath: /tmp}
             - {name: recovery, mountPath: /etc/odradek/recovery, readOnly: true}
+            {{- if $hasDefinitions }}
+            - {name: definitions, mountPath: /etc/odradek/definitions, readOnly: true}
+            {{- end }}
             {{- include "odradek.secretMounts" $ | trim | nindent 12 }}
       volumes:
         - {name: tmp, emptyDir: {}}
@@ -200,6 +208,14 @@ spec:
         # Optional, because a rollback to chart 1.2 deletes it while these pods still run.
         - name: recovery
           configMap: {name: {{ include "odradek.name" $ }}-recovery, optional: true}
+        {{- with $definitions.configMapName }}
+        - name: definitions
+          configMap: {name: {{ quote . }}}
+        {{- end }}
+        {{- with $definitions.secretName }}
+        - name: definitions
+          secret: {secretName: {{ quote . }}, defaultMode: 288}
+        {{- end }}
         {{- include "odradek.secretVolumes" $ | trim | nindent 8 }}
   volumeClaimTemplates:
     - metadata:

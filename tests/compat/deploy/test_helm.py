@@ -142,6 +142,18 @@ def test_the_trial_start_fails_if_a_node_would_not_start(settings, said, tmp_pat
         assert (said or "") in pods.log("odradek-0")
 
 
+@pytest.mark.parametrize(("value", "kind"), [("configMapName", "configMap"), ("secretName", "secret")])
+def test_only_the_brokers_mount_the_definitions(value, kind):
+    assert rendered({"definitions": None}) == rendered({})  # as with --reuse-values from an earlier chart
+    objects = rendered(SEPARATE | {"definitions": {value: "of-the-shop"}})
+    pod = pods_of(objects)["odradek-0"]
+    (volume,) = (one for one in pod["spec"]["volumes"] if one["name"] == "definitions")
+    (mount,) = (one for one in pod["spec"]["containers"][0]["volumeMounts"] if one["name"] == "definitions")
+    assert "of-the-shop" in volume[kind].values()
+    assert variables_of("odradek-0", pod)["KAFKA_ODRADEK_DEFINITIONS"] == mount["mountPath"]
+    assert "definitions" not in str(objects["StatefulSet", "odradek-controller"]).lower()
+
+
 def test_amqp_is_off_by_default_and_else_a_port_of_the_brokers_and_the_service():
     assert "amqp" not in str(rendered(SEPARATE | SECURED)).lower()
     assert rendered({"amqp": None}) == rendered({})  # as with --reuse-values from an earlier chart
