@@ -83,14 +83,31 @@ QUEUES = [
     {"name": "alias", "arguments": {"x-odradek-queue": "mails"}},
     {"name": "ä/b", "vhost": "a shop"},
 ]
+OF_STORAGE = {
+    "ha-mode": "all",
+    "ha-sync-batch-size": 5,
+    "queue-mode": "lazy",
+    "queue-master-locator": "min-masters",
+    "queue-version": 2,
+    "max-in-memory-length": 5,
+    "max-in-memory-bytes": 5,
+    "target-group-size": 3,
+}
 DEFINITIONS = {
     "native_queues": [{"name": "mails"}],
-    "policies": [{"name": "p", "pattern": "^classic", "definition": {"max-length": 9}, "apply-to": "queues"}],
-    "exchanges": [{"name": "by-size", "type": "headers", "internal": True}],
+    "policies": [
+        {"name": "p", "pattern": "^classic", "definition": {"max-length": 9}, "apply-to": "queues"},
+        *({"name": key, "pattern": "^m", "definition": {key: value}} for key, value in OF_STORAGE.items()),
+    ],
+    "exchanges": [
+        {"name": "by-size", "type": "headers", "internal": True},
+        {"name": "by-key", "type": "x-consistent-hash", "arguments": {"hash-header": "customer"}},
+    ],
     "queues": QUEUES,
     "bindings": [
         {"source": "amq.topic", "destination": "by-size", "destination_type": "exchange", "routing_key": "#"},
         {"source": "by-size", "destination": "alias", "arguments": {"x-match": "any", "size": 7}},
+        {"source": "by-key", "destination": "alias", "routing_key": "2"},
     ],
 }
 
@@ -102,14 +119,14 @@ def test_an_export_loads_into_rabbitmq_and_rabbitmqs_export_loads_here(tmp_path)
         exported = admin.export_definitions()
     http_port = free_port()
     settings = [f"management.tcp.ip = {HOST}", f"management.tcp.port = {http_port}"]
-    with running_rabbitmq(tmp_path, ["rabbitmq_management"], settings):
+    with running_rabbitmq(tmp_path, ["rabbitmq_management", "rabbitmq_consistent_hash_exchange"], settings):
         api = ManagementApi(f"{HOST}:{http_port}")
         api.ok("POST definitions", exported.encode())
         whole = api.ok("GET definitions")
         of_vhost = api.ok("GET definitions/%2F")
     assert {one["name"] for one in whole["queues"]} == {one["name"] for one in QUEUES}
-    assert len(whole["bindings"]) == 2
-    assert [one["name"] for one in whole["policies"]] == ["p"]
+    assert len(whole["bindings"]) == 3
+    assert {one["name"] for one in whole["policies"]} == {"p", *OF_STORAGE}
     with BrokerThread(grpc=True) as broker, broker.admin() as admin:
         admin.create_queue("mails")
         assert admin.import_definitions(whole).obstacles == []

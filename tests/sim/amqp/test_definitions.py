@@ -232,3 +232,13 @@ def test_an_export_brings_another_cluster_to_the_same_state():
         assert image.amqp_queues["amqp.mails"].target_group == "mails"
         for key, copied in image.amqp_queues.items():
             assert copied.arguments == state.amqp_queues[key].arguments
+
+
+def test_a_policy_for_mirrors_is_exported_for_rabbitmq_4_and_no_edit_of_it_is_ignored(definitions, v):
+    policy = {"name": "p", "pattern": "^m", "definition": {"ha-mode": "all", "message-ttl": 5}}
+    definitions.load({"policies": [policy]}, vhost=v)
+    exported = definitions.export(v)
+    assert exported["policies"][0]["definition"] == {"message-ttl": 5, "queue-mode": "default"}
+    assert outcomes(definitions.load(exported, vhost=v)) == ["unchanged"]
+    exported["policies"][0]["definition"]["message-ttl"] = 5000
+    assert outcomes(definitions.load(exported, vhost=v)) == ["blocking"]

@@ -85,7 +85,7 @@ class _Exporter:
         visible = await ClientPolicies(self._node.amqp, self._context).list()
         policies = [one for one in visible if self._vhost in (None, one.vhost)]
         self._vhosts.update(one.vhost for one in policies)
-        return [one.to_json() for one in policies]
+        return [for_rabbitmq.adapted_policy(one.to_json()) for one in policies]
 
     def _is_exported(self, row: _End) -> bool:
         return self._vhost in (None, row.vhost) and self._may(Operation.DESCRIBE, row.key)

@@ -9,6 +9,7 @@ from odradek.node.amqp.policies.client import ClientPolicies
 from odradek.node.amqp.policies.keys import WITHOUT_EFFECT
 from odradek.node.amqp.policies.policy import Policy, check_policy
 from odradek.node.controller.features import RULES_LEVEL
+from odradek.node.definitions import for_rabbitmq
 from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.plan import (
     UNCHANGED,
@@ -34,7 +35,8 @@ class PolicyChecker:
         self._count = len(scope.image.amqp_policies)
 
     async def check(self, entry: FileEntry) -> EntryVerdict:
-        policy = Policy.from_json(self._scope.vhost_of(entry), text_of(entry.fields, "name"), entry.fields)
+        fields = for_rabbitmq.original_policy(entry.fields)
+        policy = Policy.from_json(self._scope.vhost_of(entry), text_of(fields, "name"), fields)
         check_policy(policy)
         first, first_place = self._first.setdefault((policy.vhost, policy.name), (policy, entry.place))
         if first is not policy:

@@ -162,7 +162,7 @@ class TopologyChecker:
             raise FormError(
                 f"'{misplaced[0]}' is a field of the section native_queues, and not of AMQP's queues"
             )
-        fields = for_rabbitmq.original_fields(entry.fields)
+        fields = for_rabbitmq.original_queue(entry.fields)
         queue = json_forms.queue_from_json(vhost, name, fields, is_durable=True)
         table = read_table(queue.arguments)
         self._complete_type(queue, table, text_of(fields, "type", ""))
