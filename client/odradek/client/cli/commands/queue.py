@@ -32,7 +32,7 @@ from odradek.proto.queue_configs import MAX_BYTES
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
-    from odradek.client.queue_descriptions import Queue
+    from odradek.client.queue_descriptions import CreatedQueue, Queue
 
 _REDRIVE_MS_PER_LETTER: Final = 20
 _REDRIVE_MS_MAX: Final = 3_600_000
@@ -365,7 +365,6 @@ def _checked_limit(text: str, limit: int) -> int:
 
 
 async def _create(options: argparse.Namespace) -> int:
-    from odradek.client.queue_descriptions import skipped_text
     from odradek.client.queue_replicas import warning_of_one_replica
 
     # An empty name is usually an unset shell variable, and the API gives it a meaning.
@@ -398,15 +397,7 @@ async def _create(options: argparse.Namespace) -> int:
                 max_length=options.max_length,
                 max_bytes=options.max_bytes,
             )
-            if options.bind and not queue.created and queue.dropped != 0:
-                complain(printable(f"{name}: the new bindings drop {_messages(queue.dropped, 'waiting')}"))
-            if queue.added:
-                complain(printable(f"{name}: the new bindings add {_messages(queue.added, 'earlier')}"))
-            if queue.skipped:
-                complain(printable(skipped_text(name, queue)))
-            if queue.included and not options.start:
-                earlier = f"up to {counted(queue.included, 'earlier message')} of topic {queue.topic}"
-                complain(printable(f"queue {name} gets {earlier}: `odradek queue purge` drops them"))
+            _tell_of_messages(name, queue, options)
             if (options.backoff is None) != (options.backoff_max is None):
                 await _tell_of_backoff(admin, name)
             await _tell_of_partitions(admin, name, options)
@@ -423,6 +414,21 @@ async def _create(options: argparse.Namespace) -> int:
             return printable(f"{name}: {done} ({topic} {queue.topic}, dead letters {letters})")
 
         return await each(options.queues, create)
+
+
+def _tell_of_messages(name: str, queue: CreatedQueue, options: argparse.Namespace) -> None:
+    """Warn of the messages that a creation has dropped, added or skipped."""
+    from odradek.client.queue_descriptions import skipped_text
+
+    if options.bind and not queue.created and queue.dropped != 0:
+        complain(printable(f"{name}: the new bindings drop {_messages(queue.dropped, 'waiting')}"))
+    if queue.added:
+        complain(printable(f"{name}: the new bindings add {_messages(queue.added, 'earlier')}"))
+    if queue.skipped:
+        complain(printable(skipped_text(name, queue)))
+    if queue.included and not options.start:
+        earlier = f"up to {counted(queue.included, 'earlier message')} of topic {queue.topic}"
+        complain(printable(f"queue {name} gets {earlier}: `odradek queue purge` drops them"))
 
 
 async def _exists(admin: Admin, name: str) -> bool:
