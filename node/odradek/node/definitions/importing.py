@@ -108,7 +108,7 @@ class _ImportRun:
     def _checks(self) -> Mapping[Section, _Check]:
         scope = self._scope
         levels = DataLevels(scope)
-        native = NativeChecker(scope)
+        native = NativeChecker(scope, levels)
         topology = TopologyChecker(scope, levels, native)
         security = SecurityChecker(scope, self._contents, topology)
         return {

@@ -7,8 +7,9 @@ from functools import partial
 from typing import Final
 
 from odradek.node.amqp.json_forms import FormError, flag_of, text_of
-from odradek.node.controller.features import SHARE_VERSION
+from odradek.node.controller.features import RULES_LEVEL, SHARE_VERSION
 from odradek.node.definitions import native_fields
+from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.plan import (
     UNCHANGED,
     ConflictError,
@@ -26,7 +27,7 @@ from odradek.node.queues.catalog import bindings, creation, lookup
 from odradek.node.queues.catalog.spec import QueueSpec, StartEdge
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.queue_configs import rule_configs
+from odradek.proto.queue_configs import RULES, RuleConfigs, rule_configs
 
 _TOPIC_FIELDS: Final = frozenset({"name", "partitions", "replicas", "assign", "config"})
 QUEUE_FIELDS: Final = frozenset(
@@ -40,8 +41,9 @@ _METHOD: Final = "ImportDefinitions"
 class NativeChecker:
     """Compares a file's topics and then its native queues with the cluster's."""
 
-    def __init__(self, scope: ImportScope) -> None:
+    def __init__(self, scope: ImportScope, levels: DataLevels) -> None:
         self._scope = scope
+        self._levels = levels
         self._first_topics: dict[str, FileEntry] = {}
         self._first_queues: dict[tuple[str, str], FileEntry] = {}
         """By name and topic, because a queue has an entry for each topic that it reads."""
@@ -129,11 +131,14 @@ class NativeChecker:
 
     def _differing_settings(self, spec: QueueSpec) -> list[str]:
         own = self._scope.node.image.config(ResourceType.GROUP, spec.name)
-        rules = rule_configs(ordered=spec.ordered, max_length=spec.max_length, max_bytes=spec.max_bytes)
+        rules = _rules_of(spec)
         asked = {**creation.configs_of_fields(spec), **rules.turned_on, **spec.configs}
         return _differing(asked, own) + [name for name in rules.turned_off if name in own]
 
     async def _validate_queue(self, spec: QueueSpec) -> None:
+        # A controller of an earlier release would call these settings invalid.
+        if _rules_of(spec).turned_on or spec.configs.keys() & RULES:
+            await self._levels.check(RULES_LEVEL)
         planned = await creation.create_queue(self._scope.new_call(), spec, validate_only=True)
         self.queue_topics.setdefault(spec.name, []).append(planned.topic)
         self._new_topics.update(filter(None, (planned.topic, planned.dead_letter_topic)))
@@ -144,6 +149,10 @@ class NativeChecker:
     def _require(self, operation: Operation, resource: Resource, name: str) -> None:
         if denial := self._scope.node.access.refusal(self._scope.context, _METHOD, operation, resource, name):
             raise CallError(*denial)
+
+
+def _rules_of(spec: QueueSpec) -> RuleConfigs:
+    return rule_configs(ordered=spec.ordered, max_length=spec.max_length, max_bytes=spec.max_bytes)
 
 
 def _differing(asked: Mapping[str, str], own: Mapping[str, str]) -> list[str]:
