@@ -5,9 +5,10 @@ from collections import Counter
 
 import pytest
 from tests.sim.amqp.staged import StagedClient, listening
-from tests.sim.amqp.staged_definitions import StagedDefinitions, binding, exchange, queue
+from tests.sim.amqp.staged_definitions import StagedDefinitions, binding, exchange, outcomes, queue
 from tests.sim.settings.stage import Stage
 
+from odradek.node.amqp.policies.client import ClientPolicies
 from odradek.node.config import ConfigError
 from odradek.node.definitions import at_start
 
@@ -95,6 +96,17 @@ def test_what_clients_have_changed_neither_stops_a_restart_nor_gets_the_files_bi
         stage.restart()
         bindings = stage.node.broker._node.image.amqp_bindings.values()
         assert [(one.source, one.destination) for one in bindings] == [("amqp.amq.topic", "amqp.q")]
+
+
+def test_a_restart_does_not_bring_back_a_deleted_policy(tmp_path):
+    with staged_with(tmp_path, {"policies": [policy_with(1)]}) as stage:
+        definitions = StagedDefinitions(stage)
+        node = definitions.node
+        definitions.run(ClientPolicies(node.amqp, node.router.own).delete("/", "p"))
+        stage.restart()
+        definitions = StagedDefinitions(stage)
+        assert definitions.export()["policies"] == []
+        assert outcomes(definitions.load({"policies": [policy_with(1)]})) == ["create"]
 
 
 @pytest.mark.parametrize(

@@ -18,11 +18,11 @@ from typing import Any, Final
 from odradek.common import slices
 from odradek.node.config import ConfigError
 from odradek.node.definitions.importing import import_definitions, read_definitions
+from odradek.node.definitions.once import note_loaded
 from odradek.node.definitions.plan import EntryOutcome, ImportOptions, ObstacleCause, Report
 from odradek.node.definitions.reading.document import UnreadableError
 from odradek.node.definitions.reading.files import DefinitionsFile, files_at
 from odradek.node.definitions.sections import Contents
-from odradek.node.definitions.security.once import note_loaded
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.node import Node
 from odradek.node.requests.api import Route, settled
@@ -77,7 +77,7 @@ class StartDefinitions:
             report = await self._load_into_new_cluster(node)
         self._log(report)
         if report.is_applied or not report.obstacles:
-            await self._note_users(node, report)
+            await self._note_loaded(node, report)
         self._contents = Contents()  # they have passwords, and may be large
         self._is_loaded.set()
 
@@ -109,11 +109,13 @@ class StartDefinitions:
             log.warning("%s: this node waits for the cluster: %s", self._source, report.obstacles[0])
             await asyncio.sleep(_RETRY_S)
 
-    async def _note_users(self, node: Node, report: Report) -> None:
+    async def _note_loaded(self, node: Node, report: Report) -> None:
         try:
             await note_loaded(node, report)
         except RequestError as failure:
-            text = "%s: the next start would bring back users and ACLs that are removed until then: %s"
+            text = (
+                "%s: the next start would bring back users, ACLs and policies that are removed until then: %s"
+            )
             log.warning(text, self._source, failure)
 
     def _refusal(self, report: Report) -> ConfigError:

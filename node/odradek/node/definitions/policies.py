@@ -11,6 +11,7 @@ from odradek.node.amqp.policies.policy import Policy, check_policy
 from odradek.node.controller.features import RULES_LEVEL
 from odradek.node.definitions import for_rabbitmq
 from odradek.node.definitions.levels import DataLevels
+from odradek.node.definitions.once import STAYS_SO, was_removed
 from odradek.node.definitions.plan import (
     UNCHANGED,
     ConflictError,
@@ -18,8 +19,10 @@ from odradek.node.definitions.plan import (
     FileEntry,
     ImportScope,
     repeated,
+    skipped,
     to_create,
 )
+from odradek.node.definitions.sections import Section
 from odradek.node.metadata.amqp_policies import POLICIES_MAX
 
 
@@ -48,6 +51,8 @@ class PolicyChecker:
         change = partial(self._client.put, policy)
         if current is not None:
             return self._scope.update(change, "it exists with another pattern, priority or definition")
+        if was_removed(self._scope, Section.POLICIES, policy.name, policy.vhost):
+            return skipped(f"it was deleted after an earlier start: {STAYS_SO}")
         if self._count >= POLICIES_MAX:
             raise ConflictError(f"a cluster may have {POLICIES_MAX} policies")
         await self._levels.check(RULES_LEVEL)

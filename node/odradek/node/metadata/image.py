@@ -36,7 +36,7 @@ UNASSIGNED_DIRECTORY: Final = bytes(16)
 LOST_DIRECTORY: Final = bytes(15) + b"\x01"
 RESTORE_ID: Final = "internal.restore.id"
 MIGRATION_NOTES: Final = (98, "")
-"""The resource whose configs are the notes of `odradek migrate` and `definitions/security/once`.
+"""The resource whose configs are the notes of `odradek migrate` and `definitions/once`.
 
 No request for configs can name its type."""
 CORDON: Final = "cordoned.log.dirs"

@@ -17,6 +17,7 @@ from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.amqp.json_forms import FormError, described, text_of
 from odradek.node.amqp.routing import PREDECLARED
+from odradek.node.definitions.once import STAYS_SO, was_removed
 from odradek.node.definitions.plan import (
     UNCHANGED,
     EntryOutcome,
@@ -29,7 +30,6 @@ from odradek.node.definitions.plan import (
 )
 from odradek.node.definitions.sections import Contents, Section
 from odradek.node.definitions.security.grants import KnownNames, Rights, grants_of
-from odradek.node.definitions.security.once import was_loaded
 from odradek.node.definitions.security.patterns import ALL_NAMES, UntranslatableError, matched_by
 from odradek.node.definitions.topology import TopologyChecker
 from odradek.node.gateway.admin.users import set_password
@@ -48,7 +48,6 @@ _RESERVED_USERS: Final = {
 }
 _NO_LOGINS: Final = "this cluster has no logins, so any name and password will do"
 _BY_HAND: Final = "grant what it needs with `odradek acl add`"
-_BY_COMMAND: Final = "a start leaves that so, unlike `odradek definitions import`"
 _EVERY_ACL: Final = AclBindingFilter(ANY, ANY, None, None, None, ANY, ANY)
 _PASSWORD_LENGTH_MAX: Final = 4096
 
@@ -93,8 +92,8 @@ class SecurityChecker:
         await self._begin("AlterUserScramCredentials")
         if self._exists(name):
             return await self._compare_user(name, password)
-        if self._was_removed(Section.USERS, name):
-            return skipped(f"it was deleted after an earlier start: {_BY_COMMAND}")
+        if was_removed(self._scope, Section.USERS, name):
+            return skipped(f"it was deleted after an earlier start: {STAYS_SO}")
         if reason := self._why_name_gives_more(name):
             return skipped(f"{reason}: create it yourself with `odradek user set`")
         if not password:
@@ -111,10 +110,6 @@ class SecurityChecker:
         if name in _RESERVED_USERS:
             return f"{_RESERVED_USERS[name]}: give your programs another user"
         return None
-
-    def _was_removed(self, section: Section, user: str) -> bool:
-        """Whether an operator has removed what is missing. Only an import on request brings that back."""
-        return self._scope.options.is_at_start and was_loaded(self._scope.image, section, user)
 
     def _exists(self, name: str) -> bool:
         authenticator = self._node.authenticator
@@ -236,9 +231,9 @@ class SecurityChecker:
         if user not in self._first_users and not self._exists(user):
             return "neither the file nor the cluster has its user: run `odradek user set`, and import again"
         if self._scope.options.is_at_start and self._held[f"User:{user}"]:
-            return f"the user has other ACLs: {_BY_COMMAND}"
-        if self._was_removed(Section.PERMISSIONS, user):
-            return f"the user's ACLs were removed after an earlier start: {_BY_COMMAND}"
+            return f"the user has other ACLs: {STAYS_SO}"
+        if was_removed(self._scope, Section.PERMISSIONS, user):
+            return f"the user's ACLs were removed after an earlier start: {STAYS_SO}"
         for topic in self._foreign_topics:
             if any(_applies_to(acl, topic) for acl in missing):
                 return f"its ACLs would cover the topic '{topic}', which is no AMQP queue: {_BY_HAND}"
