@@ -17,7 +17,7 @@ from odradek.node.definitions import unserved
 from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.native import NativeChecker
 from odradek.node.definitions.plan import (
-    ConflictError,
+    ClusterConflictError,
     EntryVerdict,
     FileEntry,
     ImportOptions,
@@ -201,7 +201,7 @@ def _is_conflict(refusal: Exception) -> bool:
         return False
     if isinstance(refusal, RequestError):
         return refusal.error not in _INVALID_ANYWHERE
-    return isinstance(refusal, ConflictError | QueueError)
+    return isinstance(refusal, ClusterConflictError | QueueError)
 
 
 def _cause_of(refusal: Exception) -> ObstacleCause:

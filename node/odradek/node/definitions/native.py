@@ -12,7 +12,7 @@ from odradek.node.definitions import native_fields
 from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.plan import (
     UNCHANGED,
-    ConflictError,
+    ClusterConflictError,
     EntryVerdict,
     FileEntry,
     ImportScope,
@@ -101,7 +101,7 @@ class NativeChecker:
             return repeated(first.place, is_same=first.fields == entry.fields)
         self._require(Operation.READ, Resource.GROUP, spec.name)
         if not self._scope.image.features.get(SHARE_VERSION):
-            raise ConflictError(
+            raise ClusterConflictError(
                 f"queues need the feature {SHARE_VERSION}: run `odradek cluster features upgrade`"
             )
         call = self._scope.new_call()

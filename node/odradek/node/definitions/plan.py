@@ -43,7 +43,7 @@ class ObstacleCause(Enum):
     UNAVAILABLE = "unavailable"
 
 
-class ConflictError(FormError):
+class ClusterConflictError(FormError):
     """An entry is valid, but the cluster as it is today cannot take it."""
 
 

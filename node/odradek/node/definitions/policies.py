@@ -14,7 +14,7 @@ from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.once import STAYS_SO, was_removed
 from odradek.node.definitions.plan import (
     UNCHANGED,
-    ConflictError,
+    ClusterConflictError,
     EntryVerdict,
     FileEntry,
     ImportScope,
@@ -54,7 +54,7 @@ class PolicyChecker:
         if was_removed(self._scope, Section.POLICIES, policy.name, policy.vhost):
             return skipped(f"it was deleted after an earlier start: {STAYS_SO}")
         if self._count >= POLICIES_MAX:
-            raise ConflictError(f"a cluster may have {POLICIES_MAX} policies")
+            raise ClusterConflictError(f"a cluster may have {POLICIES_MAX} policies")
         await self._levels.check(RULES_LEVEL)
         self._count += 1
         return to_create(change, _note_on(policy))

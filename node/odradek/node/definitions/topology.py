@@ -25,7 +25,7 @@ from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.native import QUEUE_FIELDS, NativeChecker
 from odradek.node.definitions.plan import (
     UNCHANGED,
-    ConflictError,
+    ClusterConflictError,
     EntryVerdict,
     FileEntry,
     ImportScope,
@@ -186,7 +186,7 @@ class TopologyChecker:
         if options.target_topic is not None or options.target_group is not None:
             await self._find_target(client, queue)
         elif self._is_name_taken(queue.key):
-            raise ConflictError(f"a topic or a group that is no AMQP queue has the name '{queue.key}'")
+            raise ClusterConflictError(f"a topic or a group that is no AMQP queue has the name '{queue.key}'")
         await self._levels.check(RULES_LEVEL if options.needs_rules_level else AMQP_LEVEL)
         self._take_room("queues", self._image.amqp_queues)
 
@@ -204,7 +204,7 @@ class TopologyChecker:
             topic = group if group in topics else topics[0]
         client.require("queue.declare", Operation.DESCRIBE, topic)
         if not self._native.has_topic(topic):
-            raise ConflictError(f"there is no topic '{topic}': declare it in the section topics")
+            raise ClusterConflictError(f"there is no topic '{topic}': declare it in the section topics")
         alias.target_topic = topic
 
     # -- bindings
@@ -238,7 +238,9 @@ class TopologyChecker:
         except AmqpError as refusal:
             if source.key in self._first_exchanges:
                 raise
-            raise ConflictError(reason_of(refusal)) from None  # a client has chosen the exchange's type
+            raise ClusterConflictError(
+                reason_of(refusal)
+            ) from None  # a client has chosen the exchange's type
         if stored.key in self._first_bindings:
             return repeated(self._first_bindings[stored.key], is_same=True)
         self._first_bindings[stored.key] = entry.place
@@ -251,7 +253,7 @@ class TopologyChecker:
         """A binding for a direct exchange would get all messages of a fanout exchange."""
         declared = self._first_exchanges.get(source.key)
         if declared is not None and routing_type(declared.row) != routing_type(source):
-            raise ConflictError(f"its exchange exists with another type, {routing_type(source)}")
+            raise ClusterConflictError(f"its exchange exists with another type, {routing_type(source)}")
 
     def _check_same_target(self, alias: AmqpQueueRecord) -> None:
         """A start has all permissions. With its binding, a client's alias would lead into any topic."""
@@ -259,7 +261,9 @@ class TopologyChecker:
             return
         declared = self._first_queues.get(alias.key)
         if declared is None or _target_of(declared.row) != _target_of(alias):
-            raise ConflictError(f"its queue stands for '{alias.target_topic}', and the file does not say so")
+            raise ClusterConflictError(
+                f"its queue stands for '{alias.target_topic}', and the file does not say so"
+            )
 
     async def _has_binding(self, binding: AmqpBindingRecord) -> bool:
         if binding.key in self._image.amqp_bindings:
@@ -311,7 +315,9 @@ class TopologyChecker:
         setting = "bindings" if what == "bindings" else "queues"
         most = config.amqp_max_bindings if what == "bindings" else config.amqp_max_queues
         if len(existing) + self._added[what] >= most:
-            raise ConflictError(f"the cluster may have {most} {what}: raise odradek.amqp.max.{setting}")
+            raise ClusterConflictError(
+                f"the cluster may have {most} {what}: raise odradek.amqp.max.{setting}"
+            )
         self._added[what] += 1
 
 
@@ -342,10 +348,10 @@ def _widened_keys(bindings: Iterable[AmqpBindingRecord]) -> Steps[set[BindingKey
     return keys
 
 
-def _missing_end(kind: str, name: str, *, is_in_file: bool) -> ConflictError:
+def _missing_end(kind: str, name: str, *, is_in_file: bool) -> ClusterConflictError:
     if is_in_file:
-        return ConflictError(f"its {kind} '{name}' cannot be loaded")
-    return ConflictError(
+        return ClusterConflictError(f"its {kind} '{name}' cannot be loaded")
+    return ClusterConflictError(
         f"neither the file nor the cluster has its {kind} '{name}' in this virtual host: declare it"
     )
 
