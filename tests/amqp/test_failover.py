@@ -178,16 +178,13 @@ def test_workers_of_three_protocols_keep_the_order_of_each_key_when_the_leader_i
         wait_until(lambda: have_all_worked(0), 3 * SOON_S)
         with workers.busy_with_a_backlog():
             publishers.publish(rounds=12)
-            before_kill = list(workers.entries)
             cluster.kill(leader)
         wait_until(is_drained, 2 * SOON_S)
-        first_calm_number = publishers.count
         since = len(workers.entries)
         wait_until(lambda: have_all_worked(since), 3 * SOON_S)
 
     ordered_workers.assert_none_begins_early(workers.entries)
-    ordered_workers.assert_one_at_a_time(before_kill)
-    ordered_workers.assert_one_at_a_time([one for one in workers.entries if one.number >= first_calm_number])
+    ordered_workers.assert_one_at_a_time(workers.entries)
     with Admin(cluster.grpc_address(near)) as admin:
         assert admin.describe_queue(queue).counts.dead == 1
 

@@ -51,7 +51,7 @@ class OrderedQueue:
         self.stage.write(self.name, keys=keys, to=self.leader, **fields)
 
     def move_leader(self):
-        """Have the other broker lead. It knows nothing of the consumers' locks."""
+        """Have the other broker lead."""
         former = self.leader
         self.leader = self.stage.other if former is self.stage.node else self.stage.node
         self.stage.reassign(self.name, self.leader.node_id, former.node_id)
@@ -72,13 +72,19 @@ class OrderedQueue:
 
 
 class Consumer:
-    """A share session with the queue's present leader. `begin_` methods return a task at once."""
+    """A share session with the queue's present leader. `begin_` methods return a task at once.
 
-    def __init__(self, queue):
+    It is a Kafka client's, or else a stream's, which gets records without waiting for the coordinator."""
+
+    def __init__(self, queue, *, is_stream=False):
         self._queue = queue
         self._stage = queue.stage
-        self._address = queue.leader.address
         self._member_id = f"member-{next(_NUMBERS)}"
+        self._of_stream = {"stream_number": 1, "is_unordered": True} if is_stream else {}
+        self.follow_leader()
+
+    def follow_leader(self):
+        self._address = self._queue.leader.address
         self._epochs = count()
 
     def begin_fetch(self, most=500, wait_ms=600):
@@ -114,6 +120,7 @@ class Consumer:
     def _begin(self, request_class, response_class, partition, **fields):
         fields["topics"] = [{"topic_id": self._stage.topic_ids[self._queue.name], "partitions": [partition]}]
         fields["share_session_epoch"] = next(self._epochs)
+        fields |= self._of_stream
         request = build(request_class, {"group_id": self._queue.name, "member_id": self._member_id, **fields})
         client = self._stage.client
         asking = client.ask(self._address, request, 2, response_class, purpose=self._member_id)

@@ -112,7 +112,7 @@ def test_expiry_cancelling_and_purging_free_a_key(stage, letters):
 
 def test_a_key_is_free_only_when_the_end_of_its_record_is_stored(queue):
     queue.publish("aab")
-    first = Consumer(queue)
+    first = Consumer(queue, is_stream=True)
     second = Consumer(queue)
     assert second.fetch(most=1) == [0]
     assert first.fetch(most=1) == [2]
@@ -125,7 +125,7 @@ def test_a_key_is_free_only_when_the_end_of_its_record_is_stored(queue):
 
 
 def test_a_record_that_ends_before_its_key_is_read_holds_up_the_others_until_that_is_stored(queue):
-    consumer = Consumer(queue)
+    consumer = Consumer(queue, is_stream=True)
     queue.publish("b")
     assert consumer.fetch(most=1) == [0]
     queue.publish("aa")
@@ -137,14 +137,44 @@ def test_a_record_that_ends_before_its_key_is_read_holds_up_the_others_until_tha
     assert consumer.fetch(wait_ms=3_000) == [2]
 
 
-def test_a_new_leader_repeats_the_record_in_progress_before_its_successor(queue):
+def test_a_new_leader_repeats_a_kafka_consumers_records_when_that_has_fetched_again(queue):
     queue.publish("aabab")
     consumer = Consumer(queue)
     assert consumer.fetch() == [0, 2]
     consumer.settle([2])
     assert consumer.fetch() == [4]
+    queue.publish("c")
     queue.move_leader()
-    assert Consumer(queue).drain() == [[0, 4], [1], [3]]
+    other = Consumer(queue)
+    assert other.drain() == [[5]]
+    queue.stage.wait(5)
+    assert other.fetch() == []
+    consumer.follow_leader()
+    assert consumer.drain() == [[0, 4], [1], [3]]
+
+
+def test_the_keys_of_a_kafka_consumer_that_has_ended_with_its_leader_wait_for_the_lock_duration(stage):
+    queue = OrderedQueue(stage, {"share.record.lock.duration.ms": 15_000})
+    queue.publish("aa")
+    assert Consumer(queue).fetch() == [0]
+    queue.move_leader()
+    other = Consumer(queue)
+    assert other.fetch() == []
+    stage.wait(13)
+    assert other.fetch() == []
+    assert other.fetch(wait_ms=2_000) == [0]
+
+
+def test_a_kafka_consumer_gets_a_record_only_when_its_lock_is_stored(queue):
+    consumer = Consumer(queue)
+    queue.publish("a")
+    assert consumer.fetch() == [0]
+    with without_coordinator(queue.stage):
+        queue.publish("b")
+        fetching = consumer.begin_fetch(wait_ms=50)
+        queue.stage.wait(0.5)
+        assert not fetching.done()
+    assert consumer.offsets_of(fetching) == [1]
 
 
 def test_a_delayed_record_joins_when_it_is_due_and_stays_behind_one_that_was_delivered(stage):

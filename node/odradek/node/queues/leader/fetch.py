@@ -3,11 +3,15 @@
 A fetch is answered as soon as they are stored and it has acquired a record. `MaxRecords` is for the whole request, and
 the partitions take turns at being first. One with `MaxRecords` 0 that is unordered acquires nothing: it waits until
 there is something to acquire, so that a consumer with a small credit can wait at several leaders.
+
+A Kafka client cannot claim its locks from a new leader, which would give an ordered queue's records to another member
+while this one still runs them. So it gets such records only when their locks are stored.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from odradek.common.slices import Steps, begin
@@ -284,11 +288,10 @@ class ShareRequest:
                 partition = session.partitions.get(key)
                 if partition is None or partition.error:
                     partition = yield from self._join(session, key)
-                else:
-                    if partition.streams.absent:
-                        locks.on_heard(partition, session.member_id)
-                    if self._started_ms >= max(partition.ownership.until_ms, partition.empty_until_ms):
-                        self._await_ownership(session, partition)
+                elif self._started_ms >= max(partition.ownership.until_ms, partition.empty_until_ms):
+                    self._await_ownership(session, partition)
+                if partition.streams.absent:
+                    locks.on_heard(partition, session.member_id, may_claim=session.stream_number > 0)
                 self._sources.append(partition)
                 if request.priority or partition.has_priorities:
                     self._note_priority(session, partition)
@@ -365,18 +368,17 @@ class ShareRequest:
         if self._shares.unsent.pop(self._put_back, None) is None:
             return  # nothing was fetched ahead
         for partition in self._sources:
-            acquired = self.answered.get(partition.key)
-            if acquired is None:
-                continue
+            self._put_back_in(partition)
+
+    def _put_back_in(self, partition: SharePartition) -> None:
+        acquired = self.answered.get(partition.key)
+        if acquired is not None:
             self.answered[partition.key] = None
-            if partition.queue is not None:
-                for first, end, _ in acquired.ranges(None):
-                    partition.queue.put_back(first, end, self.request.member_id)
-                partition.serve_soon()
+            locks.put_back(partition, self.request.member_id, acquired)
 
     def _fetch(self) -> None:
         """Answer, or else park the request. Its deadline and a change of the ACLs call this again."""
-        if self.is_over:
+        if self.is_over or self._awaited:
             return
         request = self.request
         shares = self._shares
@@ -513,7 +515,12 @@ class ShareRequest:
         remark.lock_epoch = partition.partition.replica.leader_epoch
 
     def _finish(self) -> None:
+        """Stop fetching, and answer unless locks have to be stored first."""
+        unstored = []
         for partition in self._sources:
+            is_ordered = partition.ordering is not None
+            if is_ordered and not self.request.stream_number and self.answered.get(partition.key):
+                unstored.append(partition)
             if partition.has_priorities:
                 now_ms = self._shares.timer.monotonic_ms()
                 priorities.on_wait_over(partition, self._session, now_ms, self.request.has_more_credit)
@@ -525,6 +532,9 @@ class ShareRequest:
             self._shares.deadlines.discard(self._fetch)
             for partition in self._sources:
                 partition.leave(self)
+        if unstored:
+            self._store_locks(unstored)
+            return
         group = self._shares.groups.get(self.request.group_id)
         if group is not None:
             self.lock_ms = group.settings.lock_ms
@@ -533,6 +543,18 @@ class ShareRequest:
         self.on_answer = None
         if on_answer is not None:
             on_answer()
+
+    def _store_locks(self, partitions: list[SharePartition]) -> None:
+        self._sources = []  # so the next `_finish` answers
+        self._awaited += len(partitions)
+        for partition in partitions:
+            stored = locks.store_held(partition, self.request.member_id)
+            stored.then(partial(self._on_locks_stored, partition))
+
+    def _on_locks_stored(self, partition: SharePartition, error: ErrorCode) -> None:
+        if error or self.is_over:  # the next fetch hears of the error
+            self._put_back_in(partition)
+        self._on_stored(ErrorCode.NONE)
 
     def abandon(self) -> None:
         """Stop waiting for records, because nobody waits for the response."""

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 from odradek.node.metadata.node_bound import has_ended_with_node
+from odradek.node.queues.leader.acquired import AcquiredBatches
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.state import claims
 from odradek.node.queues.state.acknowledgements import (
@@ -86,6 +87,26 @@ def _claim(
         raise share.on_disk_error(error) from None
 
 
+# -- records that a fetch has acquired and not sent
+
+
+def store_held(share: SharePartition, member_id: str) -> Deferred[ErrorCode]:
+    """Store a member's locks. The result resolves as that of `SharePartition.stored`."""
+    if share.queue is None:
+        return Deferred.resolved(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+    share.queue.open.changed += [(span.first, span.end) for span in share.held_by(member_id)]
+    return share.stored()
+
+
+def put_back(share: SharePartition, member_id: str, acquired: AcquiredBatches) -> None:
+    if share.queue is None:
+        return
+    for first, end, _ in acquired.ranges(None):
+        share.queue.put_back(first, end, member_id)
+        share.queue.open.changed.append((first, end))  # a write may have taken the lock
+    share.serve_soon()
+
+
 # -- members that come and go
 
 
@@ -97,11 +118,14 @@ def add_stream(share: SharePartition, member_id: str) -> None:
         on_heard(share, member_id)
 
 
-def on_heard(share: SharePartition, member_id: str) -> None:
-    """Note a member's request. If it is the first since the load, the locks that it does not claim end soon."""
+def on_heard(share: SharePartition, member_id: str, *, may_claim: bool = True) -> None:
+    """Note a member's request. If it is the first since the load, the locks that it does not claim end soon.
+
+    A Kafka client claims none, and fetches only when it is done with its records. So its locks end at once."""
     # A request from before the load does not count: its node may have stopped before it could claim anything.
     if member_id in share.streams.absent and share.queue is not None:
-        share.streams.on_heard(share.queue, member_id, share.lock_timer.monotonic_ms())
+        wait_ms = claims.UNCLAIMED_MS if may_claim else 0
+        share.streams.on_heard(share.queue, member_id, share.lock_timer.monotonic_ms() + wait_ms)
         share.watch_locks(share.queue)
 
 

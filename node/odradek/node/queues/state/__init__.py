@@ -29,6 +29,7 @@ A lock ends after the group's lock duration. That of a *stream*, a member which 
 | Lease     | The lock                       | What happens                      | Next lease | Stored          |
 |-----------|--------------------------------|-----------------------------------|------------|-----------------|
 | NO_LEASE  | is a Kafka client's            | its leader or its session ends    | (no lock)  | never           |
+|           | ... in an ordered queue        | another leader                    | UNCLAIMED  | before delivery |
 | UNSTORED  | is a stream's, and new         | it lasts for `STORE_AFTER_MS`     | STORED     | with its record |
 |           |                                | the client opens another stream   | UNCLAIMED  |                 |
 | STORED    | is known to the next leader    | another leader, or another stream | UNCLAIMED  | with the member |

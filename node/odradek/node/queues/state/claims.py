@@ -25,7 +25,7 @@ from odradek.storage.log.retention import NEVER
 
 STORE_AFTER_MS: Final = 200
 CLAIMS_WAIT_MS: Final = 1_500
-_UNCLAIMED_MS: Final = 3_000
+UNCLAIMED_MS: Final = 3_000
 """How long a member that has been heard from has to claim its locks."""
 CLAIMED_MAX: Final = 20_000
 """Twice the largest credit."""
@@ -55,7 +55,7 @@ def store_all_locks(queue: ShareQueue) -> None:
     for span in queue.open.acquired:
         if span.lease == UNSTORED:
             queue.open.changed.append((span.first, span.end))
-        elif span.lease == NO_LEASE:  # a Kafka client's lock ends with its leader
+        elif span.lease == NO_LEASE:  # a Kafka client cannot claim its lock
             queue.mark_unsure(span.lane, span.end)
     queue.progress.has_streams = False
 
@@ -72,13 +72,13 @@ def on_new_stream(queue: ShareQueue, member_id: str, now_ms: int) -> None:
     """Make a worker's locks unclaimed, because it has opened another stream."""
     for span in queue.held_by(member_id):
         span.lease = UNCLAIMED
-    end_unclaimed_soon(queue, member_id, now_ms)
+    end_unclaimed(queue, member_id, now_ms + UNCLAIMED_MS)
 
 
-def end_unclaimed_soon(queue: ShareQueue, member_id: str, now_ms: int) -> None:
+def end_unclaimed(queue: ShareQueue, member_id: str, at_ms: int) -> None:
     for span in queue.held_by(member_id):
         if span.lease == UNCLAIMED:
-            span.leased_until_ms = now_ms + _UNCLAIMED_MS
+            span.leased_until_ms = at_ms
         queue.next_unlock_ms = min(queue.next_unlock_ms, span.unlock_ms)
 
 

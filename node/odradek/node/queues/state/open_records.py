@@ -261,8 +261,8 @@ class OpenRecords:
     def take_changes(self) -> tuple[list[int], list[ShareRange]]:
         """Return the offsets that have changed since the last call as pairs, and the open records among them.
 
-        As in Kafka, an acquired record is stored as it was before that delivery. A stream's also has its holder.
-        So the spans of many Kafka clients are alike, and become one range."""
+        As in Kafka, an acquired record is stored as it was before that delivery. So the spans of many Kafka clients
+        are alike, and become one range. A stream's record, and each one of an ordered queue, also has its holder."""
         cleared: list[int] = []
         for first, end in sorted(self.changed):
             if cleared and first <= cleared[-1]:
@@ -281,7 +281,8 @@ class OpenRecords:
         for span in self.overlapping(first, end):
             is_acquired = span.state == ACQUIRED
             deliveries = span.deliveries - 1 if is_acquired else span.deliveries
-            holder = span.member_id if is_acquired and span.lease != NO_LEASE else ""
+            outlasts_leader = span.lease != NO_LEASE or self.order is not None
+            holder = span.member_id if is_acquired and outlasts_leader else ""
             fields = span.lane, deliveries, span.due_ms, span.is_redriven, span.reason, holder, span.suspicion
             if fields != last_fields or ranges[-1].end != span.first:
                 stored = ShareRange(

@@ -67,11 +67,11 @@ class StreamLocks:
         queue.has_progressed = True
         return True
 
-    def on_heard(self, queue: ShareQueue, member_id: str, now_ms: int) -> None:
-        """Note the first request of an absent member. The locks that it does not claim end soon."""
+    def on_heard(self, queue: ShareQueue, member_id: str, until_ms: int) -> None:
+        """Note the first request of an absent member. The locks that it does not claim end at `until_ms`."""
         assert member_id in self.absent, (member_id, self.absent)
         self.absent = tuple(one for one in self.absent if one != member_id)
-        claims.end_unclaimed_soon(queue, member_id, now_ms)
+        claims.end_unclaimed(queue, member_id, until_ms)
 
     def refusal_before_load(self, member_id: str) -> ShareError:
         """Return the error for acknowledgements that come before the queue is loaded. A stream repeats them."""
