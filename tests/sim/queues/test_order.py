@@ -317,6 +317,23 @@ def test_the_accepts_of_an_amqp_consumer_do_not_linger(queue, monkeypatch):
     assert client.receive()
 
 
+@pytest.mark.parametrize("ending", ["stop", "kill"])
+def test_an_amqp_consumer_that_has_lost_its_node_has_time_to_finish(ending):
+    with listening(Stage(brokers=2)) as stage:
+        queue = OrderedQueue(stage)
+        queue.publish("aa")
+        client = alias_client(queue)
+        client.consume(queue.name)
+        assert client.receive()
+        getattr(stage.other, ending)()
+        stage.until(lambda: stage.node.broker.node.image.brokers[stage.other.node_id].fenced)
+        other = Consumer(queue)
+        stage.wait(5)
+        assert other.fetch() == []
+        stage.wait(5)
+        assert other.drain() == [[0], [1]]
+
+
 def test_only_a_reader_of_the_topic_is_told_the_key_that_fills_the_look_ahead():
     with Stage(AUTHORIZER | {"allow.everyone.if.no.acl.found": "true", "super.users": ""}) as stage:
         queue = OrderedQueue(stage, {MAX_OPEN: 100})

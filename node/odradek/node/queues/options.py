@@ -7,7 +7,9 @@ from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.proto.amqp.tables import read_table, value_of
+from odradek.proto.queue_configs import is_ordered
 
 _BALANCED_LOCATORS: Final = ("balanced", "least-leaders", "min-masters", "random")
 """RabbitMQ takes the others as old names of the first."""
@@ -91,3 +93,8 @@ def queue_options(arguments: bytes) -> QueueArguments:
         keeps_unrouted=is_at_least_once and overflow is Overflow.REJECT,  # RabbitMQ needs both
         is_balanced=value("x-queue-leader-locator") in _BALANCED_LOCATORS,
     )
+
+
+def is_ordered_alias(image: MetadataImage, queue: AmqpQueueRecord) -> bool:
+    """Whether a declared queue stands for a native one that keeps the order of each key."""
+    return bool(queue.target_group) and is_ordered(image.config(ResourceType.GROUP, queue.target_group))

@@ -35,7 +35,14 @@ from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.consuming.consumer import Credit, Delivery, SubscribedConsumer
 from odradek.node.queues.consuming.settlements import Verdict
 from odradek.node.queues.consuming.single_message import get_one
-from odradek.node.queues.consuming.subscription import ACCEPT, REJECT, REQUEUE, RETURN, QueueSubscription
+from odradek.node.queues.consuming.subscription import (
+    ACCEPT,
+    REJECT,
+    REQUEUE,
+    RETURN,
+    RETURN_LATER,
+    QueueSubscription,
+)
 from odradek.node.queues.consuming.timeouts import ConsumerTimeouts, MessageHolder, timeout_ms_of
 from odradek.node.queues.errors import QueueError
 from odradek.node.queues.members.admission import QueueMembership
@@ -444,7 +451,9 @@ class Deliveries:
     def _return_unacked(self) -> None:
         unacked = list(self._unacked.values())
         self._unacked.clear()
-        self._settle_all(unacked, RETURN)
+        for subscription, same in groupby(unacked, itemgetter(0)):
+            must_wait = self._link.is_sent_away and subscription.is_ordered
+            self._settle_all(same, RETURN_LATER if must_wait else RETURN)
 
     async def commit(self) -> None:
         answers = self.transaction or []

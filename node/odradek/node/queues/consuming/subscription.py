@@ -17,7 +17,6 @@ from typing import Final
 from odradek.common.slices import Steps, finish
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
-from odradek.node.metadata.image import ResourceType
 from odradek.node.queues.consuming.consumer import Delivery, SubscribedConsumer, unsubscribed
 from odradek.node.queues.consuming.dealer import MessageDealer
 from odradek.node.queues.consuming.feed import Feed
@@ -31,11 +30,11 @@ from odradek.node.queues.consuming.watches import Watches
 from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.reader import decode_batches
 from odradek.node.queues.leader.service import ShareService
-from odradek.node.queues.options import options_of
+from odradek.node.queues.options import is_ordered_alias, options_of
 from odradek.node.queues.state.acknowledgements import Answer, ShareError
+from odradek.node.queues.state.queue import CUT_OFF_MS
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import Record
-from odradek.proto.queue_configs import is_ordered
 from odradek.proto.queue_headers import PRIORITY, TENANT, lane_of, valid_queue_headers
 
 ACCEPT: Final = Verdict(Answer.ACCEPT)
@@ -44,6 +43,8 @@ REQUEUE: Final = Verdict(Answer.RELEASE)
 """Releases with the queue's back-off, which only a native queue has."""
 RETURN: Final = Verdict(Answer.RELEASE, delay_ms=0)
 """Releases without a back-off."""
+RETURN_LATER: Final = Verdict(Answer.RELEASE, delay_ms=CUT_OFF_MS)
+"""Releases the message of an ordered queue whose consumer the node has sent away."""
 PUT_BACK: Final = Verdict(Answer.PUT_BACK)
 """Returns a message that no consumer has seen."""
 _NO_PIPELINING: Final = Pipelining(pending_max=0, linger_s=0.0)
@@ -142,6 +143,10 @@ class QueueSubscription:
         if self.is_limited:
             self._tell_capacity()
 
+    @property
+    def is_ordered(self) -> bool:
+        return is_ordered_alias(self._shares.ports.image(), self.queue)
+
     # -- consumers
 
     def add(self, consumer: SubscribedConsumer) -> None:
@@ -230,8 +235,7 @@ class QueueSubscription:
             log.error("the topic of the queue %r is damaged: %s", self.queue.key, failure)
             acquired.fail(ErrorCode.UNKNOWN_SERVER_ERROR)
         if self.queue.target_group:
-            own = self._shares.ports.image().config(ResourceType.GROUP, self.queue.target_group)
-            self.verdicts.are_accepts_awaited = is_ordered(own)
+            self.verdicts.are_accepts_awaited = self.is_ordered
         # No pause from here on: a message that is held is renewed until somebody settles it.
         deliveries: list[Delivery] = []
         for part, records in zip(acquired.parts, decoded, strict=False):

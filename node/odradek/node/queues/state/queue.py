@@ -64,6 +64,8 @@ EXPIRED: Final = "Offset expired."
 OVERFLOWED: Final = "Offset dropped for the length limit."
 LEASE_MS: Final = 30_000
 """The lock of a stream ends after so long if the stream has never mentioned it."""
+CUT_OFF_MS: Final = 10_000
+"""How long a record of an ordered queue waits after its consumer has lost its node. The consumer may still run it."""
 _TAKEN_AT_ONCE_MIN: Final = 32
 """A lane takes at least so many records, so that fetches of single records share the cost."""
 _FETCHES_AHEAD: Final = 8
@@ -619,8 +621,9 @@ class ShareQueue:
     def release_gone(self, has_ended: Callable[[str], bool], now_ms: int) -> bool:
         """Release the records of members that have ended without a word. True if they had any."""
         gone = set(filter(has_ended, {span.member_id for span in self.open.acquired}))
+        delay_ms = CUT_OFF_MS if self.settings.is_ordered else 0
         for span in sorted((one for one in self.open.acquired if one.member_id in gone), key=_FIRST):
-            self._release(span, 0, now_ms)
+            self._release(span, delay_ms, now_ms)
         return bool(gone)
 
     def _abandon(self, span: Span, now_ms: int, *, is_alone: bool, delay_ms: int = 0) -> None:
