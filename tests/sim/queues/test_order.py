@@ -12,13 +12,16 @@ from tests.sim.settings.of_groups import REJECT, RELEASE
 from tests.sim.settings.stage import Stage
 from tests.support.security.kafka_permissions import AUTHORIZER, acl
 
+from odradek.common.slices import finish
 from odradek.node.controller import features
 from odradek.node.metadata.image import ResourceType
 from odradek.node.queues.consuming import pending_verdicts
 from odradek.node.queues.leader import key_reader
+from odradek.node.queues.leader.reader import decode_batches
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.compression import ZSTD
 from odradek.proto.kafka.messages.between_nodes import ShareCounts
+from odradek.proto.kafka.partitioner import partition_for
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, iter_records
 from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, ORDERED
 
@@ -315,6 +318,26 @@ def test_the_accepts_of_an_amqp_consumer_do_not_linger(queue, monkeypatch):
     client.consume(queue.name)
     client.ack(client.receive())
     assert client.receive()
+
+
+@pytest.mark.parametrize("is_ordered", [True, False])
+def test_a_header_chooses_the_key_and_the_partition_only_in_an_ordered_queue(stage, is_ordered):
+    queue = OrderedQueue(stage, {ORDERED: "false"})
+    topics = [{"name": queue.name, "count": 3, "assignments": [{"broker_ids": [1, 2]}] * 2}]
+    assert not stage.ask("CREATE_PARTITIONS", topics=topics, timeout_ms=3_000).results[0].error_code
+    queue.configure({ORDERED: str(is_ordered)})
+    client = alias_client(queue)
+    for key in ("ann", bytearray(b"bob"), 7, None):
+        stage.until(client.publish("", queue.name, b"", headers={"x-odradek-key": key}).done)
+
+    routing_key = queue.name.encode()
+    keys = [b"ann", b"bob", b"7", routing_key] if is_ordered else [routing_key] * 4
+    found = []
+    for index in range(3):
+        topics = [{"topic": queue.name, "partitions": [{"partition": index, "partition_max_bytes": 10_000}]}]
+        data = stage.ask("FETCH", 12, topics=topics).responses[0].partitions[0].records
+        found += [(record.key, index) for record in finish(decode_batches(data))]
+    assert sorted(found) == sorted((key, partition_for(key, 3)) for key in keys)
 
 
 @pytest.mark.parametrize("ending", ["stop", "kill"])

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final
 
 from odradek.node.amqp.errors import AmqpError, precondition_failed
-from odradek.node.amqp.messages import AmqpMessage, Destination, entry_of
+from odradek.node.amqp.messages import AmqpMessage, Destination, entry_of, ordered_key_of
 from odradek.node.gateway.call import CallPorts
 from odradek.node.queues.publishing.batch import RecordCopy
 from odradek.node.queues.publishing.writer import log_left_out
+from odradek.proto.kafka.partitioner import partition_for
 
 _OVERHEAD_BYTES: Final = 512
 """More than a record needs besides its body and properties, and about what it takes in memory while it waits."""
@@ -37,6 +39,10 @@ class MessageCopier:
         copies = []
         for to in destinations:
             queue = to.queue
+            if to.ordered_partitions > 1:
+                queue = replace(
+                    queue, partition=partition_for(ordered_key_of(message), to.ordered_partitions)
+                )
             repeats = _ALIAS_REPEATS if queue.is_alias else 1
             size = body_bytes + len(to.publisher) + repeats * other_bytes
             try:

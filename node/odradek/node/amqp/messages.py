@@ -34,6 +34,8 @@ from odradek.storage.log_config import LogConfig
 
 PUBLISHER_HEADER: Final = "amqp.publisher"
 """Has the host and the principal of the publisher, for the permissions of a dead letter (`permissions`)."""
+_KEY_HEADER: Final = "x-odradek-key"
+"""Has a record's key for its consumer, and chooses it for a publisher to an ordered queue."""
 _TTL_0_MS: Final = 100
 """A TTL of 0 means "only for a consumer that waits". The message must be stored before that can get it."""
 _CELERY_DELAYS: Final = b"celery_delayed_"
@@ -80,6 +82,8 @@ class Destination:
     is_delayed: bool
     publisher: bytes = b""
     """The value of `PUBLISHER_HEADER`, if the record needs it."""
+    ordered_partitions: int = 0
+    """For the alias of an ordered queue, how many partitions its topic has. A message may then choose its key."""
 
 
 def read_content(encoded: bytes) -> MessageContent:
@@ -168,9 +172,25 @@ def entry_of(message: AmqpMessage, to: Destination, now_ms: int) -> Entry:
                 (queue_headers.PRIORITY, b"%d" % min(content.properties["priority"][0], MAX_PRIORITY))
             )
     for name, field in content.headers.items():
-        if type(value := value_of(field)) in (str, bytes, int) and not name.strip().startswith(_OWN_HEADERS):
-            headers.append((name, b"%d" % value if type(value) is int else field[5:]))
-    return now_ms, routing_key, body, headers
+        value = _bytes_of(field)
+        if value is not None and not name.strip().startswith(_OWN_HEADERS):
+            headers.append((name, value))
+    return now_ms, ordered_key_of(message) if to.ordered_partitions else routing_key, body, headers
+
+
+def ordered_key_of(message: AmqpMessage) -> bytes:
+    """Return the key of a message in an ordered queue: that of its header, or else its routing key."""
+    field = message.content.headers.get(_KEY_HEADER)
+    key = None if field is None else _bytes_of(field)
+    return message.routing_key if key is None else key
+
+
+def _bytes_of(field: bytes) -> bytes | None:
+    """Return a header's text or integer as a record has it, or None for any other type."""
+    value = value_of(field)
+    if type(value) is int:
+        return b"%d" % value
+    return field[5:] if type(value) in (str, bytes) else None
 
 
 def _asked_delay_ms(headers: Table) -> int:
@@ -198,7 +218,7 @@ def _stored_content(encoded: bytes) -> MessageContent:
 def _content_of(key: bytes | None, own: Sequence[Header]) -> MessageContent:
     headers = {
         name: b"V" if value is None else field_of(value)
-        for name, value in [*own, *([] if key is None else [("x-odradek-key", key)])]
+        for name, value in [*own, *([] if key is None else [(_KEY_HEADER, key)])]
         if len(name.encode(errors="surrogateescape")) < 256 and not name.startswith(_OWN_HEADERS)
     }
     room = _HEADERS_BYTES_MAX

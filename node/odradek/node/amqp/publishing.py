@@ -14,7 +14,7 @@ from odradek.node.amqp.permissions import LetterPermissions, RefusedQueue, permi
 from odradek.node.amqp.routing import ReachedQueue
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord, AmqpQueueRecord
-from odradek.node.queues.options import options_of
+from odradek.node.queues.options import is_ordered_alias, options_of
 from odradek.node.queues.publishing.batch import CopyTarget
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.partitioner import partition_for
@@ -81,4 +81,5 @@ def _destination(
         config=config,
         is_delayed=reached.is_delayed,
         publisher=noted.encode(errors="replace"),
+        ordered_partitions=len(topic.partitions) if is_ordered_alias(ports.image(), queue) else 0,
     )
