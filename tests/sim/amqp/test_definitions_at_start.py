@@ -109,6 +109,23 @@ def test_a_restart_does_not_bring_back_a_deleted_policy(tmp_path):
         assert outcomes(definitions.load({"policies": [policy_with(1)]})) == ["create"]
 
 
+def test_a_restart_applies_an_edit_of_the_file_once(tmp_path):
+    def file_with(number):
+        return {"policies": [policy_with(number)], "native_queues": [{"name": "mails", "max_length": number}]}
+
+    def numbers_after_a_restart():
+        stage.restart()
+        export = StagedDefinitions(stage).export()
+        limit = export["native_queues"][0]["config"]["odradek.share.max.messages"]
+        return export["policies"][0]["definition"]["expires"], int(limit)
+
+    with staged_with(tmp_path, file_with(1)) as stage:
+        (tmp_path / "definitions.json").write_text(json.dumps(file_with(2)))
+        assert numbers_after_a_restart() == (2, 2)
+        StagedDefinitions(stage).load(file_with(3))
+        assert numbers_after_a_restart() == (3, 3)
+
+
 @pytest.mark.parametrize(
     ("is_in_use", "file"),
     [

@@ -8,7 +8,7 @@ Start at `importing`, which gRPC, HTTP and `at_start` all call. An import has th
    permissions, and `unserved` has the rest. Each entry gets a verdict of `plan`.
 3. Unless an entry blocks, the verdicts' changes are made, section by section, by the calls that a client would use.
 
-`once` keeps a start from bringing back a user, an ACL or a policy that an operator has removed.
+`once` keeps a start from undoing what an operator has changed or removed.
 
 `exporting` writes such a file, and `for_rabbitmq` adapts the queues and policies that RabbitMQ would refuse.
 

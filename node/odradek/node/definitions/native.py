@@ -10,6 +10,7 @@ from odradek.node.amqp.json_forms import FormError, flag_of, text_of
 from odradek.node.controller.features import RULES_LEVEL, SHARE_VERSION
 from odradek.node.definitions import native_fields
 from odradek.node.definitions.levels import DataLevels
+from odradek.node.definitions.once import STAYS_SO, may_replace
 from odradek.node.definitions.plan import (
     UNCHANGED,
     ClusterConflictError,
@@ -19,7 +20,9 @@ from odradek.node.definitions.plan import (
     repeated,
     skipped,
     to_create,
+    to_update,
 )
+from odradek.node.definitions.sections import Section
 from odradek.node.gateway.admin.topic_creation import TopicSpec, create_topic
 from odradek.node.gateway.call import CallError
 from odradek.node.metadata.image import ResourceType, TopicImage
@@ -107,11 +110,11 @@ class NativeChecker:
         call = self._scope.new_call()
         if await lookup.queue_exists(call, spec.name):
             topics = [one.topic_name for one in await lookup.offsets_by_topic(call, spec.name, as_node=True)]
-            return await self._compare_queue(spec, topics)
+            return await self._compare_queue(entry, spec, topics)
         await self._validate_queue(spec)
         return to_create(partial(self._create_queue, spec))
 
-    async def _compare_queue(self, spec: QueueSpec, topics: list[str]) -> EntryVerdict:
+    async def _compare_queue(self, entry: FileEntry, spec: QueueSpec, topics: list[str]) -> EntryVerdict:
         topic = spec.topic or (topics[0] if len(topics) == 1 else spec.name)
         differing = self._differing_settings(spec)
         if topic not in topics:
@@ -125,9 +128,11 @@ class NativeChecker:
                 )
         if not differing:
             return UNCHANGED
-        if not self._scope.options.is_at_start:
-            await self._validate_queue(spec)
-        return self._scope.update(partial(self._create_queue, spec), f"it differs in {', '.join(differing)}")
+        difference = f"it differs in {', '.join(differing)}"
+        if not may_replace(self._scope, Section.NATIVE_QUEUES, entry):
+            return skipped(f"{difference}: {STAYS_SO}")
+        await self._validate_queue(spec)
+        return to_update(partial(self._create_queue, spec), difference)
 
     def _differing_settings(self, spec: QueueSpec) -> list[str]:
         own = self._scope.node.image.config(ResourceType.GROUP, spec.name)

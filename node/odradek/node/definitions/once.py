@@ -1,58 +1,91 @@
-"""Remembers the users, permissions and policies that a start has loaded, so that no later start undoes their removal.
+"""Lets starts apply each version of an entry only once, so that a restart does not undo an operator's change.
 
-That would give access back, or let a limit delete stored messages. The notes are in the cluster's metadata, where a
-node with a new disk finds them too.
+That would give access back, or let a limit delete stored messages. A start leaves a note for each entry that it has
+loaded. The notes are in the cluster's metadata, where a node with a new disk finds them too.
 """
 
 from __future__ import annotations
 
+from hashlib import sha256
 from typing import Final
 
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.controller.features import SCHEMAS_LEVEL
-from odradek.node.definitions.plan import UNCHANGED, EntryOutcome, ImportScope, Report
+from odradek.node.definitions.plan import UNCHANGED, FileEntry, ImportScope, Report
 from odradek.node.definitions.sections import Section
 from odradek.node.gateway.call import ClientCall, check
 from odradek.node.metadata.image import MIGRATION_NOTES, MetadataImage
 from odradek.node.node import Node
-from odradek.proto.amqp.names import resource_name
+from odradek.proto.amqp.names import DEFAULT_VHOST, resource_name
 from odradek.proto.kafka.messages.between_nodes import RestoreMetadataRequest
 
 STAYS_SO: Final = "a start leaves that so, unlike `odradek definitions import`"
-_KINDS: Final = (Section.USERS.value, Section.PERMISSIONS.value, Section.POLICIES.value)
+_UNVERSIONED: Final = (Section.USERS, Section.PERMISSIONS)
+"""No edit of these gives anything back, and a digest of a user would tell of its password."""
+_NOTED_KINDS: Final = {one.value for one in (*_UNVERSIONED, Section.POLICIES, Section.NATIVE_QUEUES)}
 _NOTES_AT_ONCE: Final = 500
 
 
-def was_removed(scope: ImportScope, section: Section, name: str, vhost: str = "") -> bool:
+def was_removed(scope: ImportScope, section: Section, entry: FileEntry) -> bool:
     """Whether a start must leave out an entry that the cluster lacks. An import on request brings it back."""
-    is_noted = _note_name(section.value, name, vhost) in scope.image.config(*MIGRATION_NOTES)
-    return is_noted and scope.options.is_at_start
+    return scope.options.is_at_start and _noted_version(scope, section, entry) == _version(section, entry)
+
+
+def may_replace(scope: ImportScope, section: Section, entry: FileEntry) -> bool:
+    """Whether an entry replaces what exists. At a start, it must have been edited since an earlier one loaded it."""
+    if not scope.options.is_at_start:
+        return True
+    return _noted_version(scope, section, entry) not in (None, _version(section, entry))
 
 
 async def note_loaded(node: Node, report: Report) -> None:
     """Raises RequestError."""
-    names = await slices.run(_missing_notes(node.image, report))
+    notes = await slices.run(_changed_notes(node.image, report))
+    names = list(notes)
     for first in range(0, len(names), _NOTES_AT_ONCE):
         await node.data_format.require_level(SCHEMAS_LEVEL)
         some = names[first : first + _NOTES_AT_ONCE]
-        note = RestoreMetadataRequest.Note(names=some, values=["loaded"] * len(some))
+        note = RestoreMetadataRequest.Note(names=some, values=[notes[name] for name in some])
         call = ClientCall(node.call_ports, node.router.own, None)
         response = await call.send(RestoreMetadataRequest(migration_notes=[note]))
         check(response.error_code, response.error_message)
 
 
-def _missing_notes(image: MetadataImage, report: Report) -> Steps[list[str]]:
-    names = set()
+def _changed_notes(image: MetadataImage, report: Report) -> Steps[dict[str, str]]:
+    stored = image.config(*MIGRATION_NOTES)
+    changed = {}
     for item in report.items:
-        is_loaded = item.verdict.outcome is EntryOutcome.CREATE or item.verdict is UNCHANGED
-        if is_loaded and item.kind in _KINDS:
-            names.add(_note_name(item.kind, item.name, item.vhost))
+        is_loaded = item.verdict.change is not None or item.verdict is UNCHANGED
+        if is_loaded and item.kind in _NOTED_KINDS:
+            assert item.entry is not None, item
+            section = Section(item.kind)
+            name = _note_name(section, item.entry)
+            version = _version(section, item.entry)
+            if stored.get(name) != version:
+                changed[name] = version
         yield
-    return sorted(names.difference(image.config(*MIGRATION_NOTES)))
+    return changed
 
 
-def _note_name(kind: str, name: str, vhost: str) -> str:
-    """One note stands for a user's permissions in all virtual hosts."""
-    key = resource_name(vhost, name) if kind == Section.POLICIES.value else name
-    return f"definitions {kind} {key}"
+def _noted_version(scope: ImportScope, section: Section, entry: FileEntry) -> str | None:
+    return scope.image.config(*MIGRATION_NOTES).get(_note_name(section, entry))
+
+
+def _note_name(section: Section, entry: FileEntry) -> str:
+    fields = entry.fields
+    if section is Section.PERMISSIONS:
+        key = fields["user"]  # one note stands for all virtual hosts
+    elif section is Section.POLICIES:
+        key = resource_name(fields.get("vhost") or DEFAULT_VHOST, fields["name"])
+    elif section is Section.NATIVE_QUEUES:
+        key = f"{fields['name']} {fields.get('topic') or fields['name']}"
+    else:
+        key = fields["name"]
+    return f"definitions {section.value} {key}"
+
+
+def _version(section: Section, entry: FileEntry) -> str:
+    if section in _UNVERSIONED:
+        return "loaded"
+    return sha256(ascii(sorted(entry.fields.items())).encode()).hexdigest()[:16]

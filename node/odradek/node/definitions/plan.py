@@ -56,7 +56,7 @@ class ImportOptions(NamedTuple):
     is_partial: bool = False
     """Whether to load the rest if some entries block."""
     is_at_start: bool = False
-    """Whether what exists stays as it is, because a restart must not undo an operator's changes."""
+    """Whether this is a start, which must not undo an operator's changes: see `once`."""
     skips_conflicts: bool = False
     """Whether to skip the valid entries that the cluster cannot take, so that they do not stop a restart."""
 
@@ -82,6 +82,10 @@ UNCHANGED: Final = EntryVerdict(EntryOutcome.UNCHANGED)
 
 def to_create(change: Change, note: str = "") -> EntryVerdict:
     return EntryVerdict(EntryOutcome.CREATE, note, change)
+
+
+def to_update(change: Change, difference: str) -> EntryVerdict:
+    return EntryVerdict(EntryOutcome.UPDATE, difference, change)
 
 
 def skipped(note: str) -> EntryVerdict:
@@ -133,14 +137,6 @@ class ImportScope(NamedTuple):
         """Return the verdict on an entry that differs from what exists. That must not keep a node from restarting."""
         return skipped(note) if self.options.is_at_start else blocking(note)
 
-    def update(self, change: Change, difference: str) -> EntryVerdict:
-        """Return the verdict on an entry that can replace what exists."""
-        if self.options.is_at_start:
-            return skipped(
-                f"{difference}, and stays so at a start: to change it, run `odradek definitions import`"
-            )
-        return EntryVerdict(EntryOutcome.UPDATE, difference, change)
-
 
 @dataclass(slots=True)
 class ReportItem:
@@ -151,6 +147,7 @@ class ReportItem:
     vhost: str
     place: str
     verdict: EntryVerdict
+    entry: FileEntry | None = None
 
     @property
     def is_obstacle(self) -> bool:

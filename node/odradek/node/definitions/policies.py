@@ -11,7 +11,7 @@ from odradek.node.amqp.policies.policy import Policy, check_policy
 from odradek.node.controller.features import RULES_LEVEL
 from odradek.node.definitions import for_rabbitmq
 from odradek.node.definitions.levels import DataLevels
-from odradek.node.definitions.once import STAYS_SO, was_removed
+from odradek.node.definitions.once import STAYS_SO, may_replace, was_removed
 from odradek.node.definitions.plan import (
     UNCHANGED,
     ClusterConflictError,
@@ -21,6 +21,7 @@ from odradek.node.definitions.plan import (
     repeated,
     skipped,
     to_create,
+    to_update,
 )
 from odradek.node.definitions.sections import Section
 from odradek.node.metadata.amqp_policies import POLICIES_MAX
@@ -50,8 +51,11 @@ class PolicyChecker:
         await self._client.check_permission(policy.vhost)
         change = partial(self._client.put, policy)
         if current is not None:
-            return self._scope.update(change, "it exists with another pattern, priority or definition")
-        if was_removed(self._scope, Section.POLICIES, policy.name, policy.vhost):
+            difference = "it exists with another pattern, priority or definition"
+            if not may_replace(self._scope, Section.POLICIES, entry):
+                return skipped(f"{difference}: {STAYS_SO}")
+            return to_update(change, difference)
+        if was_removed(self._scope, Section.POLICIES, entry):
             return skipped(f"it was deleted after an earlier start: {STAYS_SO}")
         if self._count >= POLICIES_MAX:
             raise ClusterConflictError(f"a cluster may have {POLICIES_MAX} policies")

@@ -118,10 +118,9 @@ def item_of(section: Section, entry: FileEntry, vhost: str | None, verdict: Entr
         name = _printable(fields.get("name"))
     is_global = section in (Section.VHOSTS, Section.GLOBAL_PARAMETERS, Section.USERS)
     if is_global or section in (Section.TOPICS, Section.NATIVE_QUEUES):
-        return ReportItem(section.value, name, "", entry.place, verdict)
-    return ReportItem(
-        section.value, name, _printable(vhost or fields.get("vhost") or "/"), entry.place, verdict
-    )
+        return ReportItem(section.value, name, "", entry.place, verdict, entry)
+    shown_vhost = _printable(vhost or fields.get("vhost") or "/")
+    return ReportItem(section.value, name, shown_vhost, entry.place, verdict, entry)
 
 
 def _printable(value: object) -> str:

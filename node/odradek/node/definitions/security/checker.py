@@ -92,7 +92,7 @@ class SecurityChecker:
         await self._begin("AlterUserScramCredentials")
         if self._exists(name):
             return await self._compare_user(name, password)
-        if was_removed(self._scope, Section.USERS, name):
+        if was_removed(self._scope, Section.USERS, entry):
             return skipped(f"it was deleted after an earlier start: {STAYS_SO}")
         if reason := self._why_name_gives_more(name):
             return skipped(f"{reason}: create it yourself with `odradek user set`")
@@ -213,7 +213,7 @@ class SecurityChecker:
         missing = [acl for acl in grants.acls if acl not in self._held[acl.principal]]
         if grants.acls and not missing:
             return UNCHANGED
-        if reason := self._why_not_granted(user, missing):
+        if reason := self._why_not_granted(self._first_permissions[user, vhost], user, missing):
             return skipped(reason)
         notes = [
             f"'{field}' counts only from the start of a name, and its dots only as dots"
@@ -225,14 +225,14 @@ class SecurityChecker:
             return skipped("; ".join(notes)) if notes else UNCHANGED
         return to_create(partial(self._create_acls, missing), "; ".join(notes))
 
-    def _why_not_granted(self, user: str, missing: list[AclBinding]) -> str | None:
+    def _why_not_granted(self, entry: FileEntry, user: str, missing: list[AclBinding]) -> str | None:
         if user in self._first_users and user not in self._trusted:
             return "its user is skipped. If the user here is the same one, remove it from 'users' and import again"
         if user not in self._first_users and not self._exists(user):
             return "neither the file nor the cluster has its user: run `odradek user set`, and import again"
         if self._scope.options.is_at_start and self._held[f"User:{user}"]:
             return f"the user has other ACLs: {STAYS_SO}"
-        if was_removed(self._scope, Section.PERMISSIONS, user):
+        if was_removed(self._scope, Section.PERMISSIONS, entry):
             return f"the user's ACLs were removed after an earlier start: {STAYS_SO}"
         for topic in self._foreign_topics:
             if any(_applies_to(acl, topic) for acl in missing):
