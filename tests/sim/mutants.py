@@ -205,7 +205,10 @@ MUTANTS = [
     Mutant(share.share_pending_accepts_without_a_bound, scenario=_PENDING_ACCEPTS),
     Mutant(share.share_stream_ends_before_its_lingering_accepts, scenario=_PENDING_ACCEPTS),
     Mutant(share.share_end_of_a_deleted_queue_forgotten, 30, conditions=_WORKERS),
-    Mutant(order.ordered_key_freed_before_the_end_is_stored, 40, conditions=_ORDERED),
+    Mutant(
+        order.ordered_key_freed_before_the_end_is_stored,
+        scenario=f"{_ORDER}::test_a_key_is_free_only_when_the_end_of_its_record_is_stored",
+    ),
     Mutant(order.ordered_keys_forgotten_on_load, 10, conditions=_ORDERED),
     Mutant(order.ordered_records_join_before_all_lanes_have_passed_them, 10, conditions=_ORDERED),
     Mutant(
