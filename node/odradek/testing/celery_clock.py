@@ -27,8 +27,11 @@ class CountdownCopier(MessageCopier):
     def copies_of(self, message: AmqpMessage, destinations: Sequence[Destination]) -> list[RecordCopy]:
         content = message.content
         left_ms = content.eta_ms - wall_ms()
-        is_held = (to.config.queue_enable and left_ms <= to.config.queue_max_delay_ms for to in destinations)
-        if left_ms > 0 and all(is_held):
+        if left_ms > 0 and all(_holds(to, left_ms) for to in destinations):
             content = changed(content, content.properties, content.headers | {"eta": _NO_VALUE})
             message = message._replace(content=content._replace(eta_ms=content.eta_ms + self._ahead_ms()))
         return super().copies_of(message, destinations)
+
+
+def _holds(to: Destination, delay_ms: int) -> bool:
+    return to.may_hold_tasks and to.config.queue_enable and delay_ms <= to.config.queue_max_delay_ms

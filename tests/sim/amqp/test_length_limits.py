@@ -3,6 +3,7 @@
 from random import Random
 
 import pytest
+from tests.sim.amqp.celery_tasks import send_task
 from tests.sim.amqp.client import Closed
 from tests.sim.amqp.letters import AT_LEAST_ONCE, at_once, led_by, letters_to, three_nodes
 from tests.sim.amqp.policies import StagedPolicies
@@ -160,6 +161,18 @@ def test_delayed_messages_count_only_once_they_are_due(stage, client):
     stage.wait(400)
     assert len(letters(stage, client)) == 2
     assert confirmed(stage, client, [4], to=("", "other")) == []
+
+
+@pytest.mark.parametrize(("overflow", "at_first"), [("drop-head", [0, 1, 2]), ("reject-publish", [])])
+def test_no_task_of_celery_is_dropped_because_many_are_due_together(stage, client, overflow, at_first):
+    client.declare("q", {"x-max-length": 1, "x-overflow": overflow})
+    kept_by_worker = []
+    for number in range(3):
+        send_task(stage, client, "q", str(number), countdown_s=30)
+        kept_by_worker += taken(client)
+    assert kept_by_worker == at_first
+    stage.wait(30)
+    assert kept_by_worker + taken(client) == [0, 1, 2]
 
 
 @pytest.mark.parametrize(

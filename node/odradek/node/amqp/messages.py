@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 
 from odradek.node.amqp.arguments import TIME_MS_MAX
 from odradek.node.amqp.errors import precondition_failed
+from odradek.node.queues.limits.rule import declared_limit
 from odradek.node.queues.options import QueueArguments
 from odradek.node.queues.publishing.batch import CopyTarget
 from odradek.proto import queue_headers
@@ -85,6 +86,14 @@ class Destination:
     ordered_partitions: int = 0
     """For the alias of an ordered queue, how many partitions its topic has. A message may then choose its key."""
 
+    @property
+    def may_hold_tasks(self) -> bool:
+        """Whether Celery's delayed tasks may wait in the queue.
+
+        One that drops its head would drop those that become due together, which workers would have kept."""
+        limit = declared_limit(self.queue.topic, self.options)
+        return limit is None or not limit.drops_head
+
 
 def read_content(encoded: bytes) -> MessageContent:
     """Raises MalformedError, and AmqpError for a value that makes no sense."""
@@ -131,8 +140,7 @@ def entry_of(message: AmqpMessage, to: Destination, now_ms: int) -> Entry:
     """Return the record that stores a message in one queue. Raises AmqpError."""
     exchange, routing_key, content, body = message
     options, config = to.options, to.config
-    is_held = content.eta_ms and not exchange.startswith(_CELERY_DELAYS)
-    delay_ms = min(content.eta_ms - now_ms, config.queue_max_delay_ms) if is_held else 0
+    delay_ms = _held_ms(message, to, now_ms) if content.eta_ms else 0
     if to.is_delayed and (asked_ms := _asked_delay_ms(content.headers)) > 0:
         if not config.queue_enable or asked_ms > config.queue_max_delay_ms:
             most_ms = config.queue_max_delay_ms if config.queue_enable else 0
@@ -191,6 +199,13 @@ def _bytes_of(field: bytes) -> bytes | None:
     if type(value) is int:
         return b"%d" % value
     return field[5:] if type(value) in (str, bytes) else None
+
+
+def _held_ms(task: AmqpMessage, to: Destination, now_ms: int) -> int:
+    """Return for how long a queue holds a task of Celery that has an `eta`."""
+    if not to.may_hold_tasks or task.exchange.startswith(_CELERY_DELAYS):
+        return 0
+    return min(task.content.eta_ms - now_ms, to.config.queue_max_delay_ms)
 
 
 def _asked_delay_ms(headers: Table) -> int:
