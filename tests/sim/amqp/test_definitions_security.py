@@ -65,6 +65,8 @@ def test_a_prefix_gives_a_user_its_names_and_no_others(teams, root):
     assert teams.publish("ann", "shop.events") == "ack"
     assert ann.get("shop.bills").body == b"m"
     assert teams.publish("ann", "shopping") == 403
+    exported = StagedDefinitions(teams.stage, "ann").export(v)
+    assert [one["name"] for one in exported["queues"]] == ["shop.bills"]
 
 
 def test_a_publisher_gets_its_exchanges_but_not_the_queues_with_their_prefix(teams, root):

@@ -1,6 +1,7 @@
 """Chooses the ACLs for one user's permissions in one virtual host. Pure.
 
-Configure becomes Create and Delete, write becomes Write, and read becomes Read on topics and groups. In four cases
+Write becomes Write, and read becomes Read on topics and groups. Configure becomes Create and Delete, and
+DescribeConfigs on groups, which shows a queue's arguments as RabbitMQ does to whoever redeclares it. In four cases
 those ACLs would allow more than RabbitMQ does. They are then narrowed, mostly to the names that are known today:
 
 * Write on a queue lets a client publish to it through the default exchange. RabbitMQ asks for write on `amq.default`.
@@ -60,6 +61,7 @@ def grants_of(user: str, vhost: str, rights: Rights, known: KnownNames) -> Grant
     wanted = [
         (Resource.TOPIC, Operation.CREATE, creatable),
         (Resource.TOPIC, Operation.DELETE, rights.configure),
+        (Resource.GROUP, Operation.DESCRIBE_CONFIGS, rights.configure),
         (Resource.TOPIC, Operation.WRITE, writable),
         (Resource.TOPIC, Operation.READ, rights.read),
         (Resource.GROUP, Operation.READ, rights.read),
