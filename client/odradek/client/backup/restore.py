@@ -34,6 +34,7 @@ from odradek.client.backup.settings import (
 )
 from odradek.client.errors import OdradekError, TopicExistsError
 from odradek.client.wording import few
+from odradek.proto.definitions import LOADED_NOTE
 from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import security_service_pb2 as security_pb
@@ -43,6 +44,7 @@ from odradek.v1.cluster_service_pb2 import GetClusterRequest, ListNodesRequest
 _REQUEST_BYTES: Final = 1024 * 1024
 _ACLS_AT_ONCE: Final = 200
 _USERS_AT_ONCE: Final = 1_000
+_NOTES_AT_ONCE: Final = 500
 _PARTITIONS_AT_ONCE: Final = 10_000
 _OLD_RELEASES: Final = ("", "0.3.0")
 """They assign a topic to members while it is being restored, and take no `QueueNotes`."""
@@ -250,6 +252,7 @@ class Restore:
                 raise BackupError(
                     f"topic {name} exists{others}. A restore overwrites nothing: stop the clients and delete"
                     " such topics, choose others with --topic, or restore beside one with --topic NAME --as NEW"
+                    + self._advice_on_definitions()
                 )
             if restore_id.rpartition(" ")[0] != self._identity or restore_id != next(iter(found.values())):
                 backup_id, until, *_ = *restore_id.split(), "all"
@@ -259,6 +262,11 @@ class Restore:
                     " topics, or delete them"
                 )
         return next(iter(found.values()), "")
+
+    def _advice_on_definitions(self) -> str:
+        if self._options.topics:
+            return ""
+        return ". Start a new cluster without odradek.definitions, and set that after the restore"
 
     def _notes(self, earlier: Backup | None) -> list[str]:
         source, target, notes = self._source, self._target, []
@@ -311,6 +319,7 @@ class Restore:
         calls, topics = self._calls, self.plan.topics
         if not self._options.topics:
             await self._restore_access()  # first, so that no record is ever there without its ACLs
+            await self._restore_loaded_notes()
             await calls.send(
                 pb.RestoreSettingsRequest(resources=[one for one in self._source.settings if one.values])
             )
@@ -355,6 +364,17 @@ class Restore:
                 await calls.send(security_pb.UpdateQuotasRequest(entity=quota.entity, values=quota.values))
         for first in range(0, len(source.users), _USERS_AT_ONCE):
             await calls.send(pb.RestoreUsersRequest(users=source.users[first : first + _USERS_AT_ONCE]))
+
+    async def _restore_loaded_notes(self) -> None:
+        """Without them, a start with definitions would bring back deleted users, permissions and policies."""
+        if self._has_old_nodes:
+            return
+        saved = self._source.migration_notes
+        missing = saved.keys() - self._target.migration_notes.keys()
+        names = sorted(name for name in missing if name.startswith(LOADED_NOTE))
+        for first in range(0, len(names), _NOTES_AT_ONCE):
+            notes = {name: saved[name] for name in names[first : first + _NOTES_AT_ONCE]}
+            await self._calls.send(pb.SetMigrationNotesRequest(notes=notes))
 
     def _settings(self, topic: pb.TopicSnapshot) -> dict[str, str]:
         settings = restored_settings(self._source, topic, self._target.topic_defaults)
