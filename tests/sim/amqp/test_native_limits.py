@@ -86,6 +86,18 @@ def test_an_open_transaction_takes_room_and_an_aborted_one_gives_it_back(stage, 
     assert sends(stage, name, 2) == 1
 
 
+def test_a_batch_that_the_log_refuses_takes_no_room(stage, name):
+    create(stage, name, max_length=4)
+    producer = stage.new_producer(name)
+    batch = {"txn": name, "attributes": TRANSACTIONAL, **producer}
+    stage.write(name, base_sequence=0, **batch)
+    assert stage.send(name, base_sequence=7, keys=[b"k"] * 3, **batch) == "OUT_OF_ORDER_SEQUENCE_NUMBER"
+    assert not stage.ask("END_TXN", transactional_id=name, committed=False, **producer).error_code
+    stage.wait(0.5)
+    assert sends(stage, name, 2) == 2
+    assert sends(stage, name, 3) == 2
+
+
 def test_an_amqp_alias_nacks_and_dead_letters_wait_for_room(stage, name):
     create(stage, name, max_length=1)
     client = StagedClient(stage)

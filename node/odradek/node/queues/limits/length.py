@@ -107,14 +107,13 @@ class QueueLength:
     def _ready(self) -> Amount:
         """Return the ready messages, with those that are appended and not yet committed."""
         admitted = self._admitted
-        log_end = self._share.partition.log.offsets.log_end
+        partition = self._share.partition
+        log_end = partition.log.offsets.log_end
+        # The last append may have failed. A transaction's marker may then have taken the first of its offsets.
+        if admitted and admitted[-1].offsets.stop > log_end and partition.long_append is None:
+            self._admitted_amount = self._admitted_amount.minus(admitted.pop().amount)
         while admitted and admitted[0].offsets.stop <= self._ledger.end:
             self._admitted_amount = self._admitted_amount.minus(admitted.popleft().amount)
-        is_appending = self._share.partition.long_append is not None
-        while (
-            admitted and admitted[-1].offsets.start >= log_end and not is_appending
-        ):  # its append has failed
-            self._admitted_amount = self._admitted_amount.minus(admitted.pop().amount)
         return self._ledger.ready.plus(self._admitted_amount)
 
     def _credit(self) -> int:
