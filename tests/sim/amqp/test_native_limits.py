@@ -141,6 +141,15 @@ def test_a_limit_that_is_set_as_a_config_applies_to_the_topics_of_the_queue(stag
     assert sends(stage, f"{name}-2", 3) == 1
 
 
+def test_a_topic_whose_offsets_are_deleted_leaves_the_queue_and_its_limit(stage, name):
+    create(stage, name, max_length=2)
+    stage.admin("create_queue", name, topic=f"{name}-2")
+    left = [{"topic_name": f"{name}-2"}]
+    assert not stage.ask("DELETE_SHARE_GROUP_OFFSETS", group_id=name, topics=left).error_code
+    assert sends(stage, f"{name}-2", 3) == 3
+    assert sends(stage, name, 3) == 2
+
+
 def test_only_a_user_who_may_configure_a_topic_can_let_a_queue_hold_it_up(monkeypatch):
     with CheckedStage(AUTHORIZER | {"super.users": "User:ANONYMOUS"}) as stage:
 

@@ -17,7 +17,7 @@ from odradek.node.metadata.image import ResourceType
 from odradek.node.queues.limits.limited_topics import listed_topics
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
-from odradek.node.requests.router import after
+from odradek.node.requests.router import Router, after
 from odradek.proto.kafka.config_types import split_list
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
@@ -77,17 +77,28 @@ async def _topics_read_by(ports: CallPorts, group_id: str) -> list[str]:
 async def add_topics(call: ClientCall, group_id: str, topics: Iterable[str]) -> None:
     """Apply a queue's limit to further topics, in a client's name. Raises CallError."""
     listed = split_list(call.ports.image().config(ResourceType.GROUP, group_id).get(LIMITED_TOPICS, ""))
-    added = ",".join(topic for topic in topics if topic not in listed)
+    added = [topic for topic in topics if topic not in listed]
     if not added:
         return
+    (result,) = (await call.send(_change(group_id, ConfigOperation.APPEND, added))).responses
+    check(result.error_code, result.error_message, queue=group_id)
+
+
+async def remove_topics(router: Router, group_id: str, topics: Iterable[str]) -> ErrorCode:
+    """Stop applying a queue's limit to topics that it is about to leave. Their publishers would start it there again."""
+    request = _change(group_id, ConfigOperation.SUBTRACT, topics)
+    (result,) = (await router.send(router.own, request, after(_TIMEOUT_S))).responses
+    return ErrorCode(result.error_code)
+
+
+def _change(
+    group_id: str, operation: ConfigOperation, topics: Iterable[str]
+) -> IncrementalAlterConfigsRequest:
     request = IncrementalAlterConfigsRequest()
-    change = request.AlterableConfig(
-        name=LIMITED_TOPICS, config_operation=ConfigOperation.APPEND, value=added
-    )
+    change = request.AlterableConfig(name=LIMITED_TOPICS, config_operation=operation, value=",".join(topics))
     request.resources = [
         request.AlterConfigsResource(
             resource_type=ResourceType.GROUP, resource_name=group_id, configs=[change]
         )
     ]
-    (result,) = (await call.send(request)).responses
-    check(result.error_code, result.error_message, queue=group_id)
+    return request

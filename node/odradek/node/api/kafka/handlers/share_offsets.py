@@ -19,8 +19,10 @@ from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.share.records import QueueEnd, ShareStateTombstone
 from odradek.node.groups.share.state import ShareReset, ShareStates, TopicStates
 from odradek.node.metadata import guards
-from odradek.node.metadata.image import MetadataImage, TopicImage
+from odradek.node.metadata.image import MetadataImage, ResourceType, TopicImage
 from odradek.node.node import Node
+from odradek.node.queues.limits.consent import remove_topics
+from odradek.node.queues.limits.limited_topics import listed_topics
 from odradek.node.queues.management.resets import unload_at_leaders
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
@@ -259,7 +261,13 @@ async def delete(
             yield
 
     await run(look_up())
+    limited = set(listed_topics(image.config(ResourceType.GROUP, group_id)))
+    limited.intersection_update(result.topic_name for result in known.values())
     try:
+        if limited:
+            await _states(node, context, request, version, must_exist=True)
+            if await remove_topics(node.router, group_id, sorted(limited)):
+                return DeleteShareGroupOffsetsResponse(error_code=ErrorCode.COORDINATOR_NOT_AVAILABLE)
         states = await _states(node, context, request, version, must_exist=True)
     except GroupError as refusal:
         return DeleteShareGroupOffsetsResponse(error_code=refusal.error, error_message=refusal.message)
