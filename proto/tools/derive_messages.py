@@ -164,6 +164,10 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
         {"name": "InflatedBytes", "type": "int32", "versions": "0+", "taggedVersions": "0+", "tag": 10_000},
         {"name": "ClockUs", "type": "int64", "versions": "0+", "taggedVersions": "0+", "tag": 10_001},
     ],
+    # For the gRPC API: see `queues/limits/gate` in the node.
+    "ProduceRequest": [
+        {"name": "CanDivide", "type": "bool", "versions": "9+", "taggedVersions": "9+", "tag": 10_000},
+    ],
     # The numbers of transactions: see `transactions/states` in the node.
     "AddPartitionsToTxnRequest": [
         {"name": "IncludeNumbers", "type": "bool", "versions": "4+", "taggedVersions": "4+", "tag": 10_000},

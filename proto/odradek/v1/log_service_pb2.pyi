@@ -9,14 +9,16 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ProduceRequest(_message.Message):
-    __slots__ = ("partitions", "acks", "transactional_id")
+    __slots__ = ("partitions", "acks", "can_divide", "transactional_id")
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     ACKS_FIELD_NUMBER: _ClassVar[int]
+    CAN_DIVIDE_FIELD_NUMBER: _ClassVar[int]
     TRANSACTIONAL_ID_FIELD_NUMBER: _ClassVar[int]
     partitions: _containers.RepeatedCompositeFieldContainer[ProducePartition]
     acks: _record_pb2.Acks
+    can_divide: bool
     transactional_id: str
-    def __init__(self, partitions: _Optional[_Iterable[_Union[ProducePartition, _Mapping]]] = ..., acks: _Optional[_Union[_record_pb2.Acks, str]] = ..., transactional_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, partitions: _Optional[_Iterable[_Union[ProducePartition, _Mapping]]] = ..., acks: _Optional[_Union[_record_pb2.Acks, str]] = ..., can_divide: _Optional[bool] = ..., transactional_id: _Optional[str] = ...) -> None: ...
 
 class ProducePartition(_message.Message):
     __slots__ = ("topic", "partition", "record_batch", "needs_queue")
@@ -37,7 +39,7 @@ class ProduceResponse(_message.Message):
     def __init__(self, partitions: _Optional[_Iterable[_Union[ProducedPartition, _Mapping]]] = ...) -> None: ...
 
 class ProducedPartition(_message.Message):
-    __slots__ = ("topic", "partition", "error", "base_offset", "log_append_time_ms", "log_start_offset", "leader")
+    __slots__ = ("topic", "partition", "error", "base_offset", "log_append_time_ms", "log_start_offset", "leader", "fitting_records")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
@@ -45,6 +47,7 @@ class ProducedPartition(_message.Message):
     LOG_APPEND_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     LOG_START_OFFSET_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
+    FITTING_RECORDS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     error: _error_pb2.Error
@@ -52,7 +55,8 @@ class ProducedPartition(_message.Message):
     log_append_time_ms: int
     log_start_offset: int
     leader: Leader
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ..., base_offset: _Optional[int] = ..., log_append_time_ms: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ...) -> None: ...
+    fitting_records: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ..., base_offset: _Optional[int] = ..., log_append_time_ms: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., fitting_records: _Optional[int] = ...) -> None: ...
 
 class Leader(_message.Message):
     __slots__ = ("node_id", "leader_epoch")

@@ -1,12 +1,14 @@
 """What the producers of three libraries do when a queue is full, and when it has room again."""
 
 import confluent_kafka
+import grpc
 import kafka
 import pytest
 
-from odradek.client.errors import QueueFullError
+from odradek.client.errors import QueueFullError, SendFailedError
 from odradek.client.sync import Admin, Producer
 from odradek.testing import BrokerThread
+from odradek.v1 import record_pb2, record_service_pb2, record_service_pb2_grpc
 
 pytestmark = pytest.mark.ci
 
@@ -52,16 +54,17 @@ def with_kafka_python(broker, topic):
 
 
 def with_odradek(broker, topic):
-    def is_stored(value):
-        try:
-            producer.publish(topic, value)
-        except QueueFullError as error:
-            assert f"the queue '{topic}' is full: its limit is {LIMIT} messages" in str(error)
-            return False
-        return True
+    def send(values):
+        with pytest.raises(
+            SendFailedError, match=f"'{topic}' is full: its limit is {LIMIT} messages"
+        ) as raised:
+            producer.send_many(topic, values).result()
+        assert all(isinstance(one, QueueFullError) for one in raised.value.failed.values())
+        assert sorted(raised.value.failed) == list(range(LIMIT, len(values)))
+        return values[:LIMIT]
 
     with Producer(broker.grpc_servers) as producer:
-        yield lambda values: list(filter(is_stored, values))
+        yield send
 
 
 @pytest.mark.parametrize("sender", [with_confluent, with_kafka_python, with_odradek])
@@ -73,6 +76,21 @@ def test_a_producer_reports_each_refused_message_and_goes_on_when_there_is_room(
             for burst in range(3):
                 values = [b"%d-%d" % (burst, number) for number in range(4 * LIMIT)]
                 stored = send(values)
-                assert LIMIT <= len(stored) < 2 * LIMIT
+                assert LIMIT // 2 < len(stored) <= LIMIT
                 assert [one.record.value for one in admin.peek_queue(name, limit=100)] == stored
                 admin.purge_queue(name)
+
+
+def test_a_publish_request_that_does_not_fit_is_told_the_room_and_writes_nothing(broker):
+    with Admin(broker.grpc_servers) as admin, grpc.insecure_channel(broker.grpc_servers) as channel:
+        admin.create_queue("published", max_length=LIMIT)
+        service = record_service_pb2_grpc.RecordServiceStub(channel)
+
+        def publish(count):
+            records = [record_pb2.Record(value=b"v")] * count
+            request = record_service_pb2.PublishRequest(topic="published", records=records, producer_name="p")
+            return service.Publish(request).offsets
+
+        with pytest.raises(grpc.RpcError, match=f"it has room for {LIMIT} of these {LIMIT + 1} records"):
+            publish(LIMIT + 1)
+        assert publish(LIMIT) == list(range(LIMIT))

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from tests.sim.amqp.letters import letters_to
+from tests.sim.amqp.letters import at_once, letters_to
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.health import checks
 from tests.sim.health.checks import CheckedStage
@@ -42,12 +42,13 @@ def sends(stage, name, count, **options):
     return results.count("NONE")
 
 
-def test_a_queue_takes_whole_batches_until_it_is_full_and_again_when_it_has_room(stage, name):
+def test_a_queue_takes_the_batches_that_fit_and_a_larger_one_only_when_it_is_empty(stage, name):
     create(stage, name, max_length=3)
     assert sends(stage, name, 2, keys=[b"k"] * 5) == 1
     worker = Worker(stage, name, is_used=False)
     worker.acknowledge(worker.fetch(), ACCEPT)
-    assert sends(stage, name, 5) == 3
+    assert sends(stage, name, 2, keys=[b"k"] * 2) == 1
+    assert sends(stage, name, 2) == 1
     stage.admin("cancel_message", name, stage.admin("peek_queue", name)[-1].message_id)
     assert sends(stage, name, 2) == 1
     stage.admin("purge_queue", name)
@@ -103,11 +104,9 @@ def test_an_amqp_alias_nacks_and_dead_letters_wait_for_room(stage, name):
     client = StagedClient(stage)
     client.declare("alias", {"x-odradek-topic": name})
     client.declare("short", {"x-message-ttl": 10} | letters_to("alias"))
-    assert [client.publish("", queue, queue.encode()).result() for queue in ("alias", "alias", "short")] == [
-        True,
-        False,
-        True,
-    ]
+    queues = ("alias", "alias", "short")
+    confirms = at_once(stage, client, lambda raw: [raw.publish("", one, one.encode()) for one in queues], 0.5)
+    assert [one.result() for one in confirms] == [True, False, True]
     assert stage.values(name) == [b"alias"]
     stage.admin("purge_queue", name)
     stage.wait(3)

@@ -427,11 +427,23 @@ class RecordAccumulator:
             self._renumber(queue, batch)
             self._delay(queue, batch, error, now_ms)
         elif outcome.action is BatchAction.SPLIT and is_certain and is_worth_splitting(batch.entries, error):
-            queue.split(batch)
+            queue.split(batch, len(batch.entries) // 2)
         else:
             if outcome.action is BatchAction.RENUMBER:
                 self._forget_identity(queue)
             self._give_up(batch, error)
+
+    def on_partly_refused(self, batch: ProducerBatch, fitting: int, error: OdradekError) -> None:
+        """Send the first records of a batch again, for which a queue has room, and fail the others."""
+        queue = batch.queue
+        if queue not in self._active:
+            return
+        queue.put_back(batch)
+        rest = queue.split(batch, fitting)
+        queue.closed.remove(rest)
+        self.note_failure(error)
+        rest.fail(error)
+        self._free(rest)
 
     def _delay(self, queue: PartitionQueue, batch: ProducerBatch, error: OdradekError, now_ms: int) -> None:
         wait = float(min(_BACKOFF_MAX_MS, _BACKOFF_MS << min(batch.attempts - 1, 10)))

@@ -194,16 +194,15 @@ class PartitionQueue:
         self.identity = None
         self.is_of_old_cluster = False
 
-    def split(self, batch: ProducerBatch) -> None:
-        """Replace the oldest batch, which was certainly not written, by its two halves."""
+    def split(self, batch: ProducerBatch, middle: int) -> ProducerBatch:
+        """Divide the oldest batch, which was certainly not written, after `middle` records. Returns the second part."""
         assert self.closed and self.closed[0] is batch and not batch.is_unknown
         self.forget_numbers(batch)
         self.closed.popleft()
         promises: list[Promise] = []
         for one in batch.promises:
             promises += [one.part((at,)) for at in one.indexes] if isinstance(one, ListPart) else [one]
-        middle = len(batch.entries) // 2
-        # The sizes of single records are not kept, so each half gets a share by its number of records.
+        # The sizes of single records are not kept, so each part gets a share by its number of records.
         content = batch.size - BATCH_OVERHEAD
         first = content * middle // len(batch.entries)
         for part, size in ((slice(middle, None), content - first), (slice(0, middle), first)):
@@ -213,3 +212,4 @@ class PartitionQueue:
             half.promises = promises[part]
             half.size = BATCH_OVERHEAD + size
             self.closed.appendleft(half)
+        return self.closed[1]

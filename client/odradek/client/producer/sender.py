@@ -157,7 +157,11 @@ class Sender:
         batches = call.batches
         outcomes: list[OdradekError | pb.ProducedPartition]
         try:
-            request = pb.ProduceRequest(acks=self._acks, transactional_id=self._transactional_id)
+            request = pb.ProduceRequest(
+                acks=self._acks,
+                transactional_id=self._transactional_id,
+                can_divide=not self._transactional_id,
+            )
             for batch in batches:
                 request.partitions.add(
                     topic=batch.queue.topic,
@@ -200,7 +204,11 @@ class Sender:
         return batch.encode(self._codec)
 
     def _refused(self, batch: ProducerBatch, outcome: pb.ProducedPartition, now_ms: int) -> None:
-        self._accumulator.on_failure(batch, from_proto(outcome.error), now_ms)
+        error = from_proto(outcome.error)
+        if outcome.fitting_records and not batch.is_unknown:
+            self._accumulator.on_partly_refused(batch, outcome.fitting_records, error)
+            return
+        self._accumulator.on_failure(batch, error, now_ms)
         if outcome.HasField("leader"):
             where = (batch.queue.topic, batch.queue.partition)
             if self._cluster.on_hint(*where, outcome.leader.node_id, outcome.leader.leader_epoch):

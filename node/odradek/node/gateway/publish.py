@@ -324,6 +324,12 @@ def _settle(
     write.was_uncertain |= error in _UNCERTAIN
     if error.retriable and write.was_uncertain and (is_late or not (job.identity or transaction)):
         write.failure = PublishError(ErrorCode.REQUEST_TIMED_OUT)
+    elif error is ErrorCode.POLICY_VIOLATION and answer.record_errors:
+        # A repeated request must become the same batches, so the node cannot write the part that fits.
+        room = (
+            f"it has room for {answer.record_errors[0].batch_index} of these {len(write.batches[0])} records"
+        )
+        write.failure = PublishError(error, f"{answer.error_message}; {room}")
     elif not error.retriable or is_late:
         faults = "; ".join(
             f"record {write.batches[0][one.batch_index]}: {one.batch_index_error_message}"

@@ -59,7 +59,7 @@ def test_halves_are_tried_in_order_and_numbered_anew():
     queue.number(queue.take(), ME)
     batch.encode(0)
     queue.put_back(batch)
-    queue.split(batch)
+    queue.split(batch, 2)
     bases = []
     for count in (2, 3, 1):
         half = queue.take()
@@ -76,7 +76,7 @@ def test_halves_are_as_large_as_the_whole():
     queue = PartitionQueue("t", 0)
     batch = add(queue, 3)
     batch.size += 2
-    queue.split(batch)
+    queue.split(batch, 1)
     assert sum(half.size - BATCH_OVERHEAD for half in queue.closed) == batch.size - BATCH_OVERHEAD
     assert {half.id for half in queue.closed} == {batch.id}
 

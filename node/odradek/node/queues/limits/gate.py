@@ -1,8 +1,8 @@
 """Decides on each batch for a limited topic, on the partition's leader, right before the batch is appended.
 
 The batches of all protocols come here, because such a topic has no fast path of Produce. A queue that is not loaded is
-loaded first. A batch is appended or refused as a whole, so that a repeated one is still recognised. For a declared
-queue the refusal names the records without room, and `publishing/writer` sends the others again.
+loaded first. A batch is appended or refused as a whole, so that a repeated one is still recognised. The refusal names
+the records without room, and `publishing/writer` or the Python producer sends the others again.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.errors import QueueError
 from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.service import ShareService
-from odradek.node.queues.limits.length import Overflows, QueueLength
+from odradek.node.queues.limits.length import NAMED_MAX, Overflows, QueueLength
 from odradek.node.queues.limits.limited_topics import LimitedTopics
-from odradek.node.queues.limits.rule import NO_LIMIT, UNCOUNTED, Refusing
+from odradek.node.queues.limits.rule import NO_LIMIT, UNCOUNTED
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.settings import share_settings
 from odradek.proto.kafka.errors import ErrorCode
@@ -34,6 +34,7 @@ from odradek.proto.kafka.record_batch import Header, InvalidBatchError, parse_he
 from odradek.proto.queue_configs import QUEUE_FULL
 from odradek.proto.queue_headers import QueueHeaders, valid_queue_headers
 from odradek.storage.log.partition_log import AppendResult
+from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID, LETTER_PRODUCER_BITS
 from odradek.storage.validation.batch_validator import RecordFault
 
 _LOAD_S: Final = 3.0
@@ -165,8 +166,12 @@ class LimitGate:
 
     # -- batches
 
-    def refusal(self, partition: LocalPartition, records: Records) -> Steps[AppendResult | None]:
-        """Return why a batch must not be appended. Otherwise the caller appends it without a pause."""
+    def refusal(
+        self, partition: LocalPartition, records: Records, *, can_divide: bool
+    ) -> Steps[AppendResult | None]:
+        """Return why a batch must not be appended. Otherwise the caller appends it without a pause.
+
+        `can_divide` says that the sender has promised to send fewer records if only these fit."""
         if partition.log.config.restore_id:
             return None
         try:
@@ -174,7 +179,7 @@ class LimitGate:
             for length in weighed:
                 yield from length.checked()
             yield from self._produce.find(partition.topic, partition.index)  # waits for a large batch
-            return self._decide(partition, records, weighed)
+            return self._decide(partition, records, weighed, can_divide or _is_of_node(records))
         except InvalidBatchError:
             return None  # the log says what is wrong with it
         except _UndecidedError as undecided:
@@ -198,7 +203,11 @@ class LimitGate:
         return weighed
 
     def _decide(
-        self, partition: LocalPartition, records: Records, weighed: dict[QueueLength, _Weighed]
+        self,
+        partition: LocalPartition,
+        records: Records,
+        weighed: dict[QueueLength, _Weighed],
+        can_divide: bool,
     ) -> AppendResult | None:
         replica = partition.replica
         if not weighed or partition.is_closed or not replica.is_leader:
@@ -209,7 +218,7 @@ class LimitGate:
         for length, (group_id, sizes) in weighed.items():
             if is_catching_up or not length.is_open:
                 raise _UndecidedError(group_id)
-            if refused := length.refused(sizes):
+            if refused := length.refused(sizes, can_divide=can_divide):
                 if length.awaits_consumers:
                     raise _UndecidedError(group_id)
                 length.on_refused(len(refused))
@@ -217,6 +226,11 @@ class LimitGate:
         for length, (_, sizes) in weighed.items():
             length.on_admitted(sizes)
         return None
+
+
+def _is_of_node(records: Records) -> bool:
+    """Whether a node has made the batch, of AMQP messages or of a Publish request, whose caller chooses its size."""
+    return FIRST_SPARSE_PRODUCER_ID <= parse_header(records).producer_id < LETTER_PRODUCER_BITS
 
 
 def _is_stored(partition: LocalPartition, records: Records) -> bool:
@@ -265,6 +279,5 @@ def _full(
     message = f"{QUEUE_FULL.format(group_id)}: its limit is {' or '.join(limits)}"
     if length.most != most:
         message += f", and {partition} has its part of that"
-    assert not places or length.limit.refusing is not Refusing.IS_REACHED, places
-    faults = tuple(RecordFault(place, message) for place in places)
+    faults = tuple(RecordFault(place, message) for place in places[:NAMED_MAX])
     return AppendResult(ErrorCode.POLICY_VIOLATION, record_errors=faults, error_message=message)

@@ -16,7 +16,14 @@ from odradek.node.queues.leader.sessions import ShareSessions
 from odradek.node.queues.limits.credit import credit_of
 from odradek.node.queues.limits.dropping import drop_some
 from odradek.node.queues.limits.log_reading import LogReading
-from odradek.node.queues.limits.rule import UNCOUNTED, Amount, LengthLimit, Refusing, amount_of
+from odradek.node.queues.limits.rule import (
+    UNCOUNTED,
+    Amount,
+    LengthLimit,
+    Refusing,
+    amount_of,
+    refused_of_batch,
+)
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.storage.disk.port import DiskError
@@ -27,8 +34,8 @@ _AGAIN_MS: Final = 250
 """When a queue is looked at again that is over its limit, because consumers have credit or dead letters are slow."""
 _RETURN_MS: Final = 1_000
 """How long a new leader gives the subscriptions of the last one to come and tell their credit."""
-_NAMED_MAX: Final = 4_096
-"""A batch with more records is refused as a whole. Those that a node makes of AMQP messages have fewer."""
+NAMED_MAX: Final = 4_096
+"""The most records that a refusal names. The batches that a node makes of AMQP messages have fewer."""
 
 _warnings: Final = RateLimitedLog(logging.getLogger(__name__))
 
@@ -75,7 +82,7 @@ class QueueLength:
         self._work: Wait | None = None
         """Ends with the check that is under way."""
         self._consumers_known_ms = 0
-        if is_new_leader and self.queue.progress.has_streams and limit.refusing is not Refusing.IS_REACHED:
+        if is_new_leader and self.queue.progress.has_streams and limit.refusing is not Refusing.REST_OF_BATCH:
             self._consumers_known_ms = share.timer.monotonic_ms() + _RETURN_MS
         self.queue.open.ledger = self._ledger
 
@@ -121,16 +128,16 @@ class QueueLength:
 
     # -- refusing
 
-    def refused(self, sizes: Sequence[int]) -> Sequence[int]:
+    def refused(self, sizes: Sequence[int], *, can_divide: bool) -> Sequence[int]:
         """Return the places of the messages in a batch for which there is no room. Call it right after `checked`."""
         ready = self._ready()
         most = self.most
         added = amount_of(sizes)
-        if self.limit.refusing is Refusing.IS_REACHED:
-            return range(len(sizes) if added.messages and ready.reaches(most) else 0)
         if not (added.messages and ready.plus(added).exceeds(most)):
             return ()
-        if len(sizes) > _NAMED_MAX:
+        if self.limit.refusing is Refusing.REST_OF_BATCH:
+            return refused_of_batch(most, ready, sizes, can_divide=can_divide)
+        if len(sizes) > NAMED_MAX:
             return range(len(sizes))
         return self.limit.refused(most, ready, self._credit(), sizes)
 

@@ -14,6 +14,8 @@ from odradek.node.queues.options import Overflow, QueueArguments
 NO_LIMIT: Final = 1 << 63
 UNCOUNTED: Final = -1
 """Stands for the size of a message that would not be ready in the queue, and so is never refused."""
+_NEARLY_EMPTY_DIVISOR: Final = 10
+"""A queue is nearly empty below this fraction of its limit. One with steady traffic may never be quite empty."""
 
 
 class Amount(NamedTuple):
@@ -49,8 +51,8 @@ class Refusing(Enum):
     """If the message does not fit, as in RabbitMQ's classic queues."""
     IS_EXCEEDED = auto()
     """If the queue is over its limit already, as in RabbitMQ's quorum queues."""
-    IS_REACHED = auto()
-    """If the queue is at its limit. Until then it takes whole batches, which Kafka's producers cannot divide."""
+    REST_OF_BATCH = auto()
+    """If the message, or an earlier one of its batch, does not fit. That is the rule of native queues."""
 
 
 class LengthLimit(NamedTuple):
@@ -78,7 +80,7 @@ class LengthLimit(NamedTuple):
         """Return the places of the messages that a partition refuses, of new ones with these sizes.
 
         `most` is its part of the limit, and `credit` how many messages its consumers would take at once."""
-        assert self.refusing is not Refusing.IS_REACHED, "such a queue decides on a whole batch"
+        assert self.refusing is not Refusing.REST_OF_BATCH, "see `refused_of_batch`"
         waiting = ready.without(credit)
         credit -= ready.messages
         refused = []
@@ -93,6 +95,31 @@ class LengthLimit(NamedTuple):
             else:
                 waiting = with_it
         return refused
+
+
+def refused_of_batch(most: Amount, ready: Amount, sizes: Sequence[int], *, can_divide: bool) -> range:
+    """Return the places of the messages that a partition of a native queue refuses.
+
+    A sender that cannot divide its batch would never get one through that is larger than the limit. So a nearly empty
+    queue takes any batch from such a sender."""
+    fitting = _count_fitting(most.minus(ready), sizes)
+    if can_divide or fitting == len(sizes):
+        return range(fitting, len(sizes))
+    scaled = Amount(ready.messages * _NEARLY_EMPTY_DIVISOR, ready.size * _NEARLY_EMPTY_DIVISOR)
+    return range(len(sizes) if scaled.reaches(most) else 0)
+
+
+def _count_fitting(room: Amount, sizes: Sequence[int]) -> int:
+    messages_left = room.messages
+    bytes_left = room.size
+    for place, size in enumerate(sizes):
+        if size == UNCOUNTED:
+            continue
+        messages_left -= 1
+        bytes_left -= size
+        if messages_left < 0 or bytes_left < 0:
+            return place
+    return len(sizes)
 
 
 def amount_of(sizes: Sequence[int]) -> Amount:
@@ -121,4 +148,4 @@ def native_limit(max_messages: int, max_bytes: int, topics: Sequence[str]) -> Le
     if not (topics and (max_messages or max_bytes)):
         return None
     most = Amount(max_messages or NO_LIMIT, max_bytes or NO_LIMIT)
-    return LengthLimit(most, Overflow.REJECT, Refusing.IS_REACHED, frozenset(topics))
+    return LengthLimit(most, Overflow.REJECT, Refusing.REST_OF_BATCH, frozenset(topics))

@@ -10,6 +10,7 @@ from odradek.proto.kafka.schema import (
     Message,
     Struct,
     array,
+    boolean,
     int16,
     int32,
     int64,
@@ -25,6 +26,7 @@ class ProduceRequest(Message, key=0, versions="3-13", flexible="9+"):
     acks: int = int16("0+")
     timeout_ms: int = int32("0+")
     topic_data: list[ProduceRequest.TopicProduceData] = array("TopicProduceData", "0+")
+    can_divide: bool = boolean("9+", tag=10000)
 
     class TopicProduceData(Struct):
         name: str = string("0-12")

@@ -18,6 +18,7 @@ from odradek.v1 import log_service_pb2 as pb
 _FETCHED: Final = uvarint(pb.FetchResponse.PARTITIONS_FIELD_NUMBER << 3 | 2)
 _RECORD_BATCHES: Final = uvarint(pb.FetchedPartition.RECORD_BATCHES_FIELD_NUMBER << 3 | 2)
 _ACKS: Final = pb.ProduceRequest.ACKS_FIELD_NUMBER << 3
+_CAN_DIVIDE: Final = pb.ProduceRequest.CAN_DIVIDE_FIELD_NUMBER << 3
 _PRODUCED: Final = pb.ProduceRequest.PARTITIONS_FIELD_NUMBER << 3 | 2
 _TRANSACTIONAL_ID: Final = pb.ProduceRequest.TRANSACTIONAL_ID_FIELD_NUMBER << 3 | 2
 _TOPIC: Final = pb.ProducePartition.TOPIC_FIELD_NUMBER << 3 | 2
@@ -49,6 +50,7 @@ class ProduceBatches(NamedTuple):
     acks: int
     transactional_id: str = ""
     needs_queue: Set[tuple[str, int]] = frozenset()
+    can_divide: bool = False
 
 
 def batches_of(request: pb.ProduceRequest) -> Steps[ProduceBatches]:
@@ -58,16 +60,19 @@ def batches_of(request: pb.ProduceRequest) -> Steps[ProduceBatches]:
         if one.needs_queue:
             needs_queue.add((one.topic, one.partition))
         yield
-    return ProduceBatches(partitions, request.acks, request.transactional_id, needs_queue)
+    return ProduceBatches(partitions, request.acks, request.transactional_id, needs_queue, request.can_divide)
 
 
 def decode_produce(data: bytes) -> Steps[ProduceBatches]:
     """Decode a ProduceRequest. Unusual or broken input goes to the protobuf library, which may raise DecodeError."""
     partitions, acks, transactional_id, needs_queue = [], 0, "", set()
+    can_divide = False
     try:
-        for key, value in _fields(memoryview(data), (_ACKS, _PRODUCED, _TRANSACTIONAL_ID)):
+        for key, value in _fields(memoryview(data), (_ACKS, _CAN_DIVIDE, _PRODUCED, _TRANSACTIONAL_ID)):
             if key == _ACKS:
                 acks = value
+            elif key == _CAN_DIVIDE:
+                can_divide = bool(value)
             elif key == _TRANSACTIONAL_ID:
                 transactional_id = str(value, "utf-8")
             else:
@@ -79,7 +84,7 @@ def decode_produce(data: bytes) -> Steps[ProduceBatches]:
             yield
     except (IndexError, ValueError):
         return (yield from batches_of(pb.ProduceRequest.FromString(data)))
-    return ProduceBatches(partitions, acks, transactional_id, needs_queue)
+    return ProduceBatches(partitions, acks, transactional_id, needs_queue, can_divide)
 
 
 def _fields(message: memoryview, known: tuple[int, ...]) -> Iterator[tuple[int, Any]]:

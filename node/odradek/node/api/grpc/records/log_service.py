@@ -82,6 +82,7 @@ async def produce(call: GrpcCall, request: ProduceBatches) -> pb.ProduceResponse
     asked.transactional_id = (
         short_id(request.transactional_id, "transactional_id") if request.transactional_id else None
     )
+    asked.can_divide = request.can_divide
 
     no_queue: set[tuple[str, int]] = set()
 
@@ -105,6 +106,7 @@ async def produce(call: GrpcCall, request: ProduceBatches) -> pb.ProduceResponse
             for one in topic.partition_responses:
                 if one.error_code == ErrorCode.INVALID_RECORD and (topic.name, one.index) in no_queue:
                     one.error_message = f"topic {topic.name} lacks odradek.queue.enable: create a queue on it"
+                is_partly_refused = one.record_errors and one.error_code == ErrorCode.POLICY_VIOLATION
                 answer.partitions.add(
                     topic=topic.name,
                     partition=one.index,
@@ -113,6 +115,7 @@ async def produce(call: GrpcCall, request: ProduceBatches) -> pb.ProduceResponse
                     log_start_offset=one.log_start_offset,
                     error=error_of(one.error_code, one.error_message),
                     leader=_leader(call, topic.name, one.index, one.error_code),
+                    fitting_records=one.record_errors[0].batch_index if is_partly_refused else 0,
                 )
                 yield
 

@@ -109,6 +109,7 @@ class _PendingProduce(Deferred[Outcome]):
         super().__init__()
         self._node, self.context, self._version = node, context, version
         self._acks, self._timeout_ms = request.acks, request.timeout_ms
+        self._can_divide = request.can_divide
         count = sum(len(topic.partition_data) for topic in request.topic_data[:_BULK_FROM])
         self._bulk = context.connection_id if count >= _BULK_FROM else None
         self._is_small = max(count, len(request.topic_data)) <= _UNPAUSED_PARTITIONS
@@ -228,7 +229,7 @@ class _PendingProduce(Deferred[Outcome]):
         """Return why a length limit keeps a batch out, with an error that the client's producer survives.
 
         An idempotent producer of kafka-python 3.0 fails for good at any lasting error but one about its sequence."""
-        refusal = yield from self._node.queues.limits.refusal(partition, records)
+        refusal = yield from self._node.queues.limits.refusal(partition, records, can_divide=self._can_divide)
         if refusal is None or refusal.error is not ErrorCode.POLICY_VIOLATION:
             return refusal
         software, _ = self._node.client_metrics.software(self.context)
