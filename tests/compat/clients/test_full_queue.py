@@ -94,3 +94,23 @@ def test_a_publish_request_that_does_not_fit_is_told_the_room_and_writes_nothing
         with pytest.raises(grpc.RpcError, match=f"it has room for {LIMIT} of these {LIMIT + 1} records"):
             publish(LIMIT + 1)
         assert publish(LIMIT) == list(range(LIMIT))
+
+
+def test_librdkafka_commits_the_transaction_after_one_that_was_refused(broker):
+    settings = {"transactional.id": "refused", "batch.num.messages": 4, "log_level": 0}
+    producer = confluent_kafka.Producer(settings | {"bootstrap.servers": broker.bootstrap_servers})
+
+    def commit(count):
+        producer.begin_transaction()
+        for _ in range(count):
+            producer.produce("committed", b"v")
+        producer.commit_transaction(30)
+
+    with Admin(broker.grpc_servers) as admin:
+        admin.create_queue("committed", max_length=LIMIT)
+        producer.init_transactions(30)
+        with pytest.raises(confluent_kafka.KafkaException, match="POLICY_VIOLATION"):
+            commit(LIMIT + 3)
+        producer.abort_transaction(30)
+        commit(2)
+        assert len(admin.peek_queue("committed")) == 2

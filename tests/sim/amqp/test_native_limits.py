@@ -87,6 +87,41 @@ def test_an_open_transaction_takes_room_and_an_aborted_one_gives_it_back(stage, 
     assert sends(stage, name, 2) == 1
 
 
+def test_the_next_transaction_may_skip_the_sequence_numbers_of_the_refused_batches(stage, name):
+    create(stage, name, max_length=3)
+    producer = stage.new_producer(name)
+
+    def send(sequence, count):
+        keys = [b"k"] * count
+        return stage.send(
+            name,
+            txn=name,
+            attributes=TRANSACTIONAL,
+            base_sequence=sequence,
+            keys=keys,
+            version=11,
+            **producer,
+        )
+
+    def add_partition():
+        topics = [{"name": name, "partitions": [0]}]
+        fields = {f"v3_and_below_{field}": value for field, value in producer.items()}
+        stage.ask(
+            "ADD_PARTITIONS_TO_TXN",
+            3,
+            v3_and_below_transactional_id=name,
+            v3_and_below_topics=topics,
+            **fields,
+        )
+
+    add_partition()
+    assert [send(0, 2), send(2, 2), send(4, 1)] == ["NONE", FULL, FULL]
+    assert not stage.ask("END_TXN", 3, transactional_id=name, committed=False, **producer).error_code
+    stage.wait(0.5)
+    add_partition()
+    assert [send(6, 1), send(5, 1), send(6, 1)] == ["OUT_OF_ORDER_SEQUENCE_NUMBER", "NONE", "NONE"]
+
+
 def test_a_batch_that_the_log_refuses_takes_no_room(stage, name):
     create(stage, name, max_length=4)
     producer = stage.new_producer(name)

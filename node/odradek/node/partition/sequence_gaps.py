@@ -12,16 +12,19 @@ first, so the leader accepts the earliest batch that it has refused as soon as i
 batch can still wait at a former leader, and such a producer is accepted at once, unless this leader has refused it.
 
 A broker that has always led, without followers, does this only for producers whose batch it refused. Entries are never
-evicted early; while the table is full, further producers are treated as in Kafka."""
+evicted early; while the table is full, further producers are treated as in Kafka.
+
+One gap is accepted: that of the batches which a full queue has refused, once their transaction has ended. librdkafka
+keeps its epoch after such an abort, and its next commit would hang at OUT_OF_ORDER_SEQUENCE_NUMBER."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
+from typing import Final, NamedTuple
 
-from odradek.proto.kafka.record_batch import BatchHeader, InvalidBatchError, parse_header
+from odradek.proto.kafka.record_batch import MAX_SEQUENCE, BatchHeader, InvalidBatchError, parse_header
 from odradek.proto.kafka.schema import Buffer
-from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID
+from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID, NO_OFFSET, ProducerEntry
 
 REPEATED_WITHIN_MS: Final = 2_000
 """The time within which a producer is expected to resend a refused batch."""
@@ -36,16 +39,25 @@ _NOBODY: Final = -1
 _NEVER: Final = -(1 << 62)
 
 
+class _GivenUp(NamedTuple):
+    """Where a producer goes on after a batch that was refused for good, and the end of the log at that refusal."""
+
+    epoch: int
+    next_sequence: int
+    log_end: int
+
+
 class _ProducerGap:
     """One producer's sequence gap, with the times when it was first seen and when a batch was last refused."""
 
-    __slots__ = ("asked_ms", "earliest", "gap", "refused_ms", "since_ms")
+    __slots__ = ("asked_ms", "earliest", "gap", "given_up", "refused_ms", "since_ms")
 
     def __init__(self) -> None:
         self.refused_ms = _NEVER
         self.gap: tuple[int, int] | None = None  # the producer's epoch and last offset in this log
         self.earliest = (-1, -1)  # epoch and sequence of the first of the batches that it has to retry
         self.since_ms = self.asked_ms = _NEVER
+        self.given_up: _GivenUp | None = None
 
     def note_retry(self, header: BatchHeader, now: int) -> None:
         """Note that the producer has to send this batch again."""
@@ -90,6 +102,34 @@ class SequenceGaps:
         if may_be_asked and (asked := self._entry(header.producer_id, now)) is not None:
             asked.note_retry(header, now)
             asked.refused_ms = now
+            if asked.given_up is not None and header.base_sequence < asked.given_up.next_sequence:
+                asked.given_up = None  # the producer uses these numbers again
+
+    def on_given_up(self, header: BatchHeader, log_end: int) -> None:
+        """Record that a batch got an error after which its producer aborts the transaction, if it has one."""
+        if header.is_transactional and (asked := self._entry(header.producer_id, self._clock())) is not None:
+            asked.given_up = _GivenUp(
+                header.producer_epoch, (header.last_sequence + 1) & MAX_SEQUENCE, log_end
+            )
+
+    def may_skip(self, header: BatchHeader, producer: ProducerEntry) -> bool:
+        """Whether a batch with a sequence gap begins a transaction, and follows a refused batch of an ended one."""
+        given_up = self._given_up_before(header)
+        has_ended = given_up is not None and producer.last_offset >= given_up.log_end
+        return has_ended and producer.txn_first_offset == NO_OFFSET
+
+    def is_of_failed_txn(self, header: BatchHeader, producer: ProducerEntry | None) -> bool:
+        """Whether a batch follows a refused one, whose transaction has no marker yet."""
+        given_up = self._given_up_before(header)
+        return given_up is not None and (producer is None or producer.last_offset < given_up.log_end)
+
+    def _given_up_before(self, header: BatchHeader) -> _GivenUp | None:
+        asked = self._asked.get(header.producer_id)
+        if asked is None or asked.given_up is None or not header.is_transactional:
+            return None
+        given_up = asked.given_up
+        follows = header.producer_epoch == given_up.epoch and header.base_sequence == given_up.next_sequence
+        return given_up if follows else None
 
     def ask_again(self, header: BatchHeader, last_offset: int) -> bool:
         """Whether a batch with a sequence gap gets a retriable error. `last_offset` is its producer's last, or -1."""

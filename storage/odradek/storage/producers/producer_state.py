@@ -90,6 +90,9 @@ class ActiveProducer(NamedTuple):
 class SequenceGapPolicy(Protocol):
     """Decides whether a batch that skips sequence numbers gets a retriable error, not OUT_OF_ORDER_SEQUENCE_NUMBER."""
 
+    def may_skip(self, header: BatchHeader, producer: ProducerEntry) -> bool:
+        """Whether the batch is accepted, because its producer has given up the numbers that it skips."""
+
     def ask_again(self, header: BatchHeader, last_offset: int) -> bool:
         """Whether the producer should retry the batch. `last_offset` is that of its last batch here, or -1."""
 
@@ -167,9 +170,7 @@ class ProducerState:
         elif header.producer_epoch < entry.epoch:
             return ErrorCode.INVALID_PRODUCER_EPOCH
         if not entry.is_next(header, first_sequence_is_zero):
-            if entry.is_ahead(header) and _asks(gaps, header, entry.last_offset):
-                return ErrorCode.NOT_LEADER_OR_FOLLOWER
-            return ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+            return _out_of_sequence(gaps, header, entry)
         if entry.txn_first_offset != NO_OFFSET and not header.is_transactional:
             return ErrorCode.INVALID_TXN_STATE
         return None
@@ -420,6 +421,17 @@ class ProducerState:
             is_older = header.last_offset < oldest.base_offset and header.producer_epoch == entry.epoch
             if is_next and is_older and not header.is_control:
                 entry.batches.insert(0, RetainedBatch.of(header))
+
+
+def _out_of_sequence(
+    gaps: SequenceGapPolicy | None, header: BatchHeader, entry: ProducerEntry
+) -> ErrorCode | None:
+    if gaps is not None and entry.is_ahead(header):
+        if gaps.may_skip(header, entry):
+            return None
+        if gaps.ask_again(header, entry.last_offset):
+            return ErrorCode.NOT_LEADER_OR_FOLLOWER
+    return ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
 
 
 def _asks(gaps: SequenceGapPolicy | None, header: BatchHeader, last_offset: int) -> bool:

@@ -365,6 +365,9 @@ class Asking:
     def __init__(self):
         self.heard = []
 
+    def may_skip(self, header, producer):
+        return False
+
     def ask_again(self, header, last_offset):
         self.heard.append((header.producer_id, last_offset))
         return True

@@ -85,7 +85,7 @@ async def add_topics(call: ClientCall, group_id: str, topics: Iterable[str]) -> 
 
 
 async def remove_topics(router: Router, group_id: str, topics: Iterable[str]) -> ErrorCode:
-    """Stop applying a queue's limit to topics that it is about to leave. Their publishers would start it there again."""
+    """End a queue's limit on topics that it is about to leave. Their publishers would start it there again."""
     request = _change(group_id, ConfigOperation.SUBTRACT, topics)
     (result,) = (await router.send(router.own, request, after(_TIMEOUT_S))).responses
     return ErrorCode(result.error_code)

@@ -30,11 +30,15 @@ from odradek.node.queues.limits.rule import NO_LIMIT, UNCOUNTED
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.settings import share_settings
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import Header, InvalidBatchError, parse_header, record_runs
+from odradek.proto.kafka.record_batch import BatchHeader, Header, InvalidBatchError, parse_header, record_runs
 from odradek.proto.queue_configs import QUEUE_FULL
 from odradek.proto.queue_headers import QueueHeaders, valid_queue_headers
 from odradek.storage.log.partition_log import AppendResult
-from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID, LETTER_PRODUCER_BITS
+from odradek.storage.producers.producer_entry import (
+    FIRST_SPARSE_PRODUCER_ID,
+    LETTER_PRODUCER_BITS,
+    ProducerEntry,
+)
 from odradek.storage.validation.batch_validator import RecordFault
 
 _LOAD_S: Final = 3.0
@@ -179,7 +183,7 @@ class LimitGate:
             for length in weighed:
                 yield from length.checked()
             yield from self._produce.find(partition.topic, partition.index)  # waits for a large batch
-            return self._decide(partition, records, weighed, can_divide or _is_of_node(records))
+            return self._decide(partition, records, weighed, can_divide)
         except InvalidBatchError:
             return None  # the log says what is wrong with it
         except _UndecidedError as undecided:
@@ -212,31 +216,36 @@ class LimitGate:
         replica = partition.replica
         if not weighed or partition.is_closed or not replica.is_leader:
             return None
-        if _is_stored(partition, records):
+        header = parse_header(records)
+        producer = partition.log.producer(header.producer_id)
+        if _is_stored(header, producer):
             return None
+        can_divide = can_divide or _is_of_node(header)
+        # Such a batch would get an error about its sequence, even if it fits.
+        is_of_failed_txn = partition.sequence_gaps.is_of_failed_txn(header, producer)
         is_catching_up = replica.high_watermark < replica.epoch_start_offset
         for length, (group_id, sizes) in weighed.items():
             if is_catching_up or not length.is_open:
                 raise _UndecidedError(group_id)
-            if refused := length.refused(sizes, can_divide=can_divide):
+            refused = range(len(sizes)) if is_of_failed_txn else length.refused(sizes, can_divide=can_divide)
+            if refused:
                 if length.awaits_consumers:
                     raise _UndecidedError(group_id)
                 length.on_refused(len(refused))
+                partition.sequence_gaps.on_given_up(header, partition.log.offsets.log_end)
                 return _full(group_id, partition, length, refused if len(refused) < len(sizes) else ())
         for length, (_, sizes) in weighed.items():
             length.on_admitted(sizes)
         return None
 
 
-def _is_of_node(records: Records) -> bool:
+def _is_of_node(header: BatchHeader) -> bool:
     """Whether a node has made the batch, of AMQP messages or of a Publish request, whose caller chooses its size."""
-    return FIRST_SPARSE_PRODUCER_ID <= parse_header(records).producer_id < LETTER_PRODUCER_BITS
+    return FIRST_SPARSE_PRODUCER_ID <= header.producer_id < LETTER_PRODUCER_BITS
 
 
-def _is_stored(partition: LocalPartition, records: Records) -> bool:
+def _is_stored(header: BatchHeader, producer: ProducerEntry | None) -> bool:
     """Whether a batch is the repetition of one that the log has, and so gets that one's result."""
-    header = parse_header(records)
-    producer = partition.log.producer(header.producer_id)
     if producer is None or producer.epoch != header.producer_epoch:
         return False
     return producer.find(header.base_sequence, header.last_sequence) is not None
