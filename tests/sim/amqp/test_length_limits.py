@@ -105,6 +105,17 @@ def test_a_full_queue_nacks_until_a_get_or_a_purge_makes_room(stage, client, kin
     assert taken(client) == list(range(room))
 
 
+def test_the_messages_that_a_closed_channel_returns_leave_no_credit(stage, client):
+    client.declare("q", {"x-max-length": 2} | REJECT)
+    confirmed(stage, client, range(2))
+    consumer = StagedClient(stage)
+    consumer.consume("q")
+    stage.until(lambda: len(consumer.deliveries) == 2)
+    with pytest.raises(Closed):
+        consumer.declare("missing", passive=True)
+    assert confirmed(stage, client, [2, 3]) == []
+
+
 def test_a_small_message_passes_a_refused_large_one(stage, client):
     client.declare("q", {"x-max-length-bytes": 5} | REJECT)
     assert confirmed(stage, client, [100, 200, 3, 40, 5, 6]) == [100, 3, 5]

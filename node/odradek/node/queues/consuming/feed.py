@@ -155,7 +155,10 @@ class Feed:
 
     def tell_capacity(self) -> None:
         """Let the leader of a limited queue know that consumers have come or gone. That ends a waiting acquisition."""
-        self._leader.acquire(Demand((), most=0, max_bytes=1, capacity=self._subscription.capacity()))
+        subscription = self._subscription
+        # What the last consumer still holds will become nobody's credit.
+        capacity = subscription.capacity() if subscription.consumers else 0
+        self._leader.acquire(Demand((), most=0, max_bytes=1, capacity=capacity))
 
     def stop(self) -> None:
         self._state = _FeedState.STOPPED
