@@ -168,6 +168,7 @@ class Generator:
         self._weights = [weight * stress.get(kind, self._pick([0.5, 1])) for kind, weight in WEIGHTS.items()]
         self._wrong_share = self._pick([0.01, 0.03, 0.2])
         self._has_quorum = seed % 4 == 0
+        self._has_limits = seed % 5 == 4
         self._start = ["declare_grave"] * self._has_quorum + _START
         self._bindings = []
         self._published = 0
@@ -275,6 +276,7 @@ class Generator:
             fields = self._flags(durable=0.5, exclusive=0.15, auto_delete=0.2, nowait=0.05 * bool(name))
             arguments |= {"x-max-priority": self._pick([1, 3, 7])} if self._chance(0.25) else {}
             arguments |= {"x-queue-type": "classic"} if self._chance(0.1) else {}
+            arguments |= self._length_limit(arguments) if self._has_limits else {}
         fields |= {"queue": name, "arguments": arguments}
         if name in self._player.queues:
             changed = self._pick(["durable", "exclusive", "auto_delete", "arguments"])
@@ -285,6 +287,13 @@ class Generator:
             passive = {"queue": self._queue(), "passive": True, "nowait": False}
             fields = fields | self._pick([wrong, wrong, {"queue": "amq.new"}, passive])
         return [("Queue.Declare", fields)]
+
+    def _length_limit(self, arguments):
+        """With priorities and a limit in bytes, what a burst pushes out depends on when the queue looks."""
+        limits = [{"x-max-length": one} for one in (0, 1, 2, 4)]
+        limits += [] if "x-max-priority" in arguments else [{"x-max-length-bytes": 5}]
+        overflow = self._pick(["drop-head", "reject-publish", "reject-publish-dlx"])
+        return self._pick(limits) | {"x-overflow": overflow}
 
     def _binding(self, source):
         kind = self._fields_of(source)["exchange_type"]
@@ -367,7 +376,9 @@ class Generator:
         consumed = [queue for one in self._player.channels.values() for queue in one.consumers.values()]
         queue = methods[0][1]["routing_key"]
         is_mine = self._player.queues.get(queue) == self._place[0] and queue != QUORUM
-        if is_mine and not self._state.consumers and queue not in consumed and not self._state.mode:
+        is_unread = not self._state.consumers and queue not in consumed
+        # With limits, the last method would race with the dead letters of the burst.
+        if is_mine and is_unread and not self._state.mode and not self._has_limits:
             methods.append((self._pick(["Basic.Get", "Basic.Get", "Queue.Purge"]), {"queue": queue}))
         return methods
 
@@ -379,6 +390,8 @@ class Generator:
 
     def _consume(self):
         queue = self._queue()
+        if self._player.arguments_of(queue or self._state.last_queue).get("x-overflow") == "drop-head":
+            return None  # RabbitMQ drops requeued messages before it looks for a consumer
         unused = [tag for tag in ("", "c1", "c2", "c3") if tag not in self._state.consumers]
         tag = self._pick(["c1", "c2"] if queue in self._player.queues and self._is_wrong() else unused)
         fields = {"queue": queue, "consumer_tag": tag} | self._flags(no_ack=0.2, nowait=0.05 * bool(tag))
