@@ -1,5 +1,6 @@
 """A restore brings back the order, limits, consumer rules and policies of queues, and they still act."""
 
+import json
 import subprocess
 from types import SimpleNamespace
 
@@ -21,6 +22,7 @@ from odradek.testing import BrokerThread
 from odradek.v1.backup_service_pb2 import AmqpSnapshot
 
 KEYS = [f"key {number}" for number in range(20)]
+VHOST = {"name": "shop", "metadata": {"description": "Shop", "tags": ["eu"], "default_queue_type": "quorum"}}
 
 
 @pytest.fixture
@@ -57,6 +59,7 @@ def fill_amqp(broker):
         declare(client, "single", {"x-single-active-consumer": True})
         declare(client, "hasty", {"x-consumer-timeout": 100})
         declare(client, "by-policy")
+        admin.import_definitions({"vhosts": [VHOST]})
         admin.set_policy(AmqpPolicy("short", "^by-policy$", {"max-length": 1, "overflow": "reject-publish"}))
         for queue in "newest", "newest", "single", "single", "hasty", "by-policy":
             publish(client, "", queue, b"saved")
@@ -117,6 +120,11 @@ def assert_times_out(client):
         client.expect(1, "Basic.Cancel")
 
 
+def vhosts_of(broker):
+    with broker.admin() as admin:
+        return json.loads(admin.export_definitions())["vhosts"]
+
+
 def data_format(broker):
     with broker.admin() as admin:
         return next(one.level for one in admin.list_features() if one.name == features.DATA_VERSION)
@@ -155,6 +163,7 @@ def test_each_rule_acts_after_a_restore(backup, tmp_path, monkeypatch):
     with BrokerThread(grpc=True) as whole:
         backup(whole, "restore")
         assert data_format(whole) == features.RULES_LEVEL
+        assert VHOST in vhosts_of(whole)
         assert_ordered(whole)
         assert_full_and_whole(whole, "bounded")
         with channel_of(whole) as client:
@@ -171,6 +180,7 @@ def test_each_rule_acts_after_a_restore(backup, tmp_path, monkeypatch):
         assert data_format(chosen) == features.RULES_LEVEL
         assert_drops_head(client, "copy")
         backup(chosen, "restore --topic payouts --topic amqp.by-policy")
+        assert VHOST not in vhosts_of(chosen)
         assert_ordered(chosen)
         assert_refuses(client, "by-policy")
         backup(chosen, "restore --topic bounded --as renamed")

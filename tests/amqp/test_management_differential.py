@@ -44,6 +44,23 @@ _numbers = itertools.count()
 
 #: Requests in a new virtual host V. A request is a line, or a line and a body.
 SCRIPTS = {
+    "default_queue_type": [
+        ("PUT queues/V/earlier", DURABLE),
+        ("PUT vhosts/V", {"description": "The shop", "tags": "eu, live", "default_queue_type": "quorum"}),
+        "GET vhosts/V?columns=description,tags,default_queue_type,metadata",
+        ("PUT policies/V/p", {"pattern": "", "definition": {"delivery-limit": 3}}),
+        ("PUT queues/V/untyped", DURABLE),
+        ("PUT queues/V/untyped", DURABLE),
+        ("PUT queues/V/untyped", DURABLE | {"arguments": {"x-queue-type": "quorum"}}),
+        ("PUT queues/V/typed", DURABLE | {"arguments": {"x-queue-type": "classic"}}),
+        ("PUT queues/V/transient", {}),
+        ("PUT queues/V/temporary", DURABLE | {"auto_delete": True}),
+        "GET queues/V",
+        ("PUT vhosts/V", {"tags": ["eu"]}),
+        "GET vhosts/V?columns=description,tags,default_queue_type,metadata",
+        ("PUT queues/V/later", DURABLE),
+        "GET queues/V",
+    ],
     "queues": [
         ("PUT queues/V/q", DURABLE),
         ("PUT queues/V/q", DURABLE),

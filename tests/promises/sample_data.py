@@ -1,5 +1,6 @@
 """The data that each release stores in `stored/release-N.tar.xz`: how it is written, and what must come back."""
 
+import json
 import shutil
 import tarfile
 from contextlib import suppress
@@ -29,6 +30,7 @@ ACL = Acl("User:alice", "read", "topic", "ord", prefixed=True)
 QUOTA = QuotaEntity(user="alice"), {"producer_byte_rate": 1e6}
 NOTES = {"brokers of-kafka": '[["kafka", 9092]]'}
 POLICY = AmqpPolicy("short", "^newest$", {"max-length": 2}, virtual_host="rules")
+VHOST = {"name": "typed", "metadata": {"description": "Shop", "tags": ["eu"], "default_queue_type": "quorum"}}
 HASHED_TO_LEFT = [0, 2]
 """Of the keys 0 to 9. Another hash would move keys to other queues in an upgrade."""
 CONFIGS = [
@@ -237,10 +239,12 @@ def check_format_18(broker):
 
 
 def fill_format_19(broker):
-    """Store a policy, a consistent-hash exchange, a single active consumer's queue, and a full, ordered queue."""
+    """Store a policy, a virtual host's metadata, a consistent-hash exchange, a single active consumer's queue, and a
+    full, ordered queue."""
     with amqp.channel_of(broker, virtual_host="rules") as client, broker.admin() as admin:
         amqp.declare(client, "newest")
         admin.set_policy(POLICY)
+        assert not admin.import_definitions({"vhosts": [VHOST]}).obstacles
         for body in b"dropped", b"old", b"kept":
             amqp.publish(client, "", "newest", body)
         amqp.exchange(client, "spread", "x-consistent-hash")
@@ -258,6 +262,7 @@ def fill_format_19(broker):
 def check_format_19(broker):
     with amqp.channel_of(broker, virtual_host="rules") as client, broker.admin() as admin:
         assert admin.list_policies() == [POLICY]
+        assert VHOST in json.loads(admin.export_definitions())["vhosts"]
         amqp.publish(client, "", "newest", b"new")
         assert amqp.take(client, "newest") == [b"kept", b"new"]
         for key in range(10):

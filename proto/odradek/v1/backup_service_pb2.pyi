@@ -176,16 +176,30 @@ class AwaitedTopicSnapshot(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., queue: _Optional[str] = ..., configs: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class AmqpSnapshot(_message.Message):
-    __slots__ = ("exchanges", "queues", "bindings", "policies")
+    __slots__ = ("exchanges", "queues", "bindings", "policies", "vhosts")
     EXCHANGES_FIELD_NUMBER: _ClassVar[int]
     QUEUES_FIELD_NUMBER: _ClassVar[int]
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
     POLICIES_FIELD_NUMBER: _ClassVar[int]
+    VHOSTS_FIELD_NUMBER: _ClassVar[int]
     exchanges: _containers.RepeatedCompositeFieldContainer[AmqpExchangeSnapshot]
     queues: _containers.RepeatedCompositeFieldContainer[AmqpQueueSnapshot]
     bindings: _containers.RepeatedCompositeFieldContainer[AmqpBindingSnapshot]
     policies: _containers.RepeatedCompositeFieldContainer[AmqpPolicySnapshot]
-    def __init__(self, exchanges: _Optional[_Iterable[_Union[AmqpExchangeSnapshot, _Mapping]]] = ..., queues: _Optional[_Iterable[_Union[AmqpQueueSnapshot, _Mapping]]] = ..., bindings: _Optional[_Iterable[_Union[AmqpBindingSnapshot, _Mapping]]] = ..., policies: _Optional[_Iterable[_Union[AmqpPolicySnapshot, _Mapping]]] = ...) -> None: ...
+    vhosts: _containers.RepeatedCompositeFieldContainer[AmqpVhostSnapshot]
+    def __init__(self, exchanges: _Optional[_Iterable[_Union[AmqpExchangeSnapshot, _Mapping]]] = ..., queues: _Optional[_Iterable[_Union[AmqpQueueSnapshot, _Mapping]]] = ..., bindings: _Optional[_Iterable[_Union[AmqpBindingSnapshot, _Mapping]]] = ..., policies: _Optional[_Iterable[_Union[AmqpPolicySnapshot, _Mapping]]] = ..., vhosts: _Optional[_Iterable[_Union[AmqpVhostSnapshot, _Mapping]]] = ...) -> None: ...
+
+class AmqpVhostSnapshot(_message.Message):
+    __slots__ = ("name", "description", "tags", "default_queue_type")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    TAGS_FIELD_NUMBER: _ClassVar[int]
+    DEFAULT_QUEUE_TYPE_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    description: str
+    tags: _containers.RepeatedScalarFieldContainer[str]
+    default_queue_type: str
+    def __init__(self, name: _Optional[str] = ..., description: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., default_queue_type: _Optional[str] = ...) -> None: ...
 
 class AmqpPolicySnapshot(_message.Message):
     __slots__ = ("vhost", "name", "pattern", "apply_to", "priority", "definition", "principal", "client_host", "author_allowed", "author_denied")

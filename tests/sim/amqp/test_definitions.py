@@ -197,10 +197,7 @@ def test_what_exists_and_differs_blocks_or_is_updated_but_stays_at_a_start(defin
     assert definitions.export(v)["policies"][0]["definition"] == {"expires": 2}
 
 
-def test_a_virtual_host_gives_its_default_type_and_several_are_never_merged(definitions, v):
-    vhosts = [{"name": v, "metadata": {"default_queue_type": "quorum"}}]
-    definitions.load({"vhosts": vhosts, "queues": [queue("q", vhost=v)]})
-    assert definitions.export(v)["queues"][0]["arguments"] == {"x-queue-type": "quorum"}
+def test_several_virtual_hosts_are_never_merged(definitions, v):
     with pytest.raises(UnreadableError, match="several virtual hosts"):
         definitions.load({"queues": [queue("q", vhost="a"), queue("q", vhost="b")]}, vhost=v)
 

@@ -5,6 +5,7 @@
 
 import pytest
 from tests.sim.amqp.staged import listening
+from tests.sim.amqp.staged_definitions import StagedDefinitions, outcomes
 from tests.sim.amqp.staged_management import WRITABLE, StagedManagementApi
 from tests.sim.settings.stage import Stage
 from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
@@ -46,6 +47,22 @@ def api(shop):
 
 def allow(api, *acls):
     api.run(grant(api.node, "alice", *acls))
+
+
+def test_the_metadata_of_a_virtual_host_needs_the_permissions_of_a_policy(stage, api):
+    quorum = {"default_queue_type": "quorum"}
+    definitions = StagedDefinitions(stage, "alice")
+    api.ok("PUT vhosts/typed", quorum)
+    assert definitions.export()["vhosts"] == []
+    assert "metadata" not in definitions.export("typed")
+    allow(api, "ALL TOPIC amqp-typed.own")
+    assert api.ok("PUT vhosts/typed", quorum, **ALICE) == 204
+    for line in "PUT vhosts/typed", "DELETE vhosts/typed":
+        assert "ALTER_CONFIGS on each topic" in api.ask(line, **ALICE).json["reason"]
+    entries = [{"name": "typed", "default_queue_type": "classic"}, {"name": "/", "description": "Default"}]
+    assert outcomes(definitions.load({"vhosts": entries})) == ["blocking", "skipped"]
+    assert api.ok("GET vhosts/typed")["default_queue_type"] == "quorum"
+    api.ok("DELETE vhosts/typed")
 
 
 def test_lists_and_totals_have_only_what_the_client_may_describe(api):

@@ -298,7 +298,6 @@ def test_a_virtual_host_always_exists_and_its_deletion_empties_it(stage, api, v)
     assert api.ok(f"GET vhosts/{v}")["name"] == v
     assert api.ok(f"PUT vhosts/{v}", content_type=None) == 201
     assert "protected_from" in api.ask(f"PUT vhosts/{v}", {"protected_from_deletion": True}).json["reason"]
-    assert "x-queue-type" in api.ask(f"PUT vhosts/{v}", {"default_queue_type": "quorum"}).json["reason"]
     assert api.ok(f"PUT vhosts/{v}", {"default_queue_type": "undefined"}) == 201
     for vhost in v, f"{v}.":
         api.ok(f"PUT policies/{vhost}/p", {"pattern": "", "definition": {"message-ttl": 1}})

@@ -11,6 +11,8 @@ from tests.sim.settings.of_topics import COMPACT, COMPACTED, SEGMENT_A_BATCH, th
 from tests.sim.settings.stage import Effect
 from tests.support.security.kafka_permissions import AUTHORIZER
 
+from odradek.node.queues.options import options_of
+
 
 def copies_after_a_late_retry(stage, name):
     producer = stage.new_producer()
@@ -106,6 +108,12 @@ def is_silent_consumer_closed(stage, name):
     yield client.closed is not None
 
 
+def is_new_queue_quorum(stage, name):
+    yield
+    StagedClient(stage).declare(name)
+    yield options_of(stage.node.broker._node.image.amqp_queues[f"amqp.{name}"]).is_quorum
+
+
 def _of_cleaner(value):
     return Effect(value, is_compacted_soon, True, False, COMPACTED | {"internal.segment.bytes": 1000})
 
@@ -127,6 +135,8 @@ OF_BROKERS = {
     "max.connections.per.ip.overrides": Effect("{client}:3", connections, 5, 2),
     "odradek.amqp.authorization": Effect("queue", has_earlier_amqp_rule, False, True, file=AUTHORIZER),
     "odradek.amqp.consumer.timeout.ms": Effect(1000, is_silent_consumer_closed, False, True,
+        file={"odradek.amqp.listener": f"0.0.0.0:{PORT}"}),
+    "odradek.amqp.default.queue.type": Effect("quorum", is_new_queue_quorum, False, True,
         file={"odradek.amqp.listener": f"0.0.0.0:{PORT}"}),
     "odradek.amqp.hold.tasks": Effect("false", delayed_tasks_that_a_worker_gets, [], ["tomorrow"],
         file={"odradek.amqp.listener": f"0.0.0.0:{PORT}"}),

@@ -1,4 +1,4 @@
-"""Chooses the AMQP queues, exchanges, bindings and policies of a restore, and sends them.
+"""Chooses the AMQP queues, exchanges, bindings, policies and virtual hosts of a restore, and sends them.
 
 A queue comes back exactly if its topic does. Its group's settings belong to it, also if the group's state is left out:
 without them it would skip its messages, and without the queue they would keep clients from declaring its name.
@@ -8,6 +8,8 @@ An exchange that already exists keeps its type and arguments, and gains the back
 A policy that already exists stays as it is. A restore of chosen queues must not change other queues, so a queue whose
 policy the cluster lacks gets a copy of it that matches only its own name. A restore of a whole cluster is refused if a
 policy that it adds could cost other queues their messages.
+
+Only a restore of a whole cluster brings back the metadata of virtual hosts, and only for those that have none.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ from odradek.proto.amqp.names import resource_name
 from odradek.v1 import backup_service_pb2 as pb
 
 _ROWS_AT_ONCE: Final = 200
-_KINDS: Final = ("policies", "exchanges", "queues", "bindings")
+_KINDS: Final = ("vhosts", "policies", "exchanges", "queues", "bindings")
 """In the order of a restore, so that no queue is ever without its policy."""
 _DELETING_KEYS: Final = frozenset(
     {"message-ttl", "expires", "max-length", "max-length-bytes", "delivery-limit"}
@@ -92,6 +94,7 @@ class RestoredAmqp:
             self._add_own_policies(source.amqp, not_renamed=bound)
         else:
             self._add_all_policies(source.amqp)
+            self.rows.vhosts.extend(source.amqp.vhosts)
 
     def _add_all_policies(self, saved: pb.AmqpSnapshot) -> None:
         present = {(one.vhost, one.name): _effect_of(one) for one in self._target.policies}
@@ -168,6 +171,10 @@ class RestoredAmqp:
         for exchange in self.rows.exchanges:
             if exchanges.get(exchange.key, exchange) != exchange:
                 yield f"the exchange {exchange.key} exists, and keeps its other type, flags or arguments"
+        vhosts = {one.name: one for one in self._target.vhosts}
+        for vhost in self.rows.vhosts:
+            if vhosts.get(vhost.name, vhost) != vhost:
+                yield f"the virtual host {vhost.name} keeps its other default queue type, description or tags"
         yield from self._policy_notes
         if self._opens_queues and self.rows.bindings:
             yield (

@@ -33,11 +33,12 @@ def native_rules(settings: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
 
 
 def amqp_rules(rows: pb.AmqpSnapshot) -> Iterator[str]:
-    """Name the rules of AMQP's queues and exchanges, and its policies."""
+    """Name the rules of AMQP's queues and exchanges, its policies, and the metadata of its virtual hosts."""
     for queue in rows.queues:
         yield from (f"{name} of {queue.key}" for name in _rule_arguments(queue.arguments))
     yield from (f"the type of {one.key}" for one in rows.exchanges if _routes_by_hash(one))
     yield from (f"the policy {one.name}" for one in rows.policies)
+    yield from (f"the metadata of the virtual host {one.name}" for one in rows.vhosts)
 
 
 def _routes_by_hash(exchange: pb.AmqpExchangeSnapshot) -> bool:

@@ -9,6 +9,7 @@ Start at `service`, which holds the parts. A queue is a topic of one partition w
   `consistent_hash` chooses the binding of an exchange of that type.
 * Consuming: each `consumer` of a node gets its messages from that node's one `subscription` of the queue.
 * Arguments for many queues at once, which can change: `policies`.
+* A virtual host's description, tags and default queue type: `vhosts`. `vhost_access` guards them and policies.
 * Direct reply-to, which needs no queue: `replies`.
 * Celery's delayed tasks: `messages` holds them, and `revocations` ends that for a revoked one.
 * Without a client: `dead_lettering`, and `queues/upkeep`.
@@ -20,7 +21,8 @@ docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the small
   `x-delivery-limit=-1`, until `queues/state/failing` lets others pass. A limit from 32,766 up ends at 32,767
   deliveries.
 * Classic and quorum queues accept each other's flags, arguments and methods. In a quorum queue without
-  `x-max-priority`, priorities above 4 always come first.
+  `x-max-priority`, priorities above 4 always come first. So the default type `quorum` also goes to a durable queue that
+  the server names, or that has a classic queue's arguments. RabbitMQ refuses both.
 * A redeclaration may differ in `x-queue-type`, `x-queue-mode`, `x-queue-version`, `x-overflow`,
   `x-dead-letter-strategy` and `x-queue-leader-locator`. The first declaration stays in effect.
 * An unknown `x-queue-leader-locator` counts as `client-local`, and `x-queue-master-locator` has no effect.

@@ -18,6 +18,7 @@ from odradek.node.amqp.json_forms import as_from_json
 from odradek.node.amqp.permissions import checks_each_queue, declarer_of
 from odradek.node.amqp.routing import find_exchange, routing_type
 from odradek.node.amqp.service import AmqpService
+from odradek.node.amqp.vhosts import with_default_type
 from odradek.node.controller.features import AMQP_LEVEL, RULES_LEVEL
 from odradek.node.metadata.amqp_tables import (
     FROM_EXCHANGE,
@@ -192,6 +193,8 @@ class ClientTopology:
         current = self._ports.image().amqp_queues.get(key)
         exists = current is not None and not has_ended_with_node(self._ports.image(), current.owner)
         self.require_declaration("queue.declare", key, exists=exists)
+        if not exists:
+            table = with_default_type(self.service, asked, table)
         asked.arguments = arguments.of_queue(table, what)
         if not exists:
             if current is not None:

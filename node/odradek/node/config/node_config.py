@@ -188,6 +188,7 @@ class NodeConfig:
     amqp_required = _Setting("odradek.amqp.required", bool)
     amqp_max_queues = _Setting("odradek.amqp.max.queues", int)
     amqp_consumer_timeout_ms = _Setting("odradek.amqp.consumer.timeout.ms", int)
+    amqp_default_queue_type = _Setting("odradek.amqp.default.queue.type", str)
     amqp_hold_tasks = _Setting("odradek.amqp.hold.tasks", bool)
     amqp_max_bindings = _Setting("odradek.amqp.max.bindings", int)
     definitions_path = _Setting("odradek.definitions", str)

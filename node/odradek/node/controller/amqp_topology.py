@@ -23,6 +23,7 @@ from odradek.node.metadata.amqp_tables import (
     BindingKey,
     bindings_at,
 )
+from odradek.node.metadata.amqp_vhosts import VHOSTS_MAX, AmqpVhostRecord
 from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.metadata.node_bound import node_of
 from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record, RemoveTopicRecord
@@ -81,6 +82,16 @@ def _is_temporary(queue: AmqpQueueRecord) -> bool:
     if queue.is_durable:
         return False
     return bool(queue.owner) or queue.is_auto_delete or "x-expires" in read_table(queue.arguments)
+
+
+def change_vhost(image: MetadataImage, changed: AmqpVhostRecord) -> list[Record]:
+    is_new = changed.key not in image.amqp_vhosts
+    if is_new and changed.is_removed:
+        return []
+    if is_new and len(image.amqp_vhosts) >= VHOSTS_MAX:
+        message = f"the cluster has metadata for {VHOSTS_MAX} virtual hosts, which is the limit"
+        raise ItemError(ErrorCode.POLICY_VIOLATION, message)
+    return [changed]
 
 
 def mark_consumed(image: MetadataImage, key: str) -> list[Record]:

@@ -17,6 +17,7 @@ from odradek.common.version import VERSION
 from odradek.node.amqp import json_forms
 from odradek.node.amqp.policies.client import ClientPolicies
 from odradek.node.amqp.routing import PREDECLARED, find_exchange
+from odradek.node.amqp.vhosts import CLASSIC, QUEUE_TYPE, ClientVhosts, default_queue_type, metadata_to_json
 from odradek.node.definitions import for_rabbitmq
 from odradek.node.definitions.sections import Section
 from odradek.node.gateway.call import ClientCall
@@ -47,7 +48,8 @@ async def export_definitions(node: Node, context: RequestContext, vhost: str | N
     await node.router.catch_up()
     exporter = _Exporter(node, context, vhost)
     sections = await exporter.sections()
-    return await slices.run(slices.collect(_json_parts(sections, has_vhosts=vhost is None)))
+    metadata = None if vhost is None else await exporter.metadata_of(vhost)
+    return await slices.run(slices.collect(_json_parts(sections, metadata, has_vhosts=vhost is None)))
 
 
 class _Exporter:
@@ -70,7 +72,7 @@ class _Exporter:
         sections[Section.BINDINGS] = await slices.run(self._binding_entries())
         if self._vhost is not None:
             return {section: sections[section] for section in Section if section not in _GLOBAL_SECTIONS}
-        sections[Section.VHOSTS] = [{"name": name} for name in sorted(self._vhosts)]
+        sections[Section.VHOSTS] = await self._vhost_entries()
         sections[Section.TOPICS] = await slices.run(self._topic_entries())
         for name in await slices.run(self._native_queue_names()):
             sections[Section.NATIVE_QUEUES] += await self._native_queue_entries(name)
@@ -80,6 +82,25 @@ class _Exporter:
         return self._node.access.allows(self._context, operation, resource, name)
 
     # -- AMQP
+
+    async def metadata_of(self, vhost: str) -> dict[str, Any] | None:
+        """Return the metadata of a virtual host, if the client may see all of it, or `sections` has found a part."""
+        row = self._image.amqp_vhosts.get(vhost)
+        if row is None:
+            return None
+        is_visible = vhost in self._vhosts or await ClientVhosts(self._node.amqp, self._context).may_see(
+            vhost
+        )
+        return metadata_to_json(row) if is_visible else None
+
+    async def _vhost_entries(self) -> _Entries:
+        entries: _Entries = []
+        for name in sorted(self._vhosts.union(self._image.amqp_vhosts)):
+            if metadata := await self.metadata_of(name):
+                entries.append({"name": name, "metadata": metadata})
+            elif name in self._vhosts:
+                entries.append({"name": name})
+        return entries
 
     async def _policies(self) -> _Entries:
         visible = await ClientPolicies(self._node.amqp, self._context).list()
@@ -107,9 +128,16 @@ class _Exporter:
             if may_see_arguments and self._is_exported(queue) and self._can_be_declared(queue):
                 self._queues[queue.key] = queue
                 self._vhosts.add(queue.vhost)
-                entries.append(for_rabbitmq.adapted_queue(json_forms.queue_to_json(queue)))
+                entries.append(self._queue_entry(queue))
             yield
         return entries
+
+    def _queue_entry(self, queue: AmqpQueueRecord) -> dict[str, Any]:
+        entry = json_forms.queue_to_json(queue)
+        is_untyped = entry["arguments"].get(QUEUE_TYPE) is None and not queue.target_topic
+        if is_untyped and default_queue_type(self._node.amqp, queue.vhost) != CLASSIC:
+            entry["arguments"][QUEUE_TYPE] = CLASSIC  # or else an import would give it the default
+        return for_rabbitmq.adapted_queue(entry)
 
     def _can_be_declared(self, queue: AmqpQueueRecord) -> bool:
         if queue.owner or queue.name.startswith(_RESERVED):
@@ -208,9 +236,13 @@ class _Exporter:
         ]
 
 
-def _json_parts(sections: dict[Section, _Entries], *, has_vhosts: bool) -> Iterator[str]:
+def _json_parts(
+    sections: dict[Section, _Entries], metadata: dict[str, Any] | None, *, has_vhosts: bool
+) -> Iterator[str]:
     """Write one entry a line, so that two exports are easy to compare."""
     yield f'{{\n  "odradek_version": "{VERSION}"'
+    if metadata:
+        yield f',\n  "metadata": {json.dumps(metadata)}'
     for section, entries in sections.items():
         yield f',\n  "{section.key}": ['
         separator = "\n    "

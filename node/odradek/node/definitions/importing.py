@@ -35,9 +35,11 @@ from odradek.node.definitions.reading.files import DefinitionsFile, parse_files
 from odradek.node.definitions.sections import Contents, Section, contents_of, item_of
 from odradek.node.definitions.security.checker import SecurityChecker
 from odradek.node.definitions.topology import TopologyChecker
+from odradek.node.definitions.vhosts import VhostChecker
 from odradek.node.node import Node
 from odradek.node.queues.errors import ErrorKind, QueueError
 from odradek.node.requests.context import RequestContext
+from odradek.proto.amqp.names import DEFAULT_VHOST
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.request_error import RequestError
 
@@ -61,7 +63,8 @@ async def import_file(node: Node, context: RequestContext, content: bytes, optio
     """Import a file that a client has sent. Raises UnreadableError."""
     contents = await slices.run(read_definitions([DefinitionsFile(content)]))
     if options.vhost is not None:
-        await slices.run(_check_one_vhost(contents, options.vhost))
+        source = await slices.run(_only_vhost(contents, options.vhost))
+        await slices.run(_move_vhost_entries(contents, source, options.vhost))
     return await import_definitions(node, context, contents, options)
 
 
@@ -77,8 +80,8 @@ async def import_definitions(
     return run.report
 
 
-def _check_one_vhost(contents: Contents, vhost: str) -> Steps[None]:
-    """Refuse to merge the virtual hosts of a whole export, whose messages would then mix."""
+def _only_vhost(contents: Contents, vhost: str) -> Steps[object]:
+    """Return the virtual host that the entries name, if any. Refuse to merge several, whose messages would mix."""
     try:
         checked_name(vhost, "the virtual host")
     except FormError as error:
@@ -93,6 +96,20 @@ def _check_one_vhost(contents: Contents, vhost: str) -> Steps[None]:
                     f"{entry.place}: the file has several virtual hosts, so import it as a whole"
                 )
             yield
+    return first
+
+
+def _move_vhost_entries(contents: Contents, source: object, target: str) -> Steps[None]:
+    """Give `target` the metadata of the virtual host whose queues it gets, and leave all others alone."""
+    entries = contents.entries[Section.VHOSTS]
+    names = yield from slices.collect(entry.fields.get("name") for entry in entries)
+    source = source or (target if target in names else DEFAULT_VHOST)
+    moved = []
+    for entry in entries:
+        if entry.fields.get("name") == source:
+            moved.append(FileEntry({**entry.fields, "name": target}, entry.place))
+        yield
+    contents.entries[Section.VHOSTS] = moved
 
 
 class _ImportRun:
@@ -112,7 +129,7 @@ class _ImportRun:
         topology = TopologyChecker(scope, levels, native)
         security = SecurityChecker(scope, self._contents, topology)
         return {
-            Section.VHOSTS: topology.check_vhost,
+            Section.VHOSTS: VhostChecker(scope, levels).check,
             Section.GLOBAL_PARAMETERS: unserved.check_global_parameter,
             Section.PARAMETERS: unserved.check_parameter,
             Section.TOPICS: native.check_topic,

@@ -23,7 +23,9 @@ from odradek.proto.kafka.messages.between_nodes import RestoreMetadataRequest
 STAYS_SO: Final = "a start leaves that so, unlike `odradek definitions import`"
 _UNVERSIONED: Final = (Section.USERS, Section.PERMISSIONS)
 """No edit of these gives anything back, and a digest of a user would tell of its password."""
-_NOTED_KINDS: Final = {one.value for one in (*_UNVERSIONED, Section.POLICIES, Section.NATIVE_QUEUES)}
+_NOTED_KINDS: Final = {
+    one.value for one in (*_UNVERSIONED, Section.VHOSTS, Section.POLICIES, Section.NATIVE_QUEUES)
+}
 _NOTES_AT_ONCE: Final = 500
 
 

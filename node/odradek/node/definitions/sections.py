@@ -11,6 +11,7 @@ from odradek.common.slices import Steps
 from odradek.node.amqp.json_forms import described
 from odradek.node.definitions.plan import EntryVerdict, FileEntry, ReportItem, blocking, closest, skipped
 from odradek.node.definitions.reading.document import Document, Located
+from odradek.proto.amqp.names import DEFAULT_VHOST
 
 _ABOUT_THE_FILE: Final = frozenset(
     {
@@ -75,11 +76,21 @@ def contents_of(documents: Mapping[str, Document]) -> Steps[Contents]:
         for key, located in document.sections.items():
             if key in _BY_KEY and isinstance(located.value, list):
                 yield from _add_entries(contents, _BY_KEY[key], located.value, prefix)
+            elif key == "metadata" and _chooses_queue_type(located.value):
+                fields = {"name": DEFAULT_VHOST, "metadata": located.value}
+                contents.entries[Section.VHOSTS].append(
+                    FileEntry(fields, f"{prefix}metadata, line {located.line}")
+                )
             elif verdict := _verdict_on_stray(key, located, is_definitions=is_definitions):
                 place = f"{prefix}line {located.line}"
                 contents.strays.append(ReportItem("section", _printable(key), "", place, verdict))
             yield
     return contents
+
+
+def _chooses_queue_type(metadata: object) -> bool:
+    """The export of one virtual host has its metadata at the top. RabbitMQ writes `classic` if nobody has chosen."""
+    return isinstance(metadata, Mapping) and metadata.get("default_queue_type") in ("quorum", "stream")
 
 
 def _add_entries(contents: Contents, section: Section, values: list[Located], prefix: str) -> Steps[None]:

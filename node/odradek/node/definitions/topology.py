@@ -19,8 +19,9 @@ from odradek.node.amqp.errors import AmqpError, named
 from odradek.node.amqp.json_forms import FormError, text_of
 from odradek.node.amqp.routing import find_exchange, routing_type
 from odradek.node.amqp.topology import ClientTopology, check_alias, check_same_exchange, check_same_queue
+from odradek.node.amqp.vhosts import NO_STREAMS, QUEUE_TYPE
 from odradek.node.controller.features import AMQP_LEVEL, RULES_LEVEL
-from odradek.node.definitions import for_rabbitmq, unserved
+from odradek.node.definitions import for_rabbitmq
 from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.native import QUEUE_FIELDS, NativeChecker
 from odradek.node.definitions.plan import (
@@ -49,7 +50,6 @@ from odradek.proto.amqp.names import resource_name
 from odradek.proto.amqp.tables import Table, field_of, read_table, value_of
 
 _RESERVED: Final = "amq."
-_QUEUE_TYPE: Final = "x-queue-type"
 _FIELDS: Final = frozenset(
     {"name", "vhost", "type", "durable", "auto_delete", "internal", "exclusive", "arguments"}
     | {"source", "destination", "destination_type", "routing_key"}
@@ -75,7 +75,6 @@ class TopologyChecker:
         self._native = native
         self._catalog = scope.node.queues.catalog.for_bulk()
         self._clients: dict[str, ClientTopology] = {}
-        self._default_types: dict[str, str | None] = {}
         self._first_exchanges: dict[str, _Declared[AmqpExchangeRecord]] = {}
         self._first_queues: dict[str, _Declared[AmqpQueueRecord]] = {}
         self._first_bindings: dict[BindingKey, str] = {}
@@ -92,11 +91,6 @@ class TopologyChecker:
             scope = self._scope
             self._clients[vhost] = ClientTopology(scope.node.amqp, scope.context, vhost, "", self._catalog)
         return self._clients[vhost]
-
-    async def check_vhost(self, entry: FileEntry) -> EntryVerdict:
-        verdict = await unserved.check_vhost(entry)
-        self._default_types[entry.fields["name"]] = unserved.default_queue_type(entry)
-        return verdict
 
     # -- exchanges
 
@@ -165,20 +159,11 @@ class TopologyChecker:
         fields = for_rabbitmq.original_queue(entry.fields)
         queue = json_forms.queue_from_json(vhost, name, fields, is_durable=True)
         table = read_table(queue.arguments)
-        self._complete_type(queue, table, text_of(fields, "type", ""))
-        if value_of(table.get(_QUEUE_TYPE)) == "stream":
-            raise FormError("Odradek has no streams: declare a topic, and read it with a Kafka client")
+        _complete_type(table, text_of(fields, "type", ""))
+        if value_of(table.get(QUEUE_TYPE)) == "stream":
+            raise FormError(NO_STREAMS)
         queue.arguments = arguments.of_queue(table, named("queue", name, vhost))
         return queue
-
-    def _complete_type(self, queue: AmqpQueueRecord, table: Table, own_type: str) -> None:
-        """Set the queue's type in its arguments, if the entry or its virtual host has it elsewhere."""
-        if value_of(table.get(_QUEUE_TYPE)) == "undefined":  # as some releases of RabbitMQ export it
-            del table[_QUEUE_TYPE]
-        takes_default = queue.is_durable and not queue.is_auto_delete
-        queue_type = own_type or (self._default_types.get(queue.vhost) if takes_default else None)
-        if queue_type in ("quorum", "stream"):
-            table.setdefault(_QUEUE_TYPE, field_of(queue_type))
 
     async def _check_new_queue(self, client: ClientTopology, queue: AmqpQueueRecord) -> None:
         options = queue_options(queue.arguments)
@@ -319,6 +304,14 @@ class TopologyChecker:
                 f"the cluster may have {most} {what}: raise odradek.amqp.max.{setting}"
             )
         self._added[what] += 1
+
+
+def _complete_type(table: Table, own_type: str) -> None:
+    """Set a queue's type in its arguments, if its entry has it in the field `type`."""
+    if value_of(table.get(QUEUE_TYPE)) == "undefined":  # as some releases of RabbitMQ export it
+        del table[QUEUE_TYPE]
+    if own_type in ("classic", "quorum", "stream"):
+        table.setdefault(QUEUE_TYPE, field_of(own_type))
 
 
 def _read_binding(entry: FileEntry) -> AmqpBindingRecord:

@@ -26,6 +26,7 @@ from odradek.node.metadata.amqp_tables import (
     BindingIndex,
     BindingKey,
 )
+from odradek.node.metadata.amqp_vhosts import AmqpVhostRecord
 from odradek.node.metadata.persistent_map import PersistentMap
 from odradek.node.metadata.tables import ControllerRecord, QuotaEntity, QuotaRecord, ScramRecord, TokenRecord
 from odradek.node.metadata.topic_names import SCHEMAS_CONFIGS
@@ -217,6 +218,7 @@ class MetadataImage:
     amqp_binding_index: BindingIndex = field(default_factory=PersistentMap)
     amqp_policies: PersistentMap[PolicyKey, AmqpPolicyRecord] = field(default_factory=PersistentMap)
     amqp_ranked_policies: RankedPolicies = field(default_factory=dict)
+    amqp_vhosts: PersistentMap[str, AmqpVhostRecord] = field(default_factory=PersistentMap)
     amqp_route_count: int = 0
     """The number of rows that are routes (`tables.is_route`)."""
 

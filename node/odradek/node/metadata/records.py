@@ -23,6 +23,7 @@ from typing import Final, Generic, Self, TypeVar
 from odradek.common.slices import Steps, collect
 from odradek.node.metadata.amqp_policies import AmqpPolicyRecord, AmqpPolicyUseRecord
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord
+from odradek.node.metadata.amqp_vhosts import AmqpVhostRecord
 from odradek.node.metadata.image import PARTITIONS_PER_STEP, BrokerImage, ListenerEndpoint, PartitionImage
 from odradek.node.metadata.tables import (
     AclsRecord,
@@ -347,6 +348,7 @@ _CLASSES: Final[dict[int, type[Record]]] = {
     20: AmqpBindingRecord,
     21: AmqpPolicyRecord,
     22: AmqpPolicyUseRecord,
+    23: AmqpVhostRecord,
 }
 _TYPES: Final = {cls: number for number, cls in _CLASSES.items()}
 

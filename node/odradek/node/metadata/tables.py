@@ -12,6 +12,7 @@ from typing import Final
 
 from odradek.node.metadata.amqp_policies import AmqpPolicyRecord, definition_of
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord
+from odradek.node.metadata.amqp_vhosts import AmqpVhostRecord
 from odradek.proto.amqp.tables import read_table, value_of
 from odradek.proto.kafka.schema import (
     Message,
@@ -149,7 +150,7 @@ class ControllerRecord(Message, versions="0", flexible="0+"):
         return {one.name: (one.host, one.port) for one in self.listeners}
 
 
-AmqpRow = AmqpQueueRecord | AmqpExchangeRecord | AmqpBindingRecord | AmqpPolicyRecord
+AmqpRow = AmqpQueueRecord | AmqpExchangeRecord | AmqpBindingRecord | AmqpPolicyRecord | AmqpVhostRecord
 Row = ScramRecord | TokenRecord | QuotaRecord | ControllerRecord | AmqpRow
 
 TABLES: Final[dict[type[Row], str]] = {
@@ -161,6 +162,7 @@ TABLES: Final[dict[type[Row], str]] = {
     AmqpExchangeRecord: "amqp_exchanges",
     AmqpBindingRecord: "amqp_bindings",
     AmqpPolicyRecord: "amqp_policies",
+    AmqpVhostRecord: "amqp_vhosts",
 }
 """Maps each record class to the attribute of `MetadataImage` that holds its rows."""
 

@@ -5,7 +5,7 @@
 * `changes` makes the controller's records. A queue's row has its policy's name and its effective arguments, which
   change in the same log entry as the policy. An exchange's policy is looked up when needed, because the predeclared
   exchanges have no row.
-* `client` lists and changes policies for a client, and says who may.
+* `client` lists and changes policies for a client.
 
 Source: RabbitMQ 4.2.5's rabbit_policy.erl, rabbit_policies.erl and its queue types, for the rules.
 """

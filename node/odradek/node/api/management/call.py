@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from odradek.node.amqp.policies.client import ClientPolicies
 from odradek.node.amqp.topology import ClientTopology
+from odradek.node.amqp.vhosts import ClientVhosts
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.management.errors import bad_request, not_permitted
 from odradek.node.requests.api import Operation, Resource
@@ -58,6 +59,9 @@ class ManagementCall:
 
     def policies(self) -> ClientPolicies:
         return ClientPolicies(self.node.amqp, self.context)
+
+    def vhosts(self) -> ClientVhosts:
+        return ClientVhosts(self.node.amqp, self.context)
 
     def allows(self, operation: Operation, name: str, resource: Resource = Resource.TOPIC) -> bool:
         """Check an ACL for the entry of a list, without a line in the audit log."""

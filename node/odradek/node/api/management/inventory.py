@@ -48,8 +48,8 @@ def may_use_vhost(call: ManagementCall, vhost: str) -> Steps[bool]:
 
 
 def used_vhosts(image: MetadataImage) -> Steps[list[str]]:
-    """Return the default virtual host, and those with a queue, an exchange or a policy, whoever may see them."""
-    used = dict.fromkeys([DEFAULT_VHOST, *image.amqp_ranked_policies])
+    """Return `/`, and the virtual hosts with metadata, a queue, an exchange or a policy, whoever may see them."""
+    used = dict.fromkeys([DEFAULT_VHOST, *image.amqp_vhosts, *image.amqp_ranked_policies])
     for rows in image.amqp_queues, image.amqp_exchanges:
         for row in rows.values():
             used[row.vhost] = None

@@ -35,7 +35,7 @@ async def get_overview(call: ManagementCall) -> ShortAnswer:
         "management_version": RABBITMQ_VERSION,
         "cluster_name": call.node.image.cluster_id,
         "node": node_name(call.node.node_id),
-        "default_queue_type": "classic",
+        "default_queue_type": call.node.node_config.amqp_default_queue_type,
         "disable_stats": False,
         "enable_queue_totals": False,
         "rates_mode": "none",

@@ -1,7 +1,7 @@
 """Handles the routes under `vhosts`.
 
-Every virtual host exists, and none is stored. So PUT has nothing to create, GET finds any name, the list has those that
-are in use, and DELETE removes what is in one.
+Every virtual host exists, and only its metadata is stored. So PUT replaces that, GET finds any name, the list has those
+that are in use, and DELETE removes what is in one.
 """
 
 from __future__ import annotations
@@ -13,27 +13,35 @@ from functools import partial
 from typing import Final, TypeVar
 
 from odradek.common.slices import Steps, run
-from odradek.node.amqp.json_forms import flag_of, text_of
+from odradek.node.amqp.json_forms import flag_of
 from odradek.node.amqp.routing import PREDECLARED
+from odradek.node.amqp.vhosts import (
+    DEFAULT_TYPE,
+    default_queue_type,
+    metadata_to_json,
+    vhost_from_json,
+    vhost_row,
+)
 from odradek.node.api.management import inventory
 from odradek.node.api.management.answer import CREATED, DONE, LongAnswer, ShortAnswer
 from odradek.node.api.management.bindings import unbind
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.errors import bad_request, not_permitted
 from odradek.node.api.management.inventory import NamedBinding
-from odradek.node.api.management.listing import Fields, listed, one_item, plain_kind
+from odradek.node.api.management.listing import Fields, ItemKind, listed, one_item, plain_kind
 from odradek.node.metadata.amqp_tables import (
     TO_EXCHANGE,
     AmqpExchangeRecord,
     AmqpQueueRecord,
     bindings_at,
 )
+from odradek.node.metadata.amqp_vhosts import AmqpVhostRecord
 from odradek.node.requests.api import Operation
 from odradek.proto.amqp.names import resource_name
 
 _NOT_SERVED: Final = ("tracing", "protected_from_deletion")
-_QUEUE_TYPE_FIELDS: Final = ("default_queue_type", "defaultqueuetype")
-"""The second is that of RabbitMQ 3.11, which clients still send."""
+_EARLIER_DEFAULT_TYPE: Final = "defaultqueuetype"
+"""The name of the field in RabbitMQ 3.11, which clients still send."""
 _DELETIONS_AT_ONCE: Final = 64
 
 T = TypeVar("T")
@@ -47,12 +55,13 @@ async def require_vhost(call: ManagementCall) -> None:
 
 async def list_vhosts(call: ManagementCall) -> LongAnswer:
     names = await run(inventory.vhosts(call))
-    return await listed(call, names, plain_kind(str, _fields)._replace(name=str))
+    kind: ItemKind[str] = plain_kind(str, partial(_fields, call))
+    return await listed(call, names, kind._replace(name=str))
 
 
 async def get_vhost(call: ManagementCall) -> ShortAnswer:
     await require_vhost(call)
-    return one_item(call, _fields(call.vhost))
+    return one_item(call, _fields(call, call.vhost))
 
 
 async def list_limits(call: ManagementCall) -> ShortAnswer:
@@ -66,22 +75,16 @@ async def put_vhost(call: ManagementCall) -> ShortAnswer:
     for name in _NOT_SERVED:
         if flag_of(settings, name, False):
             raise bad_request(f"Odradek does not serve the setting '{name}' of a virtual host")
-    for name in _QUEUE_TYPE_FIELDS:
-        _check_queue_type(text_of(settings, name, ""))
-    return DONE if call.vhost in await run(inventory.used_vhosts(call.node.image)) else CREATED
+    settings.setdefault(DEFAULT_TYPE, settings.get(_EARLIER_DEFAULT_TYPE))
+    asked = vhost_from_json(call.vhost, settings, call.node.node_config.amqp_default_queue_type)
+    is_new = call.vhost not in await run(inventory.used_vhosts(call.node.image))
+    await call.vhosts().put(asked)
+    return CREATED if is_new else DONE
 
 
-def _check_queue_type(asked: str) -> None:
-    """If this were ignored, policies for quorum queues would match none, and their dead letters would be lost."""
-    if asked not in ("", "undefined", "classic"):
-        raise bad_request(
-            f"Odradek does not serve the default queue type '{asked}':"
-            " leave it out, and declare each queue with the argument x-queue-type"
-        )
-
-
-def _fields(name: str) -> Fields:
-    metadata = {"description": "", "tags": [], "default_queue_type": "classic"}
+def _fields(call: ManagementCall, name: str) -> Fields:
+    metadata = metadata_to_json(vhost_row(call.node.image, name))
+    metadata[DEFAULT_TYPE] = default_queue_type(call.node.amqp, name)
     return {"name": name, **metadata, "metadata": metadata, "tracing": False}
 
 
@@ -107,11 +110,14 @@ async def delete_vhost(call: ManagementCall) -> ShortAnswer:
     policies = call.policies()
     if contents.policies:
         await policies.check_permission(call.vhost)
+    if call.vhost in call.node.image.amqp_vhosts:
+        await call.vhosts().check_permission(call.vhost)
     topology = call.topology()
     await _each(contents.bindings, partial(unbind, call))
     await _each(contents.queues, lambda one: topology.discard_queue(one.name))
     await _each(contents.exchanges, lambda one: topology.delete_exchange(one.name, if_unused=False))
     await _each(contents.policies, partial(policies.delete, call.vhost))
+    await call.vhosts().put(AmqpVhostRecord(name=call.vhost))
     return DONE
 
 

@@ -103,6 +103,9 @@ ROWS = (
         doc="How long an AMQP client may hold a message without acknowledging it. The node then closes its channel, and"
         " the message is delivered again. 0 means no limit. `x-consumer-timeout` of the consumer or the queue, and a"
         " policy's `consumer-timeout`, take precedence."),
+    Row("odradek.amqp.default.queue.type", "STRING", "classic", "classic|quorum", SUPPORTED, CLUSTER_WIDE,
+        doc="Type of a new, durable AMQP queue that is declared without `x-queue-type`, unless its virtual host has a"
+        " default of its own. It is RabbitMQ's `default_queue_type`. Existing queues keep their type."),
     Row("odradek.amqp.hold.tasks", "BOOLEAN", "true", "", SUPPORTED, CLUSTER_WIDE,
         doc="Whether a Celery task with an `eta` or a `countdown` stays in its queue until it is due. If false, a"
         " worker gets the task at once and keeps it in memory, as with RabbitMQ. A change applies to tasks that are"

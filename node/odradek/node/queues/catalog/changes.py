@@ -57,7 +57,7 @@ class MetadataChanges:
         await self.spread()
 
     async def spread(self) -> None:
-        """Wait until all live brokers know the queues, exchanges, bindings and policies that this node knows."""
+        """Wait until all live brokers know the rows of AMQP's tables that this node knows."""
         if not self._spreads:
             return
         image = self._ports.image()
@@ -83,5 +83,11 @@ class MetadataChanges:
 
 def _weak_tables(image: MetadataImage) -> list[weakref.ref[object]]:
     """Return references to the tables that do not keep an outdated table in memory."""
-    tables = image.amqp_queues, image.amqp_exchanges, image.amqp_bindings, image.amqp_policies
+    tables = (
+        image.amqp_queues,
+        image.amqp_exchanges,
+        image.amqp_bindings,
+        image.amqp_policies,
+        image.amqp_vhosts,
+    )
     return [weakref.ref(table) for table in tables]

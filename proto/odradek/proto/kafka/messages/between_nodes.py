@@ -591,7 +591,7 @@ class RestoreMetadataResponse(Message, key=10009, versions="0", flexible="0+"):
 
 
 class AmqpChange(IntEnum):
-    """What a `ChangeAmqpRequest` does. The row of an exchange, binding or policy says itself if it is removed."""
+    """What a `ChangeAmqpRequest` does. Any row but a queue's says itself if it is removed."""
 
     CREATE_QUEUE = 0
     DELETE_QUEUE = 1
@@ -600,14 +600,15 @@ class AmqpChange(IntEnum):
     BINDING = 4
     SET_DECLARER = 5
     POLICY = 6
+    VHOST = 7
 
 
 class ChangeAmqpRequest(Message, key=10013, versions="0", flexible="0+"):
-    """Asks the active controller to change one AMQP queue, exchange, binding or policy, without checking any ACL."""
+    """Asks the active controller to change one row of AMQP's tables, without checking any ACL."""
 
     change: int = int8("0+")
     row: bytes = octets("0+")
-    """A record of `metadata/amqp_tables` or `metadata/amqp_policies`."""
+    """A record of `metadata/amqp_tables`, `metadata/amqp_policies` or `metadata/amqp_vhosts`."""
     topic_id: bytes = uuid("0+")
     """That of the queue to delete."""
     topic_configs: list[str] = array(string, "0+")

@@ -1,6 +1,6 @@
-"""Translates AMQP's queues, exchanges, bindings and policies to and from a backup's `AmqpSnapshot`.
+"""Translates AMQP's queues, exchanges, bindings, policies and virtual hosts to and from a backup's `AmqpSnapshot`.
 
-Its messages have the fields of the rows of `metadata/amqp_tables` and `metadata/amqp_policies`, by the same names.
+Its messages have the fields of the rows of `metadata/amqp_*`, by the same names.
 """
 
 from __future__ import annotations
@@ -10,9 +10,12 @@ from typing import Any
 
 from odradek.common.slices import Steps
 from odradek.node.amqp.errors import AmqpError
+from odradek.node.amqp.json_forms import FormError
 from odradek.node.amqp.policies.policy import Policy, check_policy
+from odradek.node.amqp.vhosts import check_vhost
 from odradek.node.api.grpc.refusal import invalid
 from odradek.node.metadata.amqp_policies import AmqpPolicyRecord, under_policy
+from odradek.node.metadata.amqp_vhosts import AmqpVhostRecord
 from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.proto.amqp.names import PREFIXES, resource_name
 from odradek.proto.amqp.tables import MalformedError, read_table
@@ -49,6 +52,9 @@ def add_amqp(saved: pb.AmqpSnapshot, image: MetadataImage) -> Steps[None]:
     for policy in image.amqp_policies.values():
         add(saved.policies, pb.AmqpPolicySnapshot, policy)
         yield
+    for vhost in image.amqp_vhosts.values():
+        add(saved.vhosts, pb.AmqpVhostSnapshot, vhost)
+        yield
 
 
 def encoded_rows(kind: Any, saved: Any) -> Iterator[bytes]:
@@ -70,4 +76,19 @@ def policy_row(saved: pb.AmqpPolicySnapshot) -> AmqpPolicyRecord:
         check_policy(Policy.from_record(row))
     except (AmqpError, ValueError, RecursionError) as error:
         raise invalid(f"policies: {error}") from None
+    return row
+
+
+def restored_vhost(saved: pb.AmqpVhostSnapshot) -> AmqpVhostRecord:
+    """Raises StatusError for metadata that no client could have set."""
+    row = AmqpVhostRecord(
+        name=saved.name,
+        description=saved.description,
+        tags=list(saved.tags),
+        default_queue_type=saved.default_queue_type,
+    )
+    try:
+        check_vhost(row)
+    except FormError as error:
+        raise invalid(f"vhosts: {error}") from None
     return row

@@ -12,7 +12,7 @@ from typing import Any
 
 from odradek.common.slices import Steps, collect, run
 from odradek.node.amqp.arguments import is_consistent_hash
-from odradek.node.api.grpc.admin.amqp_snapshot import encoded_rows, policy_row
+from odradek.node.api.grpc.admin.amqp_snapshot import encoded_rows, policy_row, restored_vhost
 from odradek.node.api.grpc.admin.queue_notes import store_queue_notes
 from odradek.node.api.grpc.admin.snapshot_message import take_snapshot
 from odradek.node.api.grpc.arguments import required, short_id
@@ -26,6 +26,7 @@ from odradek.node.gateway.admin.leader_offsets import Listed, list_offsets
 from odradek.node.gateway.consume.subscription import LATEST
 from odradek.node.metadata.amqp_policies import AmqpPolicyRecord
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord
+from odradek.node.metadata.amqp_vhosts import AmqpVhostRecord
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.tables import ScramRecord
 from odradek.node.queues.management.restoring import restored_state
@@ -177,6 +178,8 @@ async def restore_amqp(call: GrpcCall, request: pb.RestoreAmqpRequest) -> pb.Res
     audited = {"queues": queues, "exchanges": len(rows.exchanges), "bindings": len(rows.bindings)}
     if rows.policies:
         audited["policies"] = {one.name[:255]: one.principal[:255] for one in rows.policies}
+    if rows.vhosts:
+        audited["vhosts"] = {one.name[:255]: one.default_queue_type[:255] for one in rows.vhosts}
     own = _as_node(call, "RestoreAmqp", **audited)
     asked = RestoreMetadataRequest(
         amqp_exchanges=await run(collect(encoded_rows(AmqpExchangeRecord, rows.exchanges))),
@@ -184,11 +187,21 @@ async def restore_amqp(call: GrpcCall, request: pb.RestoreAmqpRequest) -> pb.Res
         amqp_bindings=await run(collect(encoded_rows(AmqpBindingRecord, rows.bindings))),
     )
     policies = await run(collect(map(policy_row, rows.policies)))
+    vhosts = await run(collect(map(restored_vhost, rows.vhosts)))
     await _require_level(call, await run(_level_of(rows)))
+    await _restore_vhosts(call, vhosts)
     await _restore_policies(call, policies)
     response = await own.send(asked)
     check(response.error_code, response.error_message)
     return pb.RestoreAmqpResponse()
+
+
+async def _restore_vhosts(call: GrpcCall, vhosts: list[AmqpVhostRecord]) -> None:
+    for vhost in vhosts:
+        if vhost.is_blank or vhost.key in call.node.image.amqp_vhosts:
+            continue
+        with policy_statuses():
+            await call.node.queues.catalog.change(AmqpChange.VHOST, vhost, level=RULES_LEVEL)
 
 
 async def _restore_policies(call: GrpcCall, policies: list[AmqpPolicyRecord]) -> None:
@@ -201,7 +214,7 @@ async def _restore_policies(call: GrpcCall, policies: list[AmqpPolicyRecord]) ->
 
 def _level_of(rows: pb.AmqpSnapshot) -> Steps[int]:
     """Return the data format that the rows need. An earlier release would drop them, or ignore their rules."""
-    if rows.policies:
+    if rows.policies or rows.vhosts:
         return RULES_LEVEL
     try:
         for exchange in rows.exchanges:

@@ -10,6 +10,7 @@ from odradek.node.controller.features import AMQP_LEVEL, RULES_LEVEL
 from odradek.node.controller.item_error import ItemError
 from odradek.node.metadata.amqp_policies import AmqpPolicyRecord
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord
+from odradek.node.metadata.amqp_vhosts import AmqpVhostRecord
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.records import ControllerResult, Record
 from odradek.node.node import Node
@@ -40,7 +41,8 @@ async def change(
             return ControllerResult([], None)
 
     response = ChangeAmqpResponse()
-    await node.data_format.require_level(RULES_LEVEL if request.change == AmqpChange.POLICY else AMQP_LEVEL)
+    is_rule = request.change in (AmqpChange.POLICY, AmqpChange.VHOST)
+    await node.data_format.require_level(RULES_LEVEL if is_rule else AMQP_LEVEL)
     await node.controller.run(operation)
     response.index = node.image.applied_index
     return response
@@ -56,6 +58,8 @@ def _records(node: Node, image: MetadataImage, request: ChangeAmqpRequest) -> St
         return (yield from amqp_topology.change_binding(image, decode(AmqpBindingRecord, 0, request.row)))
     if request.change == AmqpChange.POLICY:
         return (yield from change_policy(image, decode(AmqpPolicyRecord, 0, request.row)))
+    if request.change == AmqpChange.VHOST:
+        return amqp_topology.change_vhost(image, decode(AmqpVhostRecord, 0, request.row))
     queue = decode(AmqpQueueRecord, 0, request.row)
     if request.change == AmqpChange.MARK_CONSUMED:
         return amqp_topology.mark_consumed(image, queue.key)
