@@ -18,6 +18,7 @@ from odradek.node.gateway.call import ClientCall, check
 from odradek.node.metadata.image import MIGRATION_NOTES, MetadataImage
 from odradek.node.node import Node
 from odradek.proto.amqp.names import DEFAULT_VHOST, resource_name
+from odradek.proto.definitions import LOADED_NOTE
 from odradek.proto.kafka.messages.between_nodes import RestoreMetadataRequest
 
 STAYS_SO: Final = "a start leaves that so, unlike `odradek definitions import`"
@@ -84,7 +85,7 @@ def _note_name(section: Section, entry: FileEntry) -> str:
         key = f"{fields['name']} {fields.get('topic') or fields['name']}"
     else:
         key = fields["name"]
-    return f"definitions {section.value} {key}"
+    return f"{LOADED_NOTE}{section.value} {key}"
 
 
 def _version(section: Section, entry: FileEntry) -> str:
