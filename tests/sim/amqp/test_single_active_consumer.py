@@ -16,7 +16,12 @@ from odradek.proto.kafka.messages.between_nodes import (
     WakeShareMemberRequest,
     WakeShareMemberResponse,
 )
-from odradek.proto.kafka.messages.share import ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
+from odradek.proto.kafka.messages.share import (
+    ShareAcknowledgeRequest,
+    ShareAcknowledgeResponse,
+    ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatResponse,
+)
 
 INTERVAL_S = 5
 SESSION_S = 12
@@ -229,17 +234,17 @@ def test_a_share_consumer_can_neither_join_nor_fetch(stage, new_queue):
     assert "single active consumer" in partition.error_message
 
 
-def dropping(monkeypatch, node, answers):
+def dropping(monkeypatch, node, answers, method="send"):
     """Answer a node's requests of some types in place of their receivers."""
     router = node.broker.node.router
-    send = router.send
+    send = getattr(router, method)
 
     async def send_others(context, request, deadline, **options):
         if type(request) in answers:
             return answers[type(request)](error_code=ErrorCode.COORDINATOR_NOT_AVAILABLE)
         return await send(context, request, deadline, **options)
 
-    monkeypatch.setattr(router, "send", send_others)
+    monkeypatch.setattr(router, method, send_others)
 
 
 @pytest.mark.ci
@@ -356,3 +361,23 @@ def test_one_whose_heartbeats_do_not_arrive_stops_and_then_stands_by(stage, new_
     new.cancel("tag")
     queue.publish("n")
     assert bodies(old) == ["n"]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("end", ["closes", "yields"])
+def test_the_next_one_waits_for_messages_whose_return_takes_long(stage, new_queue, monkeypatch, end):
+    queue = new_queue(QUORUM)
+    leader, slow, _ = queue.nodes
+    queue.lead_at(leader)
+    old = queue.consumer(slow, prefetch=2)
+    queue.publish("abcd")
+    new = queue.consumer(leader, priority=int(end == "yields"))
+    with monkeypatch.context() as patch:
+        dropping(patch, slow, {ShareAcknowledgeRequest: ShareAcknowledgeResponse}, method="attempt")
+        if end == "yields":
+            old.nack(old.deliveries[1], multiple=True)
+        else:
+            old.abort()
+        stage.wait(SESSION_S + 1)
+    stage.wait(1)
+    assert bodies(new) == ["abcd"]

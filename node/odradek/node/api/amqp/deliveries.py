@@ -284,6 +284,8 @@ class Deliveries:
 
     async def _end(self, consuming: _Consuming) -> None:
         await consuming.subscription.settled(with_accepts=True)
+        if consuming.membership.has_term:
+            await consuming.subscription.returned()
         await consuming.membership.leave(is_sent_away=self._link.is_sent_away)
 
     # -- messages

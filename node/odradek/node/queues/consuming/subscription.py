@@ -311,6 +311,11 @@ class QueueSubscription:
         with_accepts |= self.verdicts.are_accepts_awaited
         await self.verdicts.settled(until_s - self.loop.time(), with_accepts=with_accepts).wait()
 
+    async def returned(self) -> None:
+        """Wait until the leaders have back what the consumers have returned, or its locks have ended."""
+        while self.verdicts.returning:
+            await self.verdicts.settled(REQUEST_TIMEOUT_S, with_accepts=False).wait()
+
     @property
     def _is_acquiring(self) -> bool:
         return any(feed.is_acquiring for feed in self.feeds.values())

@@ -148,6 +148,12 @@ class QueueMembership:
             self._standby = None
         subscription.remove(consumer)
 
+    @property
+    def has_term(self) -> bool:
+        """Whether it is the single active consumer, so that another takes over when it leaves."""
+        place = self._member.place
+        return place is not None and place.active_term > 0
+
     def is_admitted(self) -> bool:
         """Whether the consumer may get messages now. If not, a rival may run, and the member asks the coordinator."""
         if self._member.is_in_session(self._session_s):

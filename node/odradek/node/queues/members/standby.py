@@ -88,5 +88,6 @@ class Standby:
             has_answered.clear()
             await has_answered.wait()
         await self._subscription.settled(with_accepts=True)
+        await self._subscription.returned()
         place.yielded_term = self._role.term
         self._member.heartbeat_within(0)
