@@ -81,6 +81,16 @@ def test_a_message_of_basic_get_times_out(stage):
     assert_closed_after(stage, client, 1)
 
 
+def test_a_client_times_out_while_its_get_waits_for_the_socket(stage):
+    queue = new_queue(stage, 1000, messages=2)
+    hung = StagedClient(stage, pause_s=0)
+    hung.get(queue)
+    link = deliveries_of(stage)[-1]._link
+    link._is_throttled = True
+    hung.send("Basic.Get", queue=queue)
+    assert_closed_after(stage, hung, 1)
+
+
 def test_a_message_times_out_after_its_consumer_is_cancelled(stage):
     queue = new_queue(stage)
     client = consumer_of(stage, queue, 1000)

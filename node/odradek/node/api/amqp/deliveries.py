@@ -120,6 +120,10 @@ class Deliveries:
         self._link.send(method_frame(self._number, cls, *values))
 
     @property
+    def _is_serving(self) -> bool:
+        return self._link.is_open and not self._is_stopped
+
+    @property
     def reply_address(self) -> str | None:
         """The name under which replies reach this channel's consumer of `amq.rabbitmq.reply-to`."""
         if self._replies is not None:
@@ -272,8 +276,7 @@ class Deliveries:
         elif self._consumers.get(consuming.tag) is consuming:
             self._remove(consuming)
             self._link.service.spawn(self._end(consuming))
-            is_listening = self._link.is_open and not self._is_stopped
-            if is_listening and self._link.capabilities.get("consumer_cancel_notify"):
+            if self._is_serving and self._link.capabilities.get("consumer_cancel_notify"):
                 self._reply(Basic.Cancel, consuming.tag, True)
 
     def _remove(self, consuming: _Consuming) -> None:
@@ -357,10 +360,10 @@ class Deliveries:
 
         queue = self._topology.queue("basic.get", Operation.READ, self._queue_name(method.queue))
         _check_get(queue)
-        while self._link.is_open and not self._link.takes_deliveries():
+        while self._is_serving and not self._link.takes_deliveries():
             self._writable = asyncio.Event()
             await self._writable.wait()
-        if not self._link.is_open:
+        if not self._is_serving:
             return
         topics = await self._topology.readable_topics("basic.get", queue)
         if not await get_one(self._link.service.queues, queue, topics, deliver):
@@ -479,6 +482,8 @@ class Deliveries:
 
     def stop(self) -> None:
         self._is_stopped = True
+        if self._writable is not None:
+            self._writable.set()
         if self._timeouts is not None:
             self._timeouts.stop()
             self._timeouts = None  # it refers to this object
