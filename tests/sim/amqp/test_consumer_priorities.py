@@ -43,7 +43,7 @@ class Queue:
 
     def close(self):
         for client in self._clients:
-            client.close()
+            client.abort()
 
 
 @pytest.fixture
@@ -101,6 +101,17 @@ def test_consumers_of_one_priority_take_turns(queue):
     spare, one, other = (queue.consumer(0, priority) for priority in (0, 7, 7))
     queue.publish("abcd")
     assert (bodies(spare), bodies(one), bodies(other)) == ("", "ac", "bd")
+
+
+def test_a_full_preferred_one_does_not_stop_a_spare_one_that_shares_its_prefetch(stage, queue):
+    client = queue.consumer(0, 5, prefetch=1)
+    client.consume(queue.name)
+    client.call("Basic.Qos", prefetch_count=2, global_=True)
+    queue.publish("ab")
+    for index, body in enumerate("cd"):
+        client.ack(client.deliveries[index])
+        queue.publish(body)
+    assert bodies(client) == "abcd"
 
 
 def test_a_priority_that_is_no_number_is_refused(stage, queue):

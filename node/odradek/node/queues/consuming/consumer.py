@@ -88,6 +88,8 @@ class SubscribedConsumer:
         if count <= 0 or not self.is_open():
             if self.shared.free <= 0:
                 self.shared.waiting[self] = None
+            elif self in self.shared.waiting:  # or each return of shared credit would wake it in vain
+                del self.shared.waiting[self]
             return 0
         self.use_credit(count)
         return count
