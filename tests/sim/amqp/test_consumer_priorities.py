@@ -114,6 +114,16 @@ def test_a_full_preferred_one_does_not_stop_a_spare_one_that_shares_its_prefetch
     assert bodies(client) == "abcd"
 
 
+def test_get_does_not_wait_for_a_preferred_consumer(stage, queue):
+    preferred = queue.consumer(1, 5)
+    queue.publish("a")
+    preferred.abort()
+    stage.wait(0.02)
+    asked_s = stage.client.loop.time()
+    assert queue.publisher.get(queue.name).body == b"a"
+    assert stage.client.loop.time() - asked_s < 0.05
+
+
 def test_a_priority_that_is_no_number_is_refused(stage, queue):
     with pytest.raises(Closed, match="invalid arg 'x-priority'"):
         StagedClient(stage).consume(queue.name, arguments={"x-priority": "high"})

@@ -489,7 +489,7 @@ class ShareRequest:
         return is_answer
 
     def _is_outranked(self, partition: SharePartition, session: ShareSession, now_ms: int) -> bool:
-        if self.request.max_records <= 0:  # it only gives up its turn
+        if self.request.max_records <= 0 or self.request.is_counted:  # it gives up its turn, or is a `get`
             session.has_credit = False
             return False
         return priorities.is_outranked(partition, session, self._shares.sessions, now_ms)
