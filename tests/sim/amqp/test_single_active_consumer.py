@@ -1,5 +1,6 @@
 """A queue with `x-single-active-consumer` on three nodes: one consumer gets all, and the next one goes on in order."""
 
+import asyncio
 from itertools import count
 
 import pytest
@@ -8,6 +9,7 @@ from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
 from odradek.node.metadata.node_bound import node_of
+from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.leader.service import ShareService
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -381,3 +383,15 @@ def test_the_next_one_waits_for_messages_whose_return_takes_long(stage, new_queu
         stage.wait(SESSION_S + 1)
     stage.wait(1)
     assert bodies(new) == ["abcd"]
+
+
+def test_the_first_one_counts_for_a_length_limit_as_soon_as_it_consumes(stage, new_queue, monkeypatch):
+    async def slowly(catalog, queue):
+        await asyncio.sleep(0.1)
+
+    monkeypatch.setattr(QueueCatalog, "take_over", slowly)
+    queue = new_queue({"x-max-length": 1})
+    client = queue.client(stage.node)
+    client.consume(queue.name)
+    queue.publish("abc")
+    assert bodies(client) == ["abc"]

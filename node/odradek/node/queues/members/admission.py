@@ -26,7 +26,7 @@ from odradek.node.queues.consuming.subscription import QueueSubscription
 from odradek.node.queues.errors import ErrorKind, QueueError, named, not_found, refused, unavailable
 from odradek.node.queues.members.member import PlaceInLine, QueueMember
 from odradek.node.queues.members.roster import RETRY_PAUSE_S, Leave
-from odradek.node.queues.members.standby import Standby
+from odradek.node.queues.members.standby import Standby, prepare_term
 from odradek.node.queues.options import options_of
 from odradek.node.queues.service import QueueService
 from odradek.node.requests.context import RequestContext
@@ -102,6 +102,7 @@ class QueueMembership:
             await catalog.count(queue, is_use=True)
         if queue.is_auto_delete and not queue.was_consumed:
             await catalog.change(AmqpChange.MARK_CONSUMED, queue)
+        await self._prepare_first_term()
         if not self._queue_exists():
             raise not_found(queue)
         if self._member.failure is not None:
@@ -120,6 +121,13 @@ class QueueMembership:
             raise refused(f"{what} has {count} consumers, which is the limit of {limit}")
         if has_ended_with_node(self._service.ports.image(), self._member.member_id):
             raise unavailable(f"{what} has lost the new consumer in a change of the cluster")
+
+    async def _prepare_first_term(self) -> None:
+        """Let a consumer that is active at once begin at once, or a length limit may drop what is published next."""
+        place = self._member.place
+        if place is not None and place.active_term:
+            with suppress(QueueError):  # `Standby` tries again
+                await prepare_term(self._service.catalog, self.queue, place)
 
     def _error_of(self, failure: ConsumeError) -> QueueError:
         if failure.error is ErrorCode.UNRELEASED_INSTANCE_ID:

@@ -38,6 +38,8 @@ class PlaceInLine:
     yielded_term: int = 0
     active_term: int = 0
     must_yield: bool = False
+    prepared_term: int = 0
+    """The last term for which the queue's leader was prepared. Only the member knows it."""
 
 
 class QueueMember:

@@ -12,6 +12,8 @@ from __future__ import annotations
 import asyncio
 from typing import NamedTuple
 
+from odradek.node.metadata.amqp_tables import AmqpQueueRecord
+from odradek.node.queues.catalog.catalog import QueueCatalog
 from odradek.node.queues.consuming.consumer import SubscribedConsumer
 from odradek.node.queues.consuming.subscription import QueueSubscription
 from odradek.node.queues.errors import QueueError
@@ -25,6 +27,13 @@ class _Role(NamedTuple):
 
     term: int = 0
     must_yield: bool = False
+
+
+async def prepare_term(catalog: QueueCatalog, queue: AmqpQueueRecord, place: PlaceInLine) -> None:
+    """Have the leader take back what the predecessors have lost. Raises QueueError."""
+    term = place.active_term
+    await catalog.take_over(queue)
+    place.prepared_term = term
 
 
 class Standby:
@@ -61,18 +70,20 @@ class Standby:
         self._subscription.stand_by(self._consumer)
         if role.must_yield:
             self._change = self._service.spawn(self._yield(place))
+        elif role.term > place.prepared_term:
+            self._change = self._service.spawn(self._take_over(place))
         elif role.term:
-            self._change = self._service.spawn(self._take_over())
+            self._subscription.add(self._consumer)
 
     def stop(self) -> None:
         if self._change is not None:
             self._change.cancel()
             self._change = None
 
-    async def _take_over(self) -> None:
+    async def _take_over(self, place: PlaceInLine) -> None:
         while True:
             try:
-                await self._service.catalog.take_over(self._subscription.queue)
+                await prepare_term(self._service.catalog, self._subscription.queue, place)
             except QueueError:  # if the queue is gone, the consumer is about to be cancelled
                 await asyncio.sleep(RETRY_PAUSE_S)
             else:
