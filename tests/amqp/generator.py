@@ -113,6 +113,7 @@ SUBJECTS = {
 _START = ["declare_exchange", "bind_queue", "declare_queue"] * 2 + ["bind_queue"]
 #: The only dead-letter queue of the quorum queue, and a dead end. RabbitMQ would count on if a letter came back.
 _GRAVE = "grave"
+_SINGLE = {"x-single-active-consumer": True, "x-consumer-timeout": 900_000}
 _PLACES = [(0, 1), (0, 1), (0, 1), (0, 1), (0, 2), (1, 1), (1, 1), (1, 2)]
 
 
@@ -131,7 +132,8 @@ def is_left_to_chance(player, step):
         is_shared = queue != REPLY_TO and any(
             queue in one.consumers.values() for one in player.channels.values()
         )
-        return is_shared or (state.has_global_limit and bool(state.consumers))
+        takes_turns = is_shared and "x-single-active-consumer" not in player.arguments_of(queue)
+        return takes_turns or (state.has_global_limit and bool(state.consumers))
     if name == "Queue.Declare" and fields["queue"] not in player.queues:
         # RabbitMQ would apply an acknowledgement for a deleted queue to the new one of that name, which may crash.
         return any(fields["queue"] in one.took_from for one in player.channels.values())
@@ -169,6 +171,7 @@ class Generator:
         self._wrong_share = self._pick([0.01, 0.03, 0.2])
         self._has_quorum = seed % 4 == 0
         self._has_limits = seed % 5 == 4
+        self._has_standbys = seed % 10 == 7
         self._start = ["declare_grave"] * self._has_quorum + _START
         self._bindings = []
         self._published = 0
@@ -277,6 +280,7 @@ class Generator:
             arguments |= {"x-max-priority": self._pick([1, 3, 7])} if self._chance(0.25) else {}
             arguments |= {"x-queue-type": "classic"} if self._chance(0.1) else {}
             arguments |= self._length_limit(arguments) if self._has_limits else {}
+            arguments |= _SINGLE if self._has_standbys else {}
         fields |= {"queue": name, "arguments": arguments}
         if name in self._player.queues:
             changed = self._pick(["durable", "exclusive", "auto_delete", "arguments"])
@@ -395,6 +399,8 @@ class Generator:
         unused = [tag for tag in ("", "c1", "c2", "c3") if tag not in self._state.consumers]
         tag = self._pick(["c1", "c2"] if queue in self._player.queues and self._is_wrong() else unused)
         fields = {"queue": queue, "consumer_tag": tag} | self._flags(no_ack=0.2, nowait=0.05 * bool(tag))
+        if self._has_standbys:
+            fields["arguments"] = {"x-priority": self._pick([0, 0, -1, 1])}
         if fields.get("no_ack") and self._state.has_global_limit:
             return None
         if not self._is_quorum(queue):
