@@ -127,6 +127,8 @@ def is_left_to_chance(player, step):
         consumed = [queue for one in player.channels.values() for queue in one.consumers.values()]
         if any("x-max-priority" in player.arguments_of(queue) for queue in consumed):
             return True
+    if step.methods[1:] and any(map(_overflows_to_letters, map(player.arguments_of, player.queues))):
+        return True  # the letters race with the later messages
     if name == "Basic.Consume":
         queue = fields["queue"] or state.last_queue
         is_shared = queue != REPLY_TO and any(
@@ -145,6 +147,13 @@ def is_left_to_chance(player, step):
         dead_letters_race = dead_letters_many and (len(sources) > 1 or has_priorities)
         return dead_letters_race or (state.is_mixed and fields["delivery_tag"] != 0)
     return name in ("Connection.Close", DROP) and channels_race(player, step.connection)
+
+
+def _overflows_to_letters(arguments):
+    return "x-dead-letter-exchange" in arguments and arguments.get("x-overflow") in (
+        "drop-head",
+        "reject-publish-dlx",
+    )
 
 
 def channels_race(player, connection):
@@ -380,9 +389,7 @@ class Generator:
         consumed = [queue for one in self._player.channels.values() for queue in one.consumers.values()]
         queue = methods[0][1]["routing_key"]
         is_mine = self._player.queues.get(queue) == self._place[0] and queue != QUORUM
-        is_unread = not self._state.consumers and queue not in consumed
-        # With limits, the last method would race with the dead letters of the burst.
-        if is_mine and is_unread and not self._state.mode and not self._has_limits:
+        if is_mine and not self._state.consumers and queue not in consumed and not self._state.mode:
             methods.append((self._pick(["Basic.Get", "Basic.Get", "Queue.Purge"]), {"queue": queue}))
         return methods
 
