@@ -139,12 +139,16 @@ def test_a_copy_of_a_virtual_host_has_its_default_and_the_types_of_its_queues(ap
     assert not {"/", "old"} & set(api.node.image.amqp_vhosts)
 
 
-def test_a_start_loads_the_default_once(tmp_path):
+def test_a_start_loads_each_edit_of_an_entry_once(tmp_path):
     path = tmp_path / "definitions.json"
     path.write_text(json.dumps({"vhosts": [{"name": "shop", "metadata": SHOP}]}))
     with listening(Stage(WRITABLE | {"odradek.definitions": path})) as stage:
+        assert StagedManagementApi(stage).ok("GET vhosts/shop")["metadata"] == SHOP
+        edited = SHOP | {"description": "Edited"}
+        path.write_text(json.dumps({"vhosts": [{"name": "shop", "metadata": edited}]}))
+        stage.restart()
         api = StagedManagementApi(stage)
-        assert api.ok("GET vhosts/shop")["metadata"] == SHOP
+        assert api.ok("GET vhosts/shop")["metadata"] == edited
         api.ok("PUT vhosts/shop")
         stage.restart()
         assert StagedManagementApi(stage).ok("GET vhosts/shop")["default_queue_type"] == "classic"

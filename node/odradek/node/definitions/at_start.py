@@ -84,7 +84,7 @@ class StartDefinitions:
     async def _load_into_new_cluster(self, node: Node) -> Report:
         """Load all entries, or raise."""
         report = await self._import(node, ImportOptions(is_at_start=True, is_dry_run=True))
-        if not (report.obstacles or report.counts[EntryOutcome.CREATE]):
+        if not any(item.is_obstacle or item.verdict.change for item in report.items):
             return report
         await _wait_for_brokers(node)
         report = await self._import(node, ImportOptions(is_at_start=True))
