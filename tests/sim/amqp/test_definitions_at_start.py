@@ -126,6 +126,18 @@ def test_a_restart_applies_an_edit_of_the_file_once(tmp_path):
         assert numbers_after_a_restart() == (3, 3)
 
 
+def test_a_restart_applies_an_edit_of_a_policy_that_is_older_than_the_file(tmp_path):
+    def expires_after_a_restart(number):
+        (tmp_path / "definitions.json").write_text(json.dumps({"policies": [policy_with(number)]}))
+        stage.restart()
+        return StagedDefinitions(stage).export()["policies"][0]["definition"]["expires"]
+
+    with staged_with(tmp_path, {"policies": []}) as stage:
+        StagedDefinitions(stage).load({"policies": [policy_with(1)]})
+        assert expires_after_a_restart(2) == 1
+        assert expires_after_a_restart(3) == 3
+
+
 @pytest.mark.parametrize(
     ("is_in_use", "file"),
     [

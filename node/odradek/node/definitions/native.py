@@ -10,7 +10,7 @@ from odradek.node.amqp.json_forms import FormError, flag_of, text_of
 from odradek.node.controller.features import RULES_LEVEL, SHARE_VERSION
 from odradek.node.definitions import native_fields
 from odradek.node.definitions.levels import DataLevels
-from odradek.node.definitions.once import STAYS_SO, may_replace
+from odradek.node.definitions.once import left_so, may_replace
 from odradek.node.definitions.plan import (
     UNCHANGED,
     ClusterConflictError,
@@ -130,7 +130,7 @@ class NativeChecker:
             return UNCHANGED
         difference = f"it differs in {', '.join(differing)}"
         if not may_replace(self._scope, Section.NATIVE_QUEUES, entry):
-            return skipped(f"{difference}: {STAYS_SO}")
+            return left_so(difference)
         await self._validate_queue(spec)
         return to_update(partial(self._create_queue, spec), difference)
 

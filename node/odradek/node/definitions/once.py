@@ -1,7 +1,8 @@
 """Lets starts apply each version of an entry only once, so that a restart does not undo an operator's change.
 
 That would give access back, or let a limit delete stored messages. A start leaves a note for each entry that it has
-loaded. The notes are in the cluster's metadata, where a node with a new disk finds them too.
+loaded, or has left as the cluster has it. The notes are in the cluster's metadata, where a node with a new disk finds
+them too.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import Final
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.controller.features import SCHEMAS_LEVEL
-from odradek.node.definitions.plan import UNCHANGED, FileEntry, ImportScope, Report
+from odradek.node.definitions.plan import EntryOutcome, EntryVerdict, FileEntry, ImportScope, Report
 from odradek.node.definitions.sections import Section
 from odradek.node.gateway.call import ClientCall, check
 from odradek.node.metadata.image import MIGRATION_NOTES, MetadataImage
@@ -21,7 +22,6 @@ from odradek.proto.amqp.names import DEFAULT_VHOST, resource_name
 from odradek.proto.definitions import LOADED_NOTE
 from odradek.proto.kafka.messages.between_nodes import RestoreMetadataRequest
 
-STAYS_SO: Final = "a start leaves that so, unlike `odradek definitions import`"
 _UNVERSIONED: Final = (Section.USERS, Section.PERMISSIONS)
 """No edit of these gives anything back, and a digest of a user would tell of its password."""
 _NOTED_KINDS: Final = {
@@ -30,13 +30,19 @@ _NOTED_KINDS: Final = {
 _NOTES_AT_ONCE: Final = 500
 
 
+def left_so(difference: str) -> EntryVerdict:
+    """Return the verdict of a start on an entry that would undo an operator's change."""
+    note = f"{difference}: a start leaves that so, unlike `odradek definitions import`"
+    return EntryVerdict(EntryOutcome.SKIPPED, note, is_settled=True)
+
+
 def was_removed(scope: ImportScope, section: Section, entry: FileEntry) -> bool:
     """Whether a start must leave out an entry that the cluster lacks. An import on request brings it back."""
     return scope.options.is_at_start and _noted_version(scope, section, entry) == _version(section, entry)
 
 
 def may_replace(scope: ImportScope, section: Section, entry: FileEntry) -> bool:
-    """Whether an entry replaces what exists. At a start, it must have been edited since an earlier one loaded it."""
+    """Whether an entry replaces what exists. At a start, it must have been edited since an earlier one noted it."""
     if not scope.options.is_at_start:
         return True
     return _noted_version(scope, section, entry) not in (None, _version(section, entry))
@@ -59,8 +65,7 @@ def _changed_notes(image: MetadataImage, report: Report) -> Steps[dict[str, str]
     stored = image.config(*MIGRATION_NOTES)
     changed = {}
     for item in report.items:
-        is_loaded = item.verdict.change is not None or item.verdict is UNCHANGED
-        if is_loaded and item.kind in _NOTED_KINDS:
+        if item.verdict.is_settled and item.kind in _NOTED_KINDS:
             assert item.entry is not None, item
             section = Section(item.kind)
             name = _note_name(section, item.entry)

@@ -75,17 +75,22 @@ class EntryVerdict(NamedTuple):
     note: str = ""
     change: Change | None = None
     cause: ObstacleCause | None = None
+    is_settled: bool = False
+    """Whether later starts have nothing to do for this version of the entry: see `once`."""
+
+    def with_note(self, further: str) -> EntryVerdict:
+        return self._replace(note=f"{self.note}; {further}" if self.note else further)
 
 
-UNCHANGED: Final = EntryVerdict(EntryOutcome.UNCHANGED)
+UNCHANGED: Final = EntryVerdict(EntryOutcome.UNCHANGED, is_settled=True)
 
 
 def to_create(change: Change, note: str = "") -> EntryVerdict:
-    return EntryVerdict(EntryOutcome.CREATE, note, change)
+    return EntryVerdict(EntryOutcome.CREATE, note, change, is_settled=True)
 
 
 def to_update(change: Change, difference: str) -> EntryVerdict:
-    return EntryVerdict(EntryOutcome.UPDATE, difference, change)
+    return EntryVerdict(EntryOutcome.UPDATE, difference, change, is_settled=True)
 
 
 def skipped(note: str) -> EntryVerdict:

@@ -11,7 +11,7 @@ from odradek.node.amqp.policies.policy import Policy, check_policy
 from odradek.node.controller.features import RULES_LEVEL
 from odradek.node.definitions import for_rabbitmq
 from odradek.node.definitions.levels import DataLevels
-from odradek.node.definitions.once import STAYS_SO, may_replace, was_removed
+from odradek.node.definitions.once import left_so, may_replace, was_removed
 from odradek.node.definitions.plan import (
     UNCHANGED,
     ClusterConflictError,
@@ -19,7 +19,6 @@ from odradek.node.definitions.plan import (
     FileEntry,
     ImportScope,
     repeated,
-    skipped,
     to_create,
     to_update,
 )
@@ -53,10 +52,10 @@ class PolicyChecker:
         if current is not None:
             difference = "it exists with another pattern, priority or definition"
             if not may_replace(self._scope, Section.POLICIES, entry):
-                return skipped(f"{difference}: {STAYS_SO}")
+                return left_so(difference)
             return to_update(change, difference)
         if was_removed(self._scope, Section.POLICIES, entry):
-            return skipped(f"it was deleted after an earlier start: {STAYS_SO}")
+            return left_so("it was deleted after an earlier start")
         if self._count >= POLICIES_MAX:
             raise ClusterConflictError(f"a cluster may have {POLICIES_MAX} policies")
         await self._levels.check(RULES_LEVEL)

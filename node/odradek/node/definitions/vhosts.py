@@ -11,7 +11,7 @@ from odradek.node.amqp.json_forms import FormError, described, text_of
 from odradek.node.amqp.vhosts import DEFAULT_TYPE, ClientVhosts, metadata_to_json, vhost_from_json, vhost_row
 from odradek.node.controller.features import RULES_LEVEL
 from odradek.node.definitions.levels import DataLevels
-from odradek.node.definitions.once import STAYS_SO, may_replace, was_removed
+from odradek.node.definitions.once import left_so, may_replace, was_removed
 from odradek.node.definitions.plan import (
     UNCHANGED,
     ClusterConflictError,
@@ -52,7 +52,7 @@ class VhostChecker:
             return repeated(first_place, is_same=first == asked)
         verdict = await self._compare(entry, asked, current)
         if entry.fields.get("limits"):
-            return verdict._replace(note="; ".join(filter(None, [verdict.note, NO_LIMITS])))
+            return verdict.with_note(NO_LIMITS)
         return verdict
 
     async def _compare(
@@ -76,10 +76,10 @@ class VhostChecker:
         if not current.is_blank:
             difference = "it has another default queue type, description or tags"
             if not may_replace(self._scope, Section.VHOSTS, entry):
-                return skipped(f"{difference}: {STAYS_SO}")
+                return left_so(difference)
             return to_update(change, difference)
         if was_removed(self._scope, Section.VHOSTS, entry):
-            return skipped(f"its metadata was removed after an earlier start: {STAYS_SO}")
+            return left_so("its metadata was removed after an earlier start")
         if self._count >= VHOSTS_MAX:
             raise ClusterConflictError(f"a cluster may have metadata for {VHOSTS_MAX} virtual hosts")
         await self._levels.check(RULES_LEVEL)

@@ -17,7 +17,7 @@ from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.amqp.json_forms import FormError, described, text_of
 from odradek.node.amqp.routing import PREDECLARED
-from odradek.node.definitions.once import STAYS_SO, was_removed
+from odradek.node.definitions.once import left_so, was_removed
 from odradek.node.definitions.plan import (
     UNCHANGED,
     EntryOutcome,
@@ -93,7 +93,7 @@ class SecurityChecker:
         if self._exists(name):
             return await self._compare_user(name, password)
         if was_removed(self._scope, Section.USERS, entry):
-            return skipped(f"it was deleted after an earlier start: {STAYS_SO}")
+            return left_so("it was deleted after an earlier start")
         if reason := self._why_name_gives_more(name):
             return skipped(f"{reason}: create it yourself with `odradek user set`")
         if not password:
@@ -213,8 +213,8 @@ class SecurityChecker:
         missing = [acl for acl in grants.acls if acl not in self._held[acl.principal]]
         if grants.acls and not missing:
             return UNCHANGED
-        if reason := self._why_not_granted(self._first_permissions[user, vhost], user, missing):
-            return skipped(reason)
+        if refusal := self._refusal_of(self._first_permissions[user, vhost], user, missing):
+            return refusal
         notes = [
             f"'{field}' counts only from the start of a name, and its dots only as dots"
             for field, one in matched.items()
@@ -225,18 +225,24 @@ class SecurityChecker:
             return skipped("; ".join(notes)) if notes else UNCHANGED
         return to_create(partial(self._create_acls, missing), "; ".join(notes))
 
-    def _why_not_granted(self, entry: FileEntry, user: str, missing: list[AclBinding]) -> str | None:
+    def _refusal_of(self, entry: FileEntry, user: str, missing: list[AclBinding]) -> EntryVerdict | None:
         if user in self._first_users and user not in self._trusted:
-            return "its user is skipped. If the user here is the same one, remove it from 'users' and import again"
+            return skipped(
+                "its user is skipped. If the user here is the same one, remove it from 'users' and import again"
+            )
         if user not in self._first_users and not self._exists(user):
-            return "neither the file nor the cluster has its user: run `odradek user set`, and import again"
+            return skipped(
+                "neither the file nor the cluster has its user: run `odradek user set`, and import again"
+            )
         if self._scope.options.is_at_start and self._held[f"User:{user}"]:
-            return f"the user has other ACLs: {STAYS_SO}"
+            return left_so("the user has other ACLs")
         if was_removed(self._scope, Section.PERMISSIONS, entry):
-            return f"the user's ACLs were removed after an earlier start: {STAYS_SO}"
+            return left_so("the user's ACLs were removed after an earlier start")
         for topic in self._foreign_topics:
             if any(_applies_to(acl, topic) for acl in missing):
-                return f"its ACLs would cover the topic '{topic}', which is no AMQP queue: {_BY_HAND}"
+                return skipped(
+                    f"its ACLs would cover the topic '{topic}', which is no AMQP queue: {_BY_HAND}"
+                )
         return None
 
     async def _create_acls(self, missing: Iterable[AclBinding]) -> None:
