@@ -74,20 +74,20 @@ def test_only_new_and_lasting_queues_get_the_default_and_they_keep_it(stage, api
     assert quorum_queues(api, v) == ["untyped"]
 
     api.ok(f"PUT vhosts/{v}", {"default_queue_type": "classic"})
-    assert v not in api.node.image.amqp_vhosts
     client.declare("untyped")
     client.declare("later")
     assert quorum_queues(api, v) == ["untyped"]
 
 
 def test_the_default_of_a_virtual_host_wins_over_that_of_the_cluster(stage, api, v):
+    api.ok(f"PUT vhosts/{v}", {"default_queue_type": "classic"})
     stage.configure("BROKER", "", {SETTING: "quorum"})
     api.ok(f"PUT queues/{v}/first", {"durable": True})
-    api.ok(f"PUT vhosts/{v}", {"default_queue_type": "classic"})
+    api.ok(f"PUT vhosts/{v}")
     api.ok(f"PUT queues/{v}/second", {"durable": True})
     assert api.ok("GET overview")["default_queue_type"] == "quorum"
     stage.configure("BROKER", "", {SETTING: None})
-    assert quorum_queues(api, v) == ["first"]
+    assert quorum_queues(api, v) == ["second"]
 
 
 def test_the_metadata_is_shown_as_it_was_put_until_the_deletion(api, v):
@@ -154,13 +154,16 @@ def test_a_start_loads_each_edit_of_an_entry_once(tmp_path):
         assert StagedManagementApi(stage).ok("GET vhosts/shop")["default_queue_type"] == "classic"
 
 
-def test_only_metadata_raises_the_data_format(monkeypatch):
+def test_only_a_choice_raises_the_data_format(monkeypatch):
     earlier = {**features.BOOTSTRAP_LEVELS, features.DATA_VERSION: features.RULES_LEVEL - 1}
     monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)
     with Stage(WRITABLE) as stage:
         api = StagedManagementApi(stage)
-        for queue_type in None, "undefined", "classic":
+        for queue_type in None, "undefined":
             api.ok("PUT vhosts/shop", {"default_queue_type": queue_type, "description": "", "tags": ""})
+        usual = {"description": "Default virtual host", "tags": [], "default_queue_type": "classic"}
+        definitions = StagedDefinitions(stage)
+        assert outcomes(definitions.load({"vhosts": [{"name": "/", "metadata": usual}]})) == ["skipped"]
         assert api.node.image.features[features.DATA_VERSION] < features.RULES_LEVEL
         api.ok("PUT vhosts/shop", QUORUM)
         assert api.node.image.features[features.DATA_VERSION] == features.RULES_LEVEL

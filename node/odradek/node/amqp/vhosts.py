@@ -54,14 +54,14 @@ def with_default_type(service: AmqpService, queue: AmqpQueueRecord, table: Table
 # -- JSON
 
 
-def vhost_from_json(name: str, fields: JsonObject, cluster_type: str) -> AmqpVhostRecord:
-    """Read the fields of `metadata_to_json`. `cluster_type` is the cluster's default. Raises FormError."""
+def vhost_from_json(name: str, fields: JsonObject) -> AmqpVhostRecord:
+    """Read the fields of `metadata_to_json`. Raises FormError."""
     description = fields.get("description")
     if not isinstance(description, str | None):
         raise FormError(f"'description' must be a text in quotes, not {described(description)}")
     queue_type = text_of(fields, DEFAULT_TYPE, "")
-    # RabbitMQ and its clients write these for a virtual host that has not chosen.
-    if queue_type == "undefined" or queue_type == cluster_type == CLASSIC:
+    # RabbitMQ and its clients write this for a virtual host that has not chosen.
+    if queue_type == "undefined":
         queue_type = ""
     tags = _tags_of(fields.get("tags"))
     row = AmqpVhostRecord(name=name, description=description or "", tags=tags, default_queue_type=queue_type)

@@ -15,9 +15,12 @@ class DataLevels:
         self._scope = scope
         self._answers: dict[int, UpdateFeaturesResponse] = {}
 
+    def has(self, level: int) -> bool:
+        return self._scope.image.features.get(DATA_VERSION, 0) >= level
+
     async def check(self, level: int) -> None:
         """Raise CallError if a node of an earlier release keeps the cluster from a level."""
-        if self._scope.image.features.get(DATA_VERSION, 0) >= level:
+        if self.has(level):
             return
         if level not in self._answers:
             asked = UpdateFeaturesRequest(validate_only=True)

@@ -8,7 +8,14 @@ from typing import Any, Final
 
 from odradek.node.amqp.errors import AmqpError
 from odradek.node.amqp.json_forms import FormError, described, text_of
-from odradek.node.amqp.vhosts import DEFAULT_TYPE, ClientVhosts, metadata_to_json, vhost_from_json, vhost_row
+from odradek.node.amqp.vhosts import (
+    DEFAULT_TYPE,
+    ClientVhosts,
+    default_queue_type,
+    metadata_to_json,
+    vhost_from_json,
+    vhost_row,
+)
 from odradek.node.controller.features import RULES_LEVEL
 from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.once import left_so, may_replace, was_removed
@@ -27,9 +34,9 @@ from odradek.node.definitions.plan import (
 from odradek.node.definitions.sections import Section
 from odradek.node.definitions.unserved import NO_LIMITS
 from odradek.node.metadata.amqp_vhosts import VHOSTS_MAX, AmqpVhostRecord
-from odradek.proto.kafka.request_error import RequestError
 
 _FIELDS: Final = ("description", "tags", DEFAULT_TYPE)
+_LEFT_OUT: Final = "its metadata, which changes no queue's type, is left out"
 
 
 class VhostChecker:
@@ -46,7 +53,7 @@ class VhostChecker:
     async def check(self, entry: FileEntry) -> EntryVerdict:
         current = vhost_row(self._scope.image, text_of(entry.fields, "name"))
         fields = metadata_to_json(current) | _metadata_of(entry)  # an import deletes nothing
-        asked = vhost_from_json(current.name, fields, self._scope.node.node_config.amqp_default_queue_type)
+        asked = vhost_from_json(current.name, fields)
         first, first_place = self._first.setdefault(asked.name, (asked, entry.place))
         if first is not asked:
             return repeated(first_place, is_same=first == asked)
@@ -60,13 +67,15 @@ class VhostChecker:
     ) -> EntryVerdict:
         if asked == current:
             return UNCHANGED
+        if asked.default_queue_type not in ("", default_queue_type(self._scope.node.amqp, asked.name)):
+            return await self._plan_change(entry, asked, current)
+        # Each export of RabbitMQ describes `/`. No queue depends on that, so it neither blocks nor ends a rollback.
+        if not self._levels.has(RULES_LEVEL):
+            return skipped(f"{_LEFT_OUT}: run `odradek cluster features upgrade`, and import again")
         try:
             return await self._plan_change(entry, asked, current)
-        except (AmqpError, RequestError, ClusterConflictError) as refusal:
-            if asked.default_queue_type != current.default_queue_type:
-                raise
-            # Each export of RabbitMQ describes `/`, and no message depends on that.
-            return skipped(f"its description and tags are left out: {reason_of(refusal)}")
+        except (AmqpError, ClusterConflictError) as refusal:
+            return skipped(f"{_LEFT_OUT}: {reason_of(refusal)}")
 
     async def _plan_change(
         self, entry: FileEntry, asked: AmqpVhostRecord, current: AmqpVhostRecord

@@ -76,7 +76,7 @@ async def put_vhost(call: ManagementCall) -> ShortAnswer:
         if flag_of(settings, name, False):
             raise bad_request(f"Odradek does not serve the setting '{name}' of a virtual host")
     settings.setdefault(DEFAULT_TYPE, settings.get(_EARLIER_DEFAULT_TYPE))
-    asked = vhost_from_json(call.vhost, settings, call.node.node_config.amqp_default_queue_type)
+    asked = vhost_from_json(call.vhost, settings)
     is_new = call.vhost not in await run(inventory.used_vhosts(call.node.image))
     await call.vhosts().put(asked)
     return CREATED if is_new else DONE
