@@ -164,6 +164,8 @@ def test_only_a_choice_raises_the_data_format(monkeypatch):
         usual = {"description": "Default virtual host", "tags": [], "default_queue_type": "classic"}
         definitions = StagedDefinitions(stage)
         assert outcomes(definitions.load({"vhosts": [{"name": "/", "metadata": usual}]})) == ["skipped"]
+        report = definitions.load({"vhosts": [{"name": name, **QUORUM} for name in "ab"]}, is_dry_run=True)
+        assert ["raises the data format" in item.verdict.note for item in report.items] == [True, False]
         assert api.node.image.features[features.DATA_VERSION] < features.RULES_LEVEL
         api.ok("PUT vhosts/shop", QUORUM)
         assert api.node.image.features[features.DATA_VERSION] == features.RULES_LEVEL

@@ -118,13 +118,14 @@ class _ImportRun:
     def __init__(self, scope: ImportScope, contents: Contents) -> None:
         self._scope = scope
         self._contents = contents
+        self._levels = DataLevels(scope)
         self._changing: dict[Section, list[ReportItem]] = {section: [] for section in Section}
         self._is_cluster_silent = False
         self.report = Report()
 
     def _checks(self) -> Mapping[Section, _Check]:
         scope = self._scope
-        levels = DataLevels(scope)
+        levels = self._levels
         native = NativeChecker(scope, levels)
         topology = TopologyChecker(scope, levels, native)
         security = SecurityChecker(scope, self._contents, topology)
@@ -148,7 +149,7 @@ class _ImportRun:
         checks = self._checks()
         for section in Section:
             for index, entry in enumerate(self._contents.entries[section], 1):
-                verdict = await self._verdict_on(entry, checks[section])
+                verdict = self._levels.announce(await self._verdict_on(entry, checks[section]))
                 item = item_of(section, entry, self._scope.options.vhost, verdict)
                 self.report.add(item)
                 if verdict.change is not None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from odradek.node.controller.features import DATA_VERSION, UpgradeType
-from odradek.node.definitions.plan import ImportScope
+from odradek.node.definitions.plan import EntryVerdict, ImportScope
 from odradek.node.gateway.call import check
 from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest, UpdateFeaturesResponse
 
@@ -14,6 +14,9 @@ class DataLevels:
     def __init__(self, scope: ImportScope) -> None:
         self._scope = scope
         self._answers: dict[int, UpdateFeaturesResponse] = {}
+        self._needed = 0
+        """The level that the entry which is being checked would raise the cluster to."""
+        self._announced = 0
 
     def has(self, level: int) -> bool:
         return self._scope.image.features.get(DATA_VERSION, 0) >= level
@@ -22,6 +25,7 @@ class DataLevels:
         """Raise CallError if a node of an earlier release keeps the cluster from a level."""
         if self.has(level):
             return
+        self._needed = max(self._needed, level)
         if level not in self._answers:
             asked = UpdateFeaturesRequest(validate_only=True)
             update = asked.FeatureUpdateKey(
@@ -34,3 +38,12 @@ class DataLevels:
             answer.error_code,
             f"it needs data format {level}, which all nodes must support: {answer.error_message}",
         )
+
+    def announce(self, verdict: EntryVerdict) -> EntryVerdict:
+        """Return the verdict on the entry just checked, with a note if it is the first that needs its level."""
+        level = self._needed
+        self._needed = 0
+        if verdict.change is None or level <= self._announced:
+            return verdict
+        self._announced = level
+        return verdict.with_note(f"it raises the data format to {level}, which earlier releases cannot read")
