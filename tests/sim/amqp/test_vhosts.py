@@ -150,8 +150,12 @@ def test_a_start_loads_each_edit_of_an_entry_once(tmp_path):
         api = StagedManagementApi(stage)
         assert api.ok("GET vhosts/shop")["metadata"] == edited
         api.ok("PUT vhosts/shop")
+        file = {"vhosts": [{"name": "shop", "metadata": edited}], "queues": [queue("q", vhost="shop")]}
+        path.write_text(json.dumps(file))
         stage.restart()
-        assert StagedManagementApi(stage).ok("GET vhosts/shop")["default_queue_type"] == "classic"
+        api = StagedManagementApi(stage)
+        assert api.ok("GET vhosts/shop")["default_queue_type"] == "classic"
+        assert quorum_queues(api, "shop") == ["q"]
 
 
 def test_only_a_choice_raises_the_data_format(monkeypatch):

@@ -41,14 +41,19 @@ def default_queue_type(service: AmqpService, vhost: str) -> str:
 
 
 def with_default_type(service: AmqpService, queue: AmqpQueueRecord, table: Table) -> Table:
-    """Return the arguments of a new queue. They keep its type, so that no later default changes it.
+    """Return the arguments of a new queue. They keep its type, so that no later default changes it."""
+    if default_queue_type(service, queue.vhost) == CLASSIC:
+        return table
+    return with_type(QUORUM, queue, table)
 
-    An alias gets none, because its target has its own settings."""
-    if not queue.is_durable or queue.is_auto_delete or default_queue_type(service, queue.vhost) == CLASSIC:
+
+def with_type(default_type: str, queue: AmqpQueueRecord, table: Table) -> Table:
+    """Add a type to the arguments of a lasting queue that has none. An alias gets none: its target has the settings."""
+    if not queue.is_durable or queue.is_auto_delete:
         return table
     if any(value_of(table.get(name)) is not None for name in (QUEUE_TYPE, *_OF_ALIASES)):
         return table
-    return {**table, QUEUE_TYPE: field_of(QUORUM)}
+    return {**table, QUEUE_TYPE: field_of(default_type)}
 
 
 # -- JSON

@@ -126,11 +126,12 @@ class _ImportRun:
     def _checks(self) -> Mapping[Section, _Check]:
         scope = self._scope
         levels = self._levels
+        vhosts = VhostChecker(scope, levels)
         native = NativeChecker(scope, levels)
-        topology = TopologyChecker(scope, levels, native)
+        topology = TopologyChecker(scope, levels, vhosts, native)
         security = SecurityChecker(scope, self._contents, topology)
         return {
-            Section.VHOSTS: VhostChecker(scope, levels).check,
+            Section.VHOSTS: vhosts.check,
             Section.GLOBAL_PARAMETERS: unserved.check_global_parameter,
             Section.PARAMETERS: unserved.check_parameter,
             Section.TOPICS: native.check_topic,

@@ -19,7 +19,7 @@ from odradek.node.amqp.errors import AmqpError, named
 from odradek.node.amqp.json_forms import FormError, text_of
 from odradek.node.amqp.routing import find_exchange, routing_type
 from odradek.node.amqp.topology import ClientTopology, check_alias, check_same_exchange, check_same_queue
-from odradek.node.amqp.vhosts import NO_STREAMS, QUEUE_TYPE
+from odradek.node.amqp.vhosts import NO_STREAMS, QUEUE_TYPE, with_type
 from odradek.node.controller.features import AMQP_LEVEL, RULES_LEVEL
 from odradek.node.definitions import for_rabbitmq
 from odradek.node.definitions.levels import DataLevels
@@ -37,6 +37,7 @@ from odradek.node.definitions.plan import (
     skipped,
     to_create,
 )
+from odradek.node.definitions.vhosts import VhostChecker
 from odradek.node.metadata.amqp_tables import (
     AmqpBindingRecord,
     AmqpExchangeRecord,
@@ -68,10 +69,13 @@ class _Declared(NamedTuple, Generic[_Row]):
 class TopologyChecker:
     """Compares a file's exchanges, queues and bindings with the cluster's, in this order."""
 
-    def __init__(self, scope: ImportScope, levels: DataLevels, native: NativeChecker) -> None:
+    def __init__(
+        self, scope: ImportScope, levels: DataLevels, vhosts: VhostChecker, native: NativeChecker
+    ) -> None:
         self._scope = scope
         self._image = scope.image
         self._levels = levels
+        self._vhosts = vhosts
         self._native = native
         self._catalog = scope.node.queues.catalog.for_bulk()
         self._clients: dict[str, ClientTopology] = {}
@@ -141,10 +145,14 @@ class TopologyChecker:
             return self._compare(partial(check_same_queue, asked, current))
         await self._check_new_queue(client, asked)
         self.new_queues[asked.key] = asked
+        table = read_table(asked.arguments)
+        # A queue keeps its type, so it gets the file's default even if the virtual host's entry is not loaded.
+        if default_type := self._vhosts.other_default_type(vhost):
+            table = with_type(default_type, asked, table)
         change = partial(
             client.declare_queue,
             name,
-            read_table(asked.arguments),
+            table,
             durable=asked.is_durable,
             exclusive=False,
             auto_delete=asked.is_auto_delete,

@@ -50,6 +50,15 @@ class VhostChecker:
         """Each row with its place, by its name."""
         self._count = len(scope.image.amqp_vhosts)
 
+    def other_default_type(self, name: str) -> str | None:
+        """Return the default queue type that the file gives a virtual host, if the cluster has another today."""
+        if name not in self._first:
+            return None
+        asked, _ = self._first[name]
+        if asked.default_queue_type in ("", default_queue_type(self._scope.node.amqp, name)):
+            return None
+        return asked.default_queue_type
+
     async def check(self, entry: FileEntry) -> EntryVerdict:
         current = vhost_row(self._scope.image, text_of(entry.fields, "name"))
         fields = metadata_to_json(current) | _metadata_of(entry)  # an import deletes nothing
@@ -67,7 +76,7 @@ class VhostChecker:
     ) -> EntryVerdict:
         if asked == current:
             return UNCHANGED
-        if asked.default_queue_type not in ("", default_queue_type(self._scope.node.amqp, asked.name)):
+        if self.other_default_type(asked.name):
             return await self._plan_change(entry, asked, current)
         # Each export of RabbitMQ describes `/`. No queue depends on that, so it neither blocks nor ends a rollback.
         if not self._levels.has(RULES_LEVEL):
