@@ -140,6 +140,12 @@ def test_a_prefix_never_covers_a_topic_that_is_no_queue(stage, teams, root):
     assert outcomes(root.load({"permissions": [permission("bob", teams.vhost)]})) == ["skipped"]
 
 
+def test_a_prefix_never_covers_a_native_queue(teams, root):
+    native = {"name": f"amqp-{teams.vhost}.audit", "topic": teams.vhost, "no_dead_letters": True}
+    assert not root.load({"topics": [{"name": teams.vhost}], "native_queues": [native]}).obstacles
+    assert outcomes(root.load({"permissions": [permission("bob", teams.vhost)]})) == ["skipped"]
+
+
 def test_a_cluster_without_logins_skips_users():
     with Stage() as stage:
         file = {"users": [{"name": "a", "password": "a"}], "permissions": [permission("a", "/")]}

@@ -34,6 +34,7 @@ from odradek.node.definitions.security.patterns import ALL_NAMES, Untranslatable
 from odradek.node.definitions.topology import TopologyChecker
 from odradek.node.gateway.admin.users import set_password
 from odradek.node.gateway.call import CallError, check
+from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authentication.scram import MECHANISMS
 from odradek.node.security.authorization import acls
@@ -62,8 +63,8 @@ class SecurityChecker:
         self._topology = topology
         self._is_surveyed = False
         self._known: dict[str, KnownNames] = {}
-        self._foreign_topics: list[str] = []
-        """The topics that have the name of an AMQP queue, and are none."""
+        self._foreign_names: list[str] = []
+        """The topics, and the groups with settings, that have the name of an AMQP queue and are none."""
         self._held: defaultdict[str, set[AclBinding]] = defaultdict(set)
         """The ACLs of each principal."""
         self._vhosts: set[str] = set()
@@ -238,11 +239,9 @@ class SecurityChecker:
             return left_so("the user has other ACLs")
         if was_removed(self._scope, Section.PERMISSIONS, entry):
             return left_so("the user's ACLs were removed after an earlier start")
-        for topic in self._foreign_topics:
-            if any(_applies_to(acl, topic) for acl in missing):
-                return skipped(
-                    f"its ACLs would cover the topic '{topic}', which is no AMQP queue: {_BY_HAND}"
-                )
+        for name in self._foreign_names:
+            if any(_applies_to(acl, name) for acl in missing):
+                return skipped(f"its ACLs would cover '{name}', which is no AMQP queue: {_BY_HAND}")
         return None
 
     async def _create_acls(self, missing: Iterable[AclBinding]) -> None:
@@ -280,10 +279,7 @@ class SecurityChecker:
         for acl in (yield from acls.find(image, _EVERY_ACL)):
             self._held[acl.principal].add(acl)
             yield
-        for topic in image.topics_by_name:
-            if topic.startswith(PREFIXES) and topic not in image.amqp_queues:
-                self._foreign_topics.append(topic)
-            yield
+        self._foreign_names = yield from _foreign_names(image)
         for queues in (image.amqp_queues, self._topology.new_queues):
             for queue in queues.values():
                 self._known_in(queue.vhost).queues.append(queue.name)
@@ -322,6 +318,20 @@ class SecurityChecker:
             yield
 
 
+def _foreign_names(image: MetadataImage) -> Steps[list[str]]:
+    names = yield from slices.collect(image.topics_by_name)
+    for kind, name in image.configs:
+        if kind == ResourceType.GROUP:
+            names.append(name)
+        yield
+    foreign = []
+    for name in names:
+        if name.startswith(PREFIXES) and name not in image.amqp_queues:
+            foreign.append(name)
+        yield
+    return foreign
+
+
 def _password_of(entry: FileEntry) -> str:
     """No error shows the value."""
     password = entry.fields.get("password")
@@ -348,5 +358,5 @@ def _allows_all(entry: FileEntry, field: str) -> bool:
         return False
 
 
-def _applies_to(acl: AclBinding, topic: str) -> bool:
-    return topic.startswith(acl.name) if acl.pattern_type == PREFIXED else topic == acl.name
+def _applies_to(acl: AclBinding, name: str) -> bool:
+    return name.startswith(acl.name) if acl.pattern_type == PREFIXED else name == acl.name
