@@ -247,6 +247,19 @@ def test_the_publish_rate_is_known_from_the_second_sample_on(stage, client):
         assert (numbers.published, numbers.publish_rate) == (11, rate)
 
 
+def test_an_alias_has_the_publish_rate_of_its_topic(stage, client):
+    stage.create("plain")
+    client.declare("alias", {"x-odradek-topic": "plain"})
+    began_ms = stage.now_ms()
+    assert whole_listing(stage)["alias"].publish_rate is None
+    for _ in range(10):
+        client.publish("", "alias", b"task")
+    stage.wait(publish_rates.SAMPLE_S)
+    rate = pytest.approx(10_000 / (stage.now_ms() - began_ms), rel=0.01)
+    numbers = whole_listing(stage)["alias"]
+    assert (numbers.published, numbers.publish_rate) == (10, rate)
+
+
 @pytest.mark.parametrize("is_in_bulk", [True, False])
 def test_a_frozen_node_costs_only_the_numbers_of_its_queues(is_in_bulk, requests, monkeypatch):
     if not is_in_bulk:

@@ -16,12 +16,15 @@ from typing import Final, NamedTuple
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.controller.features import DATA_VERSION, RULES_LEVEL
-from odradek.node.gateway.call import CallPorts
+from odradek.node.gateway.admin.leader_offsets import look_up
+from odradek.node.gateway.call import CallPorts, ClientCall
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.catalog.bulk_counts import ANSWER_S, LISTING_S, BulkCount, count_in_bulk
 from odradek.node.queues.catalog.publish_rates import PublishRates
 from odradek.node.queues.errors import QueueError
+from odradek.node.requests.one_partition import LATEST
 from odradek.node.requests.router import after
+from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import ShareCounts
 
 FRESH_QUEUES_MAX: Final = 100
@@ -40,7 +43,7 @@ class QueueNumbers(NamedTuple):
     """Not due yet, such as Celery's countdown tasks."""
     consumers: int
     published: int | None = None
-    """How many messages it has ever had. Unknown for a queue that is counted one by one."""
+    """How many messages it has ever had. For an alias, those of its topics. Otherwise unknown if counted one by one."""
     publish_rate: float | None = None
     """In messages per second. Unknown until this node has counted it before (`publish_rates`)."""
     native_topics: Sequence[str] = ()
@@ -151,6 +154,39 @@ class Census:
             if asked != self._node_id:
                 silent.add(asked)
             raise
-        return QueueNumbers(
+        numbers = QueueNumbers(
             counts.ready, counts.acquired, counts.delayed, len(consumers), native_topics=topics
         )
+        if not queue.target_topic:
+            return numbers
+        return await self._with_published(numbers, topics or [queue.target_topic], silent)
+
+    async def _with_published(
+        self, numbers: QueueNumbers, names: Sequence[str], silent: set[int | None]
+    ) -> QueueNumbers:
+        """Add how many records the topics of an alias have had, and at which rate, if all their leaders answer."""
+        topics = list(filter(None, map(self._ports.image().topic, names)))
+        leaders = {
+            (topic.name, index): partition.leader
+            for topic in topics
+            for index, partition in enumerate(topic.partitions)
+        }
+        if not silent.isdisjoint(leaders.values()):
+            return numbers
+        # A look-up takes at most half of its call's time.
+        call = ClientCall(self._ports, self._ports.router.own, after(2 * ANSWER_S))
+        ends = await look_up(call, ((key, LATEST) for key in leaders))
+        unanswered = {
+            leaders[key] for key, end in ends.items() if end.error_code == ErrorCode.NETWORK_EXCEPTION
+        }
+        silent |= unanswered - {self._node_id}
+        if any(end.error_code for end in ends.values()):
+            return numbers
+        published = 0
+        rates = []
+        for topic in topics:
+            records = sum(ends[topic.name, index].offset for index in range(len(topic.partitions)))
+            published += records
+            rates.append(self._rates.note(topic.topic_id, records, after(0)))
+        rate = None if None in rates else sum(filter(None, rates))
+        return numbers._replace(published=published, publish_rate=rate)
