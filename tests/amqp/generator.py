@@ -130,23 +130,30 @@ def is_left_to_chance(player, step):
     if step.methods[1:] and any(map(_overflows_to_letters, map(player.arguments_of, player.queues))):
         return True  # the letters race with the later messages
     if name == "Basic.Consume":
-        queue = fields["queue"] or state.last_queue
-        is_shared = queue != REPLY_TO and any(
-            queue in one.consumers.values() for one in player.channels.values()
-        )
-        takes_turns = is_shared and "x-single-active-consumer" not in player.arguments_of(queue)
-        return takes_turns or (state.has_global_limit and bool(state.consumers))
+        return _consumers_race(player, state, fields["queue"] or state.last_queue)
     if name == "Queue.Declare" and fields["queue"] not in player.queues:
         # RabbitMQ would apply an acknowledgement for a deleted queue to the new one of that name, which may crash.
         return any(fields["queue"] in one.took_from for one in player.channels.values())
     if name == "Basic.Qos":
         return fields.get("global_", False) and len(state.consumers) > 1
     if fields.get("multiple"):
-        sources = set(state.unacked.values())
-        has_priorities = any("x-max-priority" in player.arguments_of(queue) for queue in sources)
-        dead_letters_race = dead_letters_many and (len(sources) > 1 or has_priorities)
+        dead_letters_race = dead_letters_many and _held_messages_race(player, state)
         return dead_letters_race or (state.is_mixed and fields["delivery_tag"] != 0)
     return name in ("Connection.Close", DROP) and channels_race(player, step.connection)
+
+
+def _consumers_race(player, state, queue):
+    """Whether a new consumer of this queue would compete with another one."""
+    is_consumed = any(queue in one.consumers.values() for one in player.channels.values())
+    is_shared = is_consumed and queue != REPLY_TO
+    takes_turns = is_shared and "x-single-active-consumer" not in player.arguments_of(queue)
+    return takes_turns or (state.has_global_limit and bool(state.consumers))
+
+
+def _held_messages_race(player, state):
+    """Whether the dead letters of a channel's messages may come in any order."""
+    sources = set(state.unacked.values())
+    return len(sources) > 1 or any("x-max-priority" in player.arguments_of(queue) for queue in sources)
 
 
 def _overflows_to_letters(arguments):

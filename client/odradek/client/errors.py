@@ -13,8 +13,6 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
-from odradek.proto.queue_configs import QUEUE_FULL
-
 if TYPE_CHECKING:
     from grpc.aio import AioRpcError
 
@@ -266,6 +264,8 @@ _BY_STATUS: Final = _table(
 
 def _class_of(reason: str, message: str) -> type[OdradekError] | None:
     """Return the class for an error name. Kafka's protocol has no name for a full queue, so the message tells."""
+    from odradek.proto.queue_configs import QUEUE_FULL
+
     if reason == "POLICY_VIOLATION" and re.search(QUEUE_FULL.format(".*"), message):
         return QueueFullError
     return _BY_REASON.get(reason)

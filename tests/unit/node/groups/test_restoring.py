@@ -43,6 +43,7 @@ def test_a_group_rebalances_until_it_has_let_go_and_at_the_end():
         deleted_ids={},
         created_ids=(),
         changed_topics={},
+        changed_brokers={},
         before=world.image,
     )
     world.carry_out(world.shard.on_image(ended, world.now()))

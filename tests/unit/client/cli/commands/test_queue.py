@@ -89,13 +89,14 @@ def test_a_full_queue_and_a_blocking_key_are_shown(odradek, server, described):
     look_ahead = "odradek.share.max.open.records=100"
     odradek("queue", "create", "keyed", "--ordered", "--max-length", "110", "-c", look_ahead)
     with Producer(server) as producer:
-        producer.send_many("keyed", [b"v"] * 120, keys=[b"busy\x1b"] * 120)
+        producer.send_many("keyed", [b"v"] * 110, keys=[b"busy\x1b"] * 110)
     with QueueConsumer(server, "keyed", credit=2) as worker:
         worker.receive()
+        odradek("queue", "create", "keyed", "--max-length", "109")
         queue = described("keyed", blocked=99, full=True)
         assert queue["ordered"] and queue["partitions"][0]["blocking_key"].startswith("busy")
         text = odradek("queue", "describe", "keyed").out
-        assert "110 ready messages, then it refuses publishers" in text and "full:         yes" in text
+        assert "109 ready messages, then it refuses publishers" in text and "full:         yes" in text
         assert "with the key 'busy\\x1b'" in text
         assert re.search(r"^keyed .* blocked,? ?full$", odradek("queue", "list").out, re.MULTILINE)
     odradek("queue", "create", "keyed", "--unordered", "--max-length", "none")
