@@ -379,7 +379,7 @@ def test_the_next_one_waits_for_messages_whose_return_takes_long(stage, new_queu
         if end == "yields":
             old.nack(old.deliveries[1], multiple=True)
         else:
-            old.abort()
+            old.close()  # its reply does not wait for the return
         stage.wait(SESSION_S + 1)
     stage.wait(1)
     assert bodies(new) == ["abcd"]

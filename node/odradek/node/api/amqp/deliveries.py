@@ -287,8 +287,14 @@ class Deliveries:
 
     async def _end(self, consuming: _Consuming) -> None:
         await consuming.subscription.settled(with_accepts=True)
-        if consuming.membership.has_term:
-            await consuming.subscription.returned()
+        if consuming.membership.has_term and consuming.subscription.verdicts.returning:
+            # The next consumer must wait for the silent leader, but the client need not.
+            self._link.service.spawn(self._leave_when_returned(consuming))
+        else:
+            await consuming.membership.leave(is_sent_away=self._link.is_sent_away)
+
+    async def _leave_when_returned(self, consuming: _Consuming) -> None:
+        await consuming.subscription.returned()
         await consuming.membership.leave(is_sent_away=self._link.is_sent_away)
 
     # -- messages
