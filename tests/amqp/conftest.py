@@ -6,6 +6,9 @@ import itertools
 import pytest
 from tests.support.processes.servers import HOST, Odradek, Server, free_port
 
+from odradek.client.cli import exits
+from odradek.node.cli import main
+
 _numbers = itertools.count(1)
 
 
@@ -52,3 +55,18 @@ def start_amqp_node(tmp_path_factory):
             return node
 
         yield start
+
+
+@pytest.fixture
+def backup(tmp_path, monkeypatch, capsys):
+    """`backup(broker, "restore --topic t")` must end with `code`, and returns what the command has said."""
+    monkeypatch.setenv("ODRADEK_CONFIG", str(tmp_path / "profiles.toml"))
+
+    def run(broker, line, code=exits.OK):
+        verb, *more = line.split()
+        ended = main(["backup", verb, str(tmp_path / "saved"), *more, "-s", broker.grpc_servers])
+        said = "".join(capsys.readouterr())
+        assert ended == code, said
+        return said
+
+    return run

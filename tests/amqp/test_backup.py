@@ -19,7 +19,6 @@ from odradek.client.backup import create
 from odradek.client.backup.groups import RestoredGroups
 from odradek.client.backup.restore import Restore
 from odradek.client.cli import exits
-from odradek.node.cli import main
 from odradek.node.queues.state.claims import STORE_AFTER_MS
 from odradek.node.queues.upkeep import compaction
 from odradek.node.queues.upkeep.trimming import LARGE_LOG_BYTES
@@ -40,21 +39,6 @@ def source():
 def target():
     with BrokerThread(grpc=True) as broker:
         yield broker
-
-
-@pytest.fixture
-def backup(tmp_path, monkeypatch, capsys):
-    """`backup(broker, "restore --topic t")` must end with `code`, and returns what the command has said."""
-    monkeypatch.setenv("ODRADEK_CONFIG", str(tmp_path / "profiles.toml"))
-
-    def run(broker, line, code=exits.OK):
-        verb, *more = line.split()
-        ended = main(["backup", verb, str(tmp_path / "saved"), *more, "-s", broker.grpc_servers])
-        said = "".join(capsys.readouterr())
-        assert ended == code, said
-        return said
-
-    return run
 
 
 def fill(client):

@@ -15,7 +15,6 @@ from odradek.client import OdradekError, QueueFullError, sync
 from odradek.client.backup.rules import amqp_rules
 from odradek.client.cli import exits
 from odradek.client.policies import AmqpPolicy
-from odradek.node.cli import main
 from odradek.node.controller import features
 from odradek.proto.amqp.tables import field_of, write_table
 from odradek.testing import BrokerThread
@@ -23,21 +22,6 @@ from odradek.v1.backup_service_pb2 import AmqpSnapshot
 
 KEYS = [f"key {number}" for number in range(20)]
 VHOST = {"name": "shop", "metadata": {"description": "Shop", "tags": ["eu"], "default_queue_type": "quorum"}}
-
-
-@pytest.fixture
-def backup(tmp_path, monkeypatch, capsys):
-    """`backup(broker, "restore --topic t")` must end with `code`, and returns what the command has said."""
-    monkeypatch.setenv("ODRADEK_CONFIG", str(tmp_path / "profiles.toml"))
-
-    def run(broker, line, code=exits.OK):
-        verb, *more = line.split()
-        ended = main(["backup", verb, str(tmp_path / "saved"), *more, "-s", broker.grpc_servers])
-        said = "".join(capsys.readouterr())
-        assert ended == code, said
-        return said
-
-    return run
 
 
 def fill_native(broker):

@@ -49,12 +49,12 @@ def adapted_policy(entry: JsonObject) -> dict[str, Any]:
 
 
 def original_queue(entry: JsonObject) -> JsonObject:
-    """Raises FormError."""
+    """Return an exported queue as it was before it was adapted for RabbitMQ. Raises FormError."""
     return _original(entry, "arguments", adapted_queue)
 
 
 def original_policy(entry: JsonObject) -> JsonObject:
-    """Raises FormError."""
+    """Return an exported policy as it was before it was adapted for RabbitMQ. Raises FormError."""
     return _original(entry, "definition", adapted_policy)
 
 

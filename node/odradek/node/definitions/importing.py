@@ -54,7 +54,7 @@ _Check = Callable[[FileEntry], Awaitable[EntryVerdict]]
 
 
 def read_definitions(files: Sequence[DefinitionsFile]) -> Steps[Contents]:
-    """Raises UnreadableError."""
+    """Parse files, and sort their entries into sections. Raises UnreadableError."""
     documents = yield from parse_files(files)
     return (yield from contents_of(documents))
 

@@ -49,7 +49,7 @@ def may_replace(scope: ImportScope, section: Section, entry: FileEntry) -> bool:
 
 
 async def note_loaded(node: Node, report: Report) -> None:
-    """Raises RequestError."""
+    """Store the notes for the entries of a start's report. Raises RequestError."""
     notes = await slices.run(_changed_notes(node.image, report))
     names = list(notes)
     for first in range(0, len(names), _NOTES_AT_ONCE):

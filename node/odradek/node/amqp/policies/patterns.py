@@ -64,7 +64,7 @@ class NamePattern:
 
 @lru_cache(POLICIES_MAX)
 def name_pattern(text: str) -> NamePattern:
-    """Raises ValueError."""
+    """Compile the pattern of a policy or a listing. Raises ValueError."""
     return NamePattern(text)
 
 

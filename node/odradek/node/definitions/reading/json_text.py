@@ -23,7 +23,7 @@ _TEXT_OR_EXTRA: Final = re.compile(rf"({_TEXT})|{_COMMENT}|,(?=(?:\s+|{_COMMENT}
 
 
 def read_json(text: str) -> Steps[Document]:
-    """Raises UnreadableError."""
+    """Parse a definitions file in JSON. Raises UnreadableError."""
     return _JsonWalker(text).read()
 
 

@@ -36,7 +36,7 @@ class _Anchored(NamedTuple):
 
 
 def read_yaml(text: str) -> Steps[Document]:
-    """Raises UnreadableError."""
+    """Parse a definitions file in YAML. Raises UnreadableError."""
     try:
         return (yield from _YamlReader(text).read())
     except yaml.MarkedYAMLError as error:

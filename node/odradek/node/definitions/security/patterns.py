@@ -43,7 +43,7 @@ class Matched(NamedTuple):
 
 
 def matched_by(pattern: str) -> Matched:
-    """Raises UntranslatableError."""
+    """Return the names and prefixes that a permission's pattern matches. Raises UntranslatableError."""
     if not pattern:
         return Matched([], is_exact=True)
     if len(pattern) > _PATTERN_LENGTH_MAX:

@@ -137,7 +137,9 @@ class Census:
         await asyncio.gather(*(count_next(waiting) for _ in queues[:_QUEUES_AT_ONCE]))
 
     async def _count_one(self, queue: AmqpQueueRecord, silent: set[int | None]) -> QueueNumbers | None:
-        """Raises QueueError and TimeoutError. A node that fails to answer joins `silent`, and is not asked again."""
+        """Count one queue with requests of its own. Raises QueueError and TimeoutError.
+
+        A node that fails to answer joins `silent`, and is not asked again."""
         coordinator = self._ports.coordinators.leader_of(queue.group)
         partition = self._ports.image().partition(queue.topic, 0)
         leader = None if partition is None else partition.leader

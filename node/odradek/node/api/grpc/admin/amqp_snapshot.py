@@ -70,7 +70,7 @@ def encoded_rows(kind: Any, saved: Any) -> Iterator[bytes]:
 
 
 def policy_row(saved: pb.AmqpPolicySnapshot) -> AmqpPolicyRecord:
-    """Raises StatusError for a policy that no client could have set."""
+    """Return the row of a saved policy. Raises StatusError for one that no client could have set."""
     row = AmqpPolicyRecord(**{name: getattr(saved, name) for name in saved.DESCRIPTOR.fields_by_name})
     try:
         check_policy(Policy.from_record(row))
@@ -80,7 +80,7 @@ def policy_row(saved: pb.AmqpPolicySnapshot) -> AmqpPolicyRecord:
 
 
 def restored_vhost(saved: pb.AmqpVhostSnapshot) -> AmqpVhostRecord:
-    """Raises StatusError for metadata that no client could have set."""
+    """Return the row of a saved virtual host. Raises StatusError for metadata that no client could have set."""
     row = AmqpVhostRecord(
         name=saved.name,
         description=saved.description,
