@@ -13,17 +13,19 @@ from typing import Any, Final, TypeAlias
 from odradek.client.encoding import RECORD_OVERHEAD, Entry, EntryList, size_of
 from odradek.client.errors import RecordTooLargeError
 from odradek.client.queue_options import CheckedOptions
-from odradek.client.records import Headers, check_int
+from odradek.client.records import Headers, HeadersLike, check_int
 from odradek.client.serializers import converter_of, serialized
 
 Checked: TypeAlias = tuple[str, int | None, Entry, int]
 """A validated record: its topic, partition, content, and size in bytes."""
 CheckedList: TypeAlias = tuple[str, int | None, EntryList, int]
 """A validated list of records: their topic, partition, content, and size in bytes."""
+HeadersOfList: TypeAlias = Iterable[HeadersLike] | Mapping[str, str | bytes | None]
+"""The headers of a list of records: an item for each record, or one mapping for all."""
 
 _TIMESTAMP_MAX: Final = (1 << 62) - 1
 """The largest timestamp, chosen so that the delta between any two fits the 64 bits of the batch format."""
-_HEADERS_ARE_PAIRS: Final = 'headers must be a list of pairs, such as [("currency", b"EUR")]'
+_FORMS_OF_HEADERS: Final = 'headers must be a mapping, such as {"currency": "EUR"}, or a list of pairs'
 
 
 class RecordChecker:
@@ -39,7 +41,7 @@ class RecordChecker:
         topic: str,
         value: Any,
         key: Any,
-        headers: Headers,
+        headers: HeadersLike,
         partition: int | None,
         timestamp_ms: int | None,
         *,
@@ -53,27 +55,27 @@ class RecordChecker:
             value = serialized("value", value, self._of_value)
         if key is not None and (key.__class__ is not bytes or self._of_key is not None):
             key = serialized("key", key, self._of_key)
-        headers = _checked_headers(headers) if headers else ()
+        pairs = checked_headers(headers) if headers else ()
         if options is not None:
-            headers = options.added_to(headers)
+            pairs = options.added_to(pairs)
         if partition is not None:
             partition = check_int("partition", partition, 0)
         if timestamp_ms is None:
             timestamp_ms = int(time() * 1000)
         else:
             timestamp_ms = check_int("timestamp_ms", timestamp_ms, -_TIMESTAMP_MAX, _TIMESTAMP_MAX)
-        size = size_of(key, value, headers)
+        size = size_of(key, value, pairs)
         if size > self._max_bytes:
             text = f"the record has {size} bytes, and max_buffered_bytes is {self._max_bytes}"
             raise RecordTooLargeError("MESSAGE_TOO_LARGE", text, 10)
-        return topic, partition, (timestamp_ms, key, value, headers), size
+        return topic, partition, (timestamp_ms, key, value, pairs), size
 
     def check_many(
         self,
         topic: str,
         values: Iterable[Any],
         keys: Iterable[Any] | None,
-        headers: Iterable[Headers] | None,
+        headers: HeadersOfList | None,
         partition: int | None,
         timestamps_ms: Iterable[int | None] | None,
         *,
@@ -99,6 +101,8 @@ class RecordChecker:
             if max(sizes, default=0) <= self._max_bytes:
                 entries: list[Entry] = list(zip(repeat(int(time() * 1000)), keys, values, repeat(())))
                 return topic, partition, EntryList(entries, sizes), sum(sizes)
+        if isinstance(headers, Mapping):
+            headers = [headers] * len(values)
         extras = _beside(values, "headers", headers), _beside(values, "timestamps_ms", timestamps_ms)
         listed = EntryList([], [])
         for value, key, pairs, timestamp_ms in zip(values, keys, *extras, strict=True):
@@ -135,15 +139,34 @@ def _check_text(name: str, text: object) -> None:
         raise ValueError(f"{name} cannot be encoded as UTF-8: {text!r}") from None
 
 
-def _checked_headers(headers: object) -> Headers:
-    if isinstance(headers, Mapping | str | bytes) or not isinstance(headers, Iterable):
-        raise TypeError(f"{_HEADERS_ARE_PAIRS}, not a {type(headers).__name__}")
+def checked_headers(headers: object) -> Headers:
+    """Return a mapping or pairs as pairs with values in bytes. Raises TypeError or ValueError."""
+    if isinstance(headers, Mapping):
+        headers = headers.items()
+    elif isinstance(headers, str | bytes) or not isinstance(headers, Iterable):
+        raise TypeError(f"{_FORMS_OF_HEADERS}, not a {type(headers).__name__}")
     checked = []
     for header in headers:
         try:
-            name, content = header
+            # A text of two characters would unpack as a name and a value.
+            name, content = () if isinstance(header, str) else header
         except (TypeError, ValueError):
-            raise TypeError(f"{_HEADERS_ARE_PAIRS}, but it holds {header!r:.80}") from None
+            raise TypeError(f"{_FORMS_OF_HEADERS}, but it holds {header!r:.80}") from None
         _check_text("headers: the name of a header", name)
-        checked.append((name, serialized(f"headers: header {name!r}", content, None)))
+        if content.__class__ is not bytes:
+            content = _header_value(name, content)
+        checked.append((name, content))
     return tuple(checked)
+
+
+def _header_value(name: str, content: object) -> bytes | None:
+    if content is None:
+        return None
+    if isinstance(content, bytes | bytearray | memoryview):
+        return bytes(content)
+    if not isinstance(content, str):
+        raise TypeError(f"headers: header {name!r} must be str or bytes, not {type(content).__name__}")
+    try:
+        return content.encode()
+    except UnicodeEncodeError:
+        raise ValueError(f"headers: header {name!r} cannot be encoded as UTF-8") from None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import operator
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeAlias
 
@@ -19,6 +19,8 @@ ISOLATION_LEVELS: Final = ("read_uncommitted", "read_committed")
 
 Header: TypeAlias = tuple[str, bytes | None]
 Headers: TypeAlias = Sequence[Header]
+HeadersLike: TypeAlias = Mapping[str, str | bytes | None] | Sequence[tuple[str, str | bytes | None]]
+"""The headers that a program gives to a record: a mapping, or pairs. Text is stored as UTF-8."""
 
 V = TypeVar("V", default=bytes)
 """The type of values: bytes, unless the client has a serializer or deserializer."""
@@ -42,6 +44,12 @@ def check_int(name: str, value: Any, least: int, most: int = (1 << 31) - 1) -> i
     if not least <= number <= most:
         raise ValueError(f"{name} must be at least {least} and at most {most}, not {number}")
     return number
+
+
+def headers_as_text(headers: Headers) -> dict[str, str]:
+    """Return headers as a dict of text, by the rules of `ConsumerRecord.text_headers`."""
+    last = dict(headers)
+    return {name: value.decode(errors="replace") for name, value in last.items() if value is not None}
 
 
 class TopicPartition(NamedTuple):
@@ -82,8 +90,14 @@ class ConsumerRecord(NamedTuple, Generic[V, K]):
     key: K | None
     #: The record's content, or None if it has none. In a compacted topic, such a record deletes its key.
     value: V | None
-    #: Pairs of a name and a value in bytes. Look up a header with `dict(record.headers)`.
+    #: Pairs of a name and a value in bytes. `text_headers` has them as a dict.
     headers: tuple[Header, ...] = ()
+
+    @property
+    def text_headers(self) -> dict[str, str]:
+        """The headers as a new dict of text. If a name repeats, its last value counts. A header whose value is None is
+        left out, and bytes that are not UTF-8 become U+FFFD. For the exact bytes, use `dict(record.headers)`."""
+        return headers_as_text(self.headers)
 
     @property
     def topic_partition(self) -> TopicPartition:
@@ -114,6 +128,11 @@ class QueueMessage(NamedTuple, Generic[V, K]):
     id: int
 
     @property
+    def text_headers(self) -> dict[str, str]:
+        """The headers as a new dict of text, like `ConsumerRecord.text_headers`."""
+        return headers_as_text(self.headers)
+
+    @property
     def message_id(self) -> str:
         """The message's id, as `odradek queue peek` shows it, such as "mails/0@17" (topic mails, partition 0, offset
         17)."""
@@ -126,7 +145,7 @@ class OutputRecord(NamedTuple):
     topic: str
     value: bytes | None
     key: bytes | None = None
-    headers: Headers = ()
+    headers: HeadersLike = ()
     partition: int | None = None
     timestamp_ms: int | None = None
 

@@ -1,4 +1,5 @@
 import datetime
+from types import MappingProxyType
 
 import pytest
 
@@ -11,7 +12,17 @@ WRONG = {
     "topic": [None, b"t", ["t"], "\ud800"],
     "value": ["text", 1, {}],
     "key": ["text", 0],
-    "headers": [{"a": b"1"}, "ab", 1, ("a", b"1"), [("a", "1")], [(b"a", b"1")], [("\ud800", b"")], [None]],
+    "headers": [
+        {"a": 1},
+        {"a": "\ud800"},
+        "ab",
+        1,
+        ("a", b"1"),
+        ("id", "42"),
+        [(b"a", b"1")],
+        [("\ud800", b"")],
+        [None],
+    ],
     "partition": ["0", 1.0, -1, 1 << 31],
     "timestamp_ms": [1.5, "1", datetime.date(2020, 1, 1), 1 << 63, -(1 << 63)],
 }
@@ -32,6 +43,22 @@ def test_records_that_pass_fit_into_one_batch():
     ]
     entries = [RecordChecker({}, 1000).check(**RIGHT | one)[2] for one in odd]
     assert "é".encode() in encode_batch(entries, codec=0)
+
+
+def test_headers_are_a_mapping_or_pairs_with_text_or_bytes():
+    given = {"text": "é", "bytes": b"\xff", "view": memoryview(b"v"), "null": None}
+    stored = (("text", b"\xc3\xa9"), ("bytes", b"\xff"), ("view", b"v"), ("null", None))
+    for headers in (given, MappingProxyType(given), list(given.items())):
+        assert RecordChecker({}, 1000).check(**RIGHT | {"headers": headers})[2][3] == stored
+
+
+def test_a_list_takes_headers_for_each_record_or_one_mapping_for_all():
+    def stored(headers):
+        listed = RecordChecker({}, 1000).check_many("t", [b"1", b"2"], None, headers, None, None)[2]
+        return [entry[3] for entry in listed.entries]
+
+    assert stored([{"a": "1"}, [("b", "2")]]) == [(("a", b"1"),), (("b", b"2"),)]
+    assert stored({"a": "1"}) == [(("a", b"1"),)] * 2
 
 
 def test_key_and_value_have_their_own_serializers():

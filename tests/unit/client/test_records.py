@@ -1,7 +1,21 @@
 import pytest
 
-from odradek.client.records import Position
+from odradek.client.records import ConsumerRecord, Position, QueueMessage
 from odradek.v1 import record_pb2
+
+
+def test_headers_as_text():
+    headers = (
+        ("twice", b"1"),
+        ("twice", b"2"),
+        ("null", b"1"),
+        ("null", None),
+        ("binary", b"a\xff"),
+        ("empty", b""),
+    )
+    record = ConsumerRecord("t", 0, 0, 0, None, None, headers)
+    assert record.text_headers == {"twice": "2", "binary": "a\ufffd", "empty": ""}
+    assert QueueMessage(*record, delivery_count=1, id=1).text_headers == record.text_headers
 
 
 def test_an_offset_is_not_negative():

@@ -52,7 +52,8 @@ from odradek.client.patterns.handlers import HandlerRunner, from_any_handler
 from odradek.client.patterns.header_fields import field, number_of, text_of
 from odradek.client.patterns.log_access import Log, Reader, Writer, log_of
 from odradek.client.patterns.worker_lane import WorkerLane
-from odradek.client.records import ConsumerRecord, Header, Headers, Position
+from odradek.client.record_checks import checked_headers
+from odradek.client.records import ConsumerRecord, Header, Headers, HeadersLike, Position
 from odradek.client.serializers import converter_of, decoder_of, serialized
 
 REPLY_TO: Final = "reply_to"
@@ -162,7 +163,7 @@ class Requester:
         value: Any,
         key: Any = None,
         *,
-        headers: Headers = (),
+        headers: HeadersLike = (),
         timeout_ms: int | None = None,
     ) -> Any:
         """Send a request, and return the value of its reply. Several requests can be in progress at the same time.
@@ -175,6 +176,7 @@ class Requester:
             self._timeout_ms if timeout_ms is None else check_number("timeout_ms", timeout_ms, -math.inf)
         )
         value, key = serialized("value", value, self._of_value), serialized("key", key, self._of_key)
+        given = checked_headers(headers)
         promise: asyncio.Future[ConsumerRecord] = asyncio.get_running_loop().create_future()
         correlation_id = self._table.ask(promise)
         fields = [
@@ -185,7 +187,7 @@ class Requester:
         ]
         try:
             async with asyncio.timeout(timeout_ms / 1000):
-                await self._writer.publish(self._topic, value, key, headers=[*headers, *fields])
+                await self._writer.publish(self._topic, value, key, headers=[*given, *fields])
                 return self._decode(await promise).value
         except TimeoutError:
             text = f"no answer to a request in topic {self._topic} within {timeout_ms} ms; is its responder running?"

@@ -35,8 +35,8 @@ from odradek.client.producer.queue_topics import QueueTopics
 from odradek.client.producer.sender import Sender
 from odradek.client.producer.transactions import ProducerTransactions
 from odradek.client.queue_options import CheckedOptions, QueueOptions, checked_options
-from odradek.client.record_checks import Checked, CheckedList, RecordChecker
-from odradek.client.records import Headers, K, RecordMetadata, V, check_int, check_settings
+from odradek.client.record_checks import Checked, CheckedList, HeadersOfList, RecordChecker
+from odradek.client.records import HeadersLike, K, RecordMetadata, V, check_int, check_settings
 from odradek.client.security import Security
 from odradek.proto.kafka.partitioner import Partitioner, partition_for
 from odradek.v1 import record_pb2
@@ -226,7 +226,7 @@ class Producer(Generic[V, K]):
         value: V | None,
         key: K | None = None,
         *,
-        headers: Headers = (),
+        headers: HeadersLike = (),
         partition: int | None = None,
         timestamp_ms: int | None = None,
         **options: Unpack[QueueOptions],
@@ -236,7 +236,8 @@ class Producer(Generic[V, K]):
         * `value`: the content of the record. None makes a tombstone, which deletes the key from a compacted topic.
         * `key`: records with the same key go to the same partition. For records without a key, the producer chooses a
           partition anew for each batch.
-        * `headers`: a list of (name, value) pairs. A name is a str, and a value is bytes or None.
+        * `headers`: a mapping, or a list of (name, value) pairs. A name is a str, and a value is a str (stored as
+          UTF-8), bytes or None.
         * `partition`: the partition to write to, regardless of the key.
         * `timestamp_ms`: the record's timestamp. The default is the current time.
         * `options`: `delay`, `priority` and the other `QueueOptions`.
@@ -266,7 +267,7 @@ class Producer(Generic[V, K]):
         values: Iterable[V | None],
         keys: Iterable[K | None] | None = None,
         *,
-        headers: Iterable[Headers] | None = None,
+        headers: HeadersOfList | None = None,
         partition: int | None = None,
         timestamps_ms: Iterable[int | None] | None = None,
         **options: Unpack[QueueOptions],
@@ -274,9 +275,9 @@ class Producer(Generic[V, K]):
         """Add a record for each of `values` to the buffer, and return one future for the whole list.
 
         This is much faster than calling `send` for each record, and has the same guarantees and errors. `keys`,
-        `headers` and `timestamps_ms` need one item for each value. `partition` and `options` apply to all records. The
-        call waits until the buffer has room for the whole list. A list that is larger than the buffer is added once the
-        buffer is empty.
+        `headers` and `timestamps_ms` need one item for each value. `partition`, `options` and a single mapping as
+        `headers` apply to all records. The call waits until the buffer has room for the whole list. A list that is
+        larger than the buffer is added once the buffer is empty.
 
         The future's result has a `RecordMetadata` for each value, in order. If any record fails, the future raises
         SendFailedError, which lists the failed and the written records.
@@ -355,7 +356,7 @@ class Producer(Generic[V, K]):
         value: V | None,
         key: K | None = None,
         *,
-        headers: Headers = (),
+        headers: HeadersLike = (),
         partition: int | None = None,
         timestamp_ms: int | None = None,
         **options: Unpack[QueueOptions],

@@ -21,8 +21,8 @@ from odradek.client.errors import ClosedError
 from odradek.client.forking import check_not_inherited
 from odradek.client.producer.promises import ListPart, Promise
 from odradek.client.queue_options import CheckedOptions, QueueOptions, checked_options
-from odradek.client.record_checks import Checked, CheckedList
-from odradek.client.records import Headers, K, RecordMetadata, V
+from odradek.client.record_checks import Checked, CheckedList, HeadersOfList
+from odradek.client.records import HeadersLike, K, RecordMetadata, V
 from odradek.client.sync.background import BackgroundLoop, BlockingClient
 from odradek.client.sync.consumer import Consumer
 from odradek.common.windows import LONGEST_WAIT_S
@@ -215,7 +215,7 @@ class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
         value: V | None,
         key: K | None = None,
         *,
-        headers: Headers = (),
+        headers: HeadersLike = (),
         partition: int | None = None,
         timestamp_ms: int | None = None,
         **options: Unpack[QueueOptions],
@@ -235,7 +235,7 @@ class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
         values: Iterable[V | None],
         keys: Iterable[K | None] | None = None,
         *,
-        headers: Iterable[Headers] | None = None,
+        headers: HeadersOfList | None = None,
         partition: int | None = None,
         timestamps_ms: Iterable[int | None] | None = None,
         **options: Unpack[QueueOptions],
@@ -259,7 +259,7 @@ class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
         value: V | None,
         key: K | None = None,
         *,
-        headers: Headers = (),
+        headers: HeadersLike = (),
         partition: int | None = None,
         timestamp_ms: int | None = None,
         **options: Unpack[QueueOptions],

@@ -57,7 +57,7 @@ async def test_an_error_travels_back():
 async def test_a_request_says_where_when_and_for_whom_it_is_to_be_answered():
     log = MemoryLog()
     async with Requester(log, "shouts", reply_topic="answers", clock=JumpingClock(500)) as requester:
-        asking = asyncio.create_task(requester.request(b"x", headers=[("trace", b"1")], timeout_ms=60_000))
+        asking = asyncio.create_task(requester.request(b"x", headers={"trace": "1"}, timeout_ms=60_000))
         await log.until(lambda: bool(log.values("shouts")))
         (request,) = log.all_of("shouts")
         assert text_of(request.headers, REPLY_TO) == "answers"

@@ -329,7 +329,7 @@ def test_a_setting_that_is_none(deaf):
 async def test_records_that_cannot_be(deaf):
     bad: Any
     async with Producer(deaf) as producer:
-        for bad in ({"value": "text"}, {"value": b"", "key": 5}, {"value": b"", "headers": [("a", "b")]}):
+        for bad in ({"value": "text"}, {"value": b"", "key": 5}, {"value": b"", "headers": [("a", 1)]}):
             with pytest.raises(TypeError):
                 await producer.send("t", **bad)
         for bad in ({"headers": [(b"a", b"b")]}, {"headers": {"a": b"b"}}):
