@@ -332,7 +332,7 @@ async def test_records_that_cannot_be(deaf):
         for bad in ({"value": "text"}, {"value": b"", "key": 5}, {"value": b"", "headers": [("a", 1)]}):
             with pytest.raises(TypeError):
                 await producer.send("t", **bad)
-        for bad in ({"headers": [(b"a", b"b")]}, {"headers": {"a": b"b"}}):
+        for bad in ({"headers": [(b"a", b"b")]}, {"headers": {b"a": b"b"}}):
             with pytest.raises(TypeError):
                 await producer.send("t", b"", **bad)
         with pytest.raises(ValueError, match="-1"):
