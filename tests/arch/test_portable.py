@@ -24,7 +24,7 @@ WITH_ANOTHER_WAY = (
     "client/cli/processes/launching.py",
     "client/cli/records/pipe_gauges.py",
     "client/forking.py",
-    "client/patterns/forked_children.py",
+    "client/patterns/worker/forked_children.py",
     "client/sync/background.py",
     "common/fsync.py",
     "node/api/amqp/frame_socket.py",

@@ -15,7 +15,7 @@ from tests.sim.amqp.staged import StagedClient
 from tests.sim.settings.of_groups import ACCEPT, REJECT, RELEASE, Worker
 from tests.support.security.pki import Authority
 
-from odradek.client.patterns.dead_letters import dead_letter_topic
+from odradek.client.patterns.worker.dead_letters import dead_letter_topic
 from odradek.proto.kafka.record_batch import TRANSACTIONAL
 from odradek.storage.disk.port import DiskError
 

@@ -15,8 +15,8 @@ from typing import Any, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.connecting.worker_defaults import WorkerDefaults
-from odradek.client.patterns.handlers import result_of
 from odradek.client.patterns.service import Service
+from odradek.client.patterns.worker.handlers import result_of
 
 STOP_SIGNALS: Final = [one for one in signal.Signals if one.name in ("SIGTERM", "SIGINT", "SIGBREAK")]
 """The signals that stop a worker. The last is Windows' Ctrl-Break, which one program can send to another."""

@@ -49,7 +49,7 @@ _PROBES: Final = 3
 """The quorum is probed several times, because a coordinator shard is briefly leaderless when its leader changes."""
 _PROBE_PAUSE_S: Final = 0.25
 _LETTER_SUFFIX: Final = ".dlq"
-"""That of `patterns/dead_letters`."""
+"""That of `patterns/worker/dead_letters`."""
 _UNFINISHED: Final = ("ongoing", "prepare_commit", "prepare_abort")
 
 

@@ -1,8 +1,8 @@
 """Common uses of a log: work queues, subscribers, request and reply, idempotence, event sourcing, sagas.
 
 Each is a small module on top of `Producer` and `Consumer`. Its docstring says when to use it, what it guarantees, and
-what not. Start with `pubsub`, then `work_queue`. Names are imported at first use. Guide: docs/use/patterns.md. Programs
-to run: docs/course/README.md.
+what not. Start with `pubsub`, then `worker/work_queue`. Names are imported at first use.
+Guide: docs/use/patterns.md. Programs to run: docs/course/README.md.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ if TYPE_CHECKING:
     from odradek.client.patterns.log_access import Cluster
     from odradek.client.patterns.pubsub import Subscriber
     from odradek.client.patterns.read_model import ReadModel
-    from odradek.client.patterns.redriving import redrive
     from odradek.client.patterns.request_reply import RemoteError, Requester, Responder
     from odradek.client.patterns.retry_policy import Reject, RetryPolicy
     from odradek.client.patterns.saga import Saga, SagaRunner, Step, StepContext
     from odradek.client.patterns.service import running
     from odradek.client.patterns.snapshots import MemorySnapshots, SnapshotTopic
-    from odradek.client.patterns.work_queue import WorkQueue
+    from odradek.client.patterns.worker.redriving import redrive
+    from odradek.client.patterns.worker.work_queue import WorkQueue
 
 __all__ = [
     "Aggregate",
@@ -66,13 +66,13 @@ _NAMES = {
     "log_access": "Cluster",
     "pubsub": "Subscriber",
     "read_model": "ReadModel",
-    "redriving": "redrive",
     "request_reply": "RemoteError Requester Responder",
     "retry_policy": "Reject RetryPolicy",
     "saga": "Saga SagaRunner Step StepContext",
     "service": "running",
     "snapshots": "MemorySnapshots SnapshotTopic",
-    "work_queue": "WorkQueue",
+    "worker.redriving": "redrive",
+    "worker.work_queue": "WorkQueue",
 }
 _MODULES = {name: module for module, names in _NAMES.items() for name in names.split()}
 

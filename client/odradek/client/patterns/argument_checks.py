@@ -11,7 +11,7 @@ from collections.abc import Callable
 from numbers import Real
 from typing import Any, Final, TypeVar
 
-from odradek.client.patterns.handlers import is_async
+from odradek.client.patterns.worker.handlers import is_async
 
 T = TypeVar("T")
 

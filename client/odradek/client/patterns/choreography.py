@@ -52,11 +52,11 @@ from odradek.client.errors import RecordTooLargeError
 from odradek.client.patterns.argument_checks import check_function, check_like, check_name, check_topic
 from odradek.client.patterns.clock import Clock, clock_of, sleep_unless
 from odradek.client.patterns.dedup_window import DedupWindow
-from odradek.client.patterns.handlers import HandlerRunner, error_text, from_any_handler
 from odradek.client.patterns.header_fields import field, text_of
 from odradek.client.patterns.log_access import Log, Writer, log_of
 from odradek.client.patterns.retry_policy import RetryPolicy, policy_of
-from odradek.client.patterns.worker_lane import WorkerLane
+from odradek.client.patterns.worker.handlers import HandlerRunner, error_text, from_any_handler
+from odradek.client.patterns.worker.worker_lane import WorkerLane
 from odradek.client.records import ConsumerRecord
 
 EVENT_TYPE: Final = "event_type"

@@ -45,10 +45,10 @@ from weakref import WeakValueDictionary
 from odradek.client.errors import ClosedError
 from odradek.client.patterns.argument_checks import check_like, check_number, check_topic
 from odradek.client.patterns.event_fold import Aggregate, Commit, ConflictError, Event, EventFold, Versioned
-from odradek.client.patterns.handlers import is_async
 from odradek.client.patterns.log_access import KEEP_ALL, Log, Writer, log_of
 from odradek.client.patterns.snapshots import Snapshots, SnapshotStore, StateSnapshot
 from odradek.client.patterns.topic_follower import TopicFollower
+from odradek.client.patterns.worker.handlers import is_async
 from odradek.client.records import ConsumerRecord, Position, TopicPartition
 from odradek.proto.kafka.partitioner import partition_for
 

@@ -44,7 +44,9 @@ from odradek.client.patterns.argument_checks import (
 )
 from odradek.client.patterns.clock import Clock, clock_of
 from odradek.client.patterns.dedup_window import DedupWindow
-from odradek.client.patterns.handlers import (
+from odradek.client.patterns.log_access import Log, Writer, log_of
+from odradek.client.patterns.topic_follower import TopicFollower
+from odradek.client.patterns.worker.handlers import (
     HandlerRunner,
     ThreadTimeoutError,
     is_async,
@@ -52,8 +54,6 @@ from odradek.client.patterns.handlers import (
     raise_if_cancelled,
     result_of,
 )
-from odradek.client.patterns.log_access import Log, Writer, log_of
-from odradek.client.patterns.topic_follower import TopicFollower
 from odradek.client.records import ConsumerRecord, Position
 
 MESSAGE_ID: Final = "message_id"

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, Unpack, cast
 
 from odradek.client.errors import OdradekError, TopicExistsError, UnknownTopicError
 from odradek.client.patterns.argument_checks import check_like
-from odradek.client.patterns.handlers import result_of
+from odradek.client.patterns.worker.handlers import result_of
 from odradek.client.records import ConsumerRecord, Headers, Position, RecordMetadata, TopicPartition
 
 if TYPE_CHECKING:

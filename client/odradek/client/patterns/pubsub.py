@@ -34,11 +34,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from odradek.client.errors import DeserializationError
-from odradek.client.patterns import dead_letters
 from odradek.client.patterns.argument_checks import check_function, check_name, check_topic
-from odradek.client.patterns.handlers import HandlerRunner, from_any_handler
 from odradek.client.patterns.log_access import Log, Writer, log_of
-from odradek.client.patterns.worker_lane import WorkerLane
+from odradek.client.patterns.worker import dead_letters
+from odradek.client.patterns.worker.handlers import HandlerRunner, from_any_handler
+from odradek.client.patterns.worker.worker_lane import WorkerLane
 from odradek.client.records import ConsumerRecord
 from odradek.client.serializers import decoder_of
 

@@ -48,10 +48,10 @@ from odradek.client.errors import (
 from odradek.client.patterns.argument_checks import check_function, check_name, check_number, check_topic
 from odradek.client.patterns.clock import Clock, clock_of
 from odradek.client.patterns.correlation import Arrival, CorrelationTable
-from odradek.client.patterns.handlers import HandlerRunner, from_any_handler
 from odradek.client.patterns.header_fields import field, number_of, text_of
 from odradek.client.patterns.log_access import Log, Reader, Writer, log_of
-from odradek.client.patterns.worker_lane import WorkerLane
+from odradek.client.patterns.worker.handlers import HandlerRunner, from_any_handler
+from odradek.client.patterns.worker.worker_lane import WorkerLane
 from odradek.client.record_checks import checked_headers
 from odradek.client.records import ConsumerRecord, Header, Headers, HeadersLike, Position
 from odradek.client.serializers import converter_of, decoder_of, serialized

@@ -1,4 +1,7 @@
-"""The retry policy of the patterns: the number of attempts, and exponential backoff with jitter."""
+"""The retry policy of the patterns: the number of attempts, and exponential backoff with jitter.
+
+The module's name is part of stored data: a dead letter has the full name of `Reject` in a header.
+"""
 
 from __future__ import annotations
 

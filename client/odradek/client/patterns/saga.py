@@ -55,7 +55,6 @@ from odradek.client.patterns.argument_checks import (
 from odradek.client.patterns.clock import Clock, clock_of, sleep_unless
 from odradek.client.patterns.finished_sagas import FinishedSagas
 from odradek.client.patterns.foreign_sagas import ForeignSagas
-from odradek.client.patterns.handlers import HandlerRunner, error_text, from_any_handler
 from odradek.client.patterns.log_access import KEEP_ALL, Log, Reader, Writer, log_of
 from odradek.client.patterns.retry_policy import RetryPolicy, policy_of
 from odradek.client.patterns.saga_state import (
@@ -68,6 +67,7 @@ from odradek.client.patterns.saga_state import (
     SagaState,
 )
 from odradek.client.patterns.service import first_of
+from odradek.client.patterns.worker.handlers import HandlerRunner, error_text, from_any_handler
 from odradek.client.records import ConsumerRecord, TopicPartition
 
 _LOADING_POLL_MS: Final = 100

@@ -155,7 +155,7 @@ async def test_the_attempt_after_a_timeout_waits_for_the_thread_of_the_first():
 
 @pytest.mark.parametrize("succeeds", [True, False])
 async def test_a_function_that_has_timed_out_keeps_its_key_until_it_ends(monkeypatch, succeeds):
-    monkeypatch.setattr("odradek.client.patterns.handlers.GRACE_S", 0)
+    monkeypatch.setattr("odradek.client.patterns.worker.handlers.GRACE_S", 0)
     gate, calls = threading.Event(), []
 
     def pay(record):

@@ -26,7 +26,7 @@ def fill(parser: CommandParser) -> None:
 
 async def _redrive(options: argparse.Namespace) -> int:
     from odradek.client.patterns.log_access import Cluster
-    from odradek.client.patterns.redriving import redrive
+    from odradek.client.patterns.worker.redriving import redrive
 
     if options.limit is not None and options.limit < 0:
         raise exits.usage("--limit must be 0 or more")

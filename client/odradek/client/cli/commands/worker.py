@@ -83,7 +83,7 @@ def _run(options: argparse.Namespace) -> int:
     import traceback
 
     from odradek.client.errors import OdradekError
-    from odradek.client.patterns.handlers import abandoned
+    from odradek.client.patterns.worker.handlers import abandoned
 
     code = exits.OK
     try:

@@ -14,8 +14,8 @@ from contextlib import suppress
 from typing import Any, Final, NamedTuple, Self
 
 from odradek.client.errors import DeserializationError
-from odradek.client.patterns.handlers import message_of
-from odradek.client.patterns.queue_lane import WorkCounts
+from odradek.client.patterns.worker.handlers import message_of
+from odradek.client.patterns.worker.queue_lane import WorkCounts
 from odradek.client.records import ConsumerRecord
 
 SIZE_BYTES: Final = 8

@@ -21,7 +21,7 @@ from odradek.client.cli.processes.channel import (
 from odradek.client.cli.processes.launching import join_parent
 from odradek.client.cli.processes.main_thread import MainThread
 from odradek.client.cli.worker_target import STOP_SIGNALS, services_of
-from odradek.client.patterns.work_queue import SplitWorkQueue, WorkQueue
+from odradek.client.patterns.worker.work_queue import SplitWorkQueue, WorkQueue
 
 
 def main() -> None:

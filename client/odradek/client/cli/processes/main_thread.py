@@ -13,7 +13,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
-from odradek.client.patterns.handlers import CallOutcome, outcome_of
+from odradek.client.patterns.worker.handlers import CallOutcome, outcome_of
 
 
 class MainThread:

@@ -19,7 +19,7 @@ from odradek.client.cli import exits
 from odradek.client.cli.processes.channel import ChildSetup, HandlerJob
 from odradek.client.cli.processes.process import HandlerProcess, ProcessDiedError, ProcessLauncher
 from odradek.client.patterns.service import Service
-from odradek.client.patterns.work_queue import SplitWorkQueue, WorkQueue
+from odradek.client.patterns.worker.work_queue import SplitWorkQueue, WorkQueue
 from odradek.client.records import ConsumerRecord
 
 _FIRST_STARTS: Final = 3

@@ -1,5 +1,5 @@
 from odradek.client.cli import exits
-from odradek.client.patterns.dead_letters import TOPIC
+from odradek.client.patterns.worker.dead_letters import TOPIC
 
 
 def test_dead_letters_are_sent_back(odradek, tmp_path):

@@ -8,7 +8,7 @@ import pytest
 
 from odradek.client.cli.processes.channel import PackedError
 from odradek.client.patterns import Reject
-from odradek.client.patterns.handlers import error_text
+from odradek.client.patterns.worker.handlers import error_text
 
 
 class TwoArgumentsError(Reject):

@@ -3,7 +3,7 @@ import asyncio
 import pytest
 
 from odradek.client.cli.processes.main_thread import MainThread
-from odradek.client.patterns.handlers import HandlerRunner
+from odradek.client.patterns.worker.handlers import HandlerRunner
 
 
 def test_each_use_of_a_loop_does_its_work_once_whatever_came_before():

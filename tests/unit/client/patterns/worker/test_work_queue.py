@@ -8,11 +8,12 @@ from tests.unit.client.patterns.memory_log import JumpingClock, MemoryLog, Stand
 
 from odradek.client import json_deserializer
 from odradek.client.errors import ClosedError, UnknownTopicError
-from odradek.client.patterns import IdempotentHandler, MemorySeenStore, TopicSeenStore, dead_letters
+from odradek.client.patterns import IdempotentHandler, MemorySeenStore, TopicSeenStore
 from odradek.client.patterns.header_fields import number_of, text_of
 from odradek.client.patterns.retry_policy import RetryPolicy
 from odradek.client.patterns.service import running
-from odradek.client.patterns.work_queue import WorkQueue
+from odradek.client.patterns.worker import dead_letters
+from odradek.client.patterns.worker.work_queue import WorkQueue
 
 POLICY = RetryPolicy(max_attempts=3, first_delay_ms=100, jitter=0)
 
@@ -214,7 +215,7 @@ async def test_a_handler_gets_objects_and_what_cannot_be_decoded_is_a_dead_lette
 
 
 async def test_too_many_threads_that_hang_end_the_worker(monkeypatch):
-    monkeypatch.setattr("odradek.client.patterns.handlers.GRACE_S", 0)
+    monkeypatch.setattr("odradek.client.patterns.worker.handlers.GRACE_S", 0)
     log, gate = MemoryLog(), threading.Event()
     for _ in range(200):
         log.write("jobs", b"a")

@@ -12,9 +12,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from odradek.client.forking import disable_grpc_fork_handlers
-from odradek.client.patterns.in_flight import InFlight, Ticket
 from odradek.client.patterns.log_access import Log, Reader
 from odradek.client.patterns.service import first_of
+from odradek.client.patterns.worker.in_flight import InFlight, Ticket
 from odradek.client.records import ConsumerRecord, TopicPartition
 
 if TYPE_CHECKING:

@@ -14,11 +14,11 @@ from odradek.client.patterns import (
     Reject,
     RetryPolicy,
     WorkQueue,
-    queue_lane,
     redrive,
     running,
 )
-from odradek.client.patterns.dead_letters import attempts_of
+from odradek.client.patterns.worker import queue_lane
+from odradek.client.patterns.worker.dead_letters import attempts_of
 from odradek.node.queues.consuming.outbox import SettlementOutbox
 from odradek.testing import Broker
 

@@ -4,7 +4,7 @@ import pytest
 from tests.unit.client.patterns.memory_log import MemoryLog
 
 from odradek.client.patterns.service import running
-from odradek.client.patterns.worker_lane import WorkerLane
+from odradek.client.patterns.worker.worker_lane import WorkerLane
 from odradek.client.records import TopicPartition
 
 PLACE = TopicPartition("t", 0)

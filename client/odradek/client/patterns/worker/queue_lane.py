@@ -21,12 +21,12 @@ from odradek.client.errors import (
     OdradekError,
     UnknownGroupError,
 )
-from odradek.client.patterns.dead_letters import ATTEMPTS, retry_topic
-from odradek.client.patterns.handlers import error_text
 from odradek.client.patterns.header_fields import field, without
 from odradek.client.patterns.log_access import Cluster
 from odradek.client.patterns.retry_policy import RetryPolicy
 from odradek.client.patterns.service import first_of
+from odradek.client.patterns.worker.dead_letters import ATTEMPTS, retry_topic
+from odradek.client.patterns.worker.handlers import error_text
 from odradek.client.queue_descriptions import skipped_text
 from odradek.client.queue_replicas import warning_of_one_replica
 from odradek.client.records import ConsumerRecord, QueueMessage, check_int
@@ -50,7 +50,7 @@ _QUEUE_BACKOFF_MAX_MS: Final = 900_000
 _OLD_GROUP_POLL_S: Final = 1.0
 _OLD_RETRIES_POLL_S: Final = 30.0
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("odradek.client.patterns.queue_lane")
 
 
 @dataclass(slots=True)

@@ -19,8 +19,8 @@ from contextlib import nullcontext, suppress
 from types import FrameType
 from typing import Any, Final, NamedTuple, Self, TypeVar
 
-from odradek.client.patterns.forked_children import ForkBoundary
-from odradek.client.patterns.handler_threads import HandlerThreads
+from odradek.client.patterns.worker.forked_children import ForkBoundary
+from odradek.client.patterns.worker.handler_threads import HandlerThreads
 
 T = TypeVar("T")
 
@@ -43,7 +43,7 @@ _caller: contextvars.ContextVar[asyncio.Task[Any] | None] = contextvars.ContextV
 abandoned: set[Future[CallOutcome]] = set()
 """The calls in this process that have timed out, and whose threads still run."""
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("odradek.client.patterns.handlers")
 
 
 class CallOutcome(NamedTuple):

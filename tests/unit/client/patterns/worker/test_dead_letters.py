@@ -1,6 +1,11 @@
-from odradek.client.patterns import dead_letters
-from odradek.client.patterns.dead_letters import as_first_read, attempts_of, failed_headers, redriven_headers
 from odradek.client.patterns.retry_policy import Reject
+from odradek.client.patterns.worker import dead_letters
+from odradek.client.patterns.worker.dead_letters import (
+    as_first_read,
+    attempts_of,
+    failed_headers,
+    redriven_headers,
+)
 from odradek.client.records import ConsumerRecord
 
 FIRST = ConsumerRecord("emails", 2, 17, 1234, b"k", b"v", (("trace", b"abc"),))

@@ -9,8 +9,8 @@ from contextlib import closing, suppress
 import pytest
 from tests.support.waiting import until
 
-from odradek.client.patterns import handlers
-from odradek.client.patterns.handlers import HandlerRunner, error_text, from_any_handler
+from odradek.client.patterns.worker import handlers
+from odradek.client.patterns.worker.handlers import HandlerRunner, error_text, from_any_handler
 
 
 async def test_plain_functions_run_side_by_side_with_the_context_of_the_caller():

@@ -1,6 +1,6 @@
 from random import Random
 
-from odradek.client.patterns.in_flight import InFlight
+from odradek.client.patterns.worker.in_flight import InFlight
 from odradek.client.records import ConsumerRecord, TopicPartition
 
 

@@ -1,0 +1,38 @@
+"""What programs of 0.4.0 know of the modules that are in `patterns/worker`: paths, loggers and pickles."""
+
+import pickle
+from importlib import import_module
+
+import pytest
+
+from odradek.client import patterns
+
+
+@pytest.mark.parametrize(
+    ("module", "names"),
+    [
+        ("work_queue", "WorkQueue WorkQueueSettings Handler"),
+        ("redriving", "redrive Predicate"),
+        ("dead_letters", "attempts_of dead_letter_topic retry_topic ATTEMPTS EXCEPTION_CLASS TOPIC"),
+    ],
+)
+def test_a_released_path_gives_the_same_objects(module: str, names: str) -> None:
+    released = import_module(f"odradek.client.patterns.{module}")
+    moved = import_module(f"odradek.client.patterns.worker.{module}")
+    for name in names.split():
+        assert getattr(released, name) is getattr(moved, name)
+
+
+@pytest.mark.parametrize("module", ["work_queue", "queue_lane", "handlers"])
+def test_a_logger_keeps_its_name(module: str) -> None:
+    moved = import_module(f"odradek.client.patterns.worker.{module}")
+    assert moved.log.name == f"odradek.client.patterns.{module}"
+
+
+@pytest.mark.parametrize(
+    ("module", "name"),
+    [("retry_policy", "Reject"), ("retry_policy", "RetryPolicy"), ("work_queue", "WorkQueue")],
+)
+def test_a_pickle_finds_its_class(module: str, name: str) -> None:
+    pickled = f"codradek.client.patterns.{module}\n{name}\n.".encode()
+    assert pickle.loads(pickled) is getattr(patterns, name)
