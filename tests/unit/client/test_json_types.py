@@ -33,8 +33,8 @@ class Mail:
 
 
 @dataclass
-class Dated:
-    at: datetime
+class Scan:
+    image: bytes
 
 
 VISIT = Visit(at=datetime(2026, 1, 31, tzinfo=UTC), pageId=7)
@@ -61,13 +61,13 @@ def test_a_field_of_a_newer_sender_is_ignored():
     ("data", "cause"),
     [
         (b"[]", "Mail must be dict"),
-        (b"{}", "missing 1 required .* 'to'"),
+        (b"{}", "Mail.to is missing"),
         (b'{"to": 7}', "Mail.to must be str, not 7"),
         (b'{"to": "a", "weight": true}', "Mail.weight must be float"),
         (b'{"to": "a", "kind": "x"}', r"Mail.kind must be one of \['plain'\]"),
         (b'{"to": "a", "replies": [{"to": null}]}', r"Mail.replies\[0\].to must be str"),
         (b'{"to": "a", "sizes": {"b": "1"}}', r"Mail.sizes\['b'\] must be int"),
-        (b'{"to": "a", "visit": {"pageId": 1}}', "Field required"),
+        (b'{"to": "a", "visit": {"pageId": 1}}', "Mail.visit.at: Field required"),
     ],
 )
 def test_a_wrong_value_is_named(data, cause):
@@ -76,5 +76,5 @@ def test_a_wrong_value_is_named(data, cause):
 
 
 def test_a_type_that_json_cannot_hold_is_refused_before_the_first_record():
-    with pytest.raises(TypeError, match=r"datetime.*use a pydantic model"):
-        json_as(Dated)
+    with pytest.raises(TypeError, match=r"bytes.*use a pydantic model"):
+        json_as(Scan)

@@ -17,7 +17,7 @@ def test_a_value_comes_back_and_a_tombstone_stays_one(value, serializer):
 
 
 @pytest.mark.parametrize(
-    ("value", "serializer"), [({1}, json_serializer), (float("nan"), json_serializer), ("a", len)]
+    ("value", "serializer"), [({b"1"}, json_serializer), (float("nan"), json_serializer), ("a", len)]
 )
 def test_a_serializer_that_fails_is_named(value, serializer):
     with pytest.raises((TypeError, ValueError), match="value_serializer"):

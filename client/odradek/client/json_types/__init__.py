@@ -1,0 +1,11 @@
+"""Reads JSON as the types that a program declares. Start with `reading`, which has `json_as`.
+
+* `fit` notes how well a value fits a type, and `unions` chooses a member by these notes.
+* `values` reads single values and collections, and `objects` reads classes with fields.
+* `models` reads pydantic models. They are recognised by their methods, so pydantic is optional.
+* `hints` removes aliases and other wrappers from type hints.
+"""
+
+from odradek.client.json_types.reading import json_as
+
+__all__ = ["json_as"]

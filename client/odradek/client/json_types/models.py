@@ -1,0 +1,75 @@
+"""Reads a pydantic model that is part of another type, and notes how well it fits."""
+
+from __future__ import annotations
+
+import json
+from typing import Any, Literal, get_origin
+
+from odradek.client.json_types.fit import Fit, with_floats
+from odradek.client.json_types.objects import note_fields
+
+
+def is_model(kind: Any) -> bool:
+    return hasattr(kind, "model_validate_json")
+
+
+def read_model(kind: Any, value: Any, at: str, fit: Fit) -> Any:
+    given = with_floats(value)
+    try:
+        model = kind.model_validate_json(json.dumps(given))
+    except ValueError as error:
+        _note_failure(kind, given, error, at, fit)
+        return None
+    if fit.is_compared:
+        written = model.model_dump(mode="json", by_alias=True)
+        if type(given) is dict and type(written) is dict:
+            written = _under_given_names(kind, written, given)
+            fit.named.update(f"{at}.{name}" for name in _tags(kind) & given.keys())
+        _note_differences(written, given, at, fit)
+    return model
+
+
+def _note_differences(written: Any, given: Any, at: str, fit: Fit) -> None:
+    """Compare the JSON with what the model that was read from it would write."""
+    if type(written) is not type(given):
+        fit.converted.add(at)
+    elif type(given) is dict:
+        note_fields(set(written), set(given), at, fit)
+        for name in written.keys() & given.keys():
+            _note_differences(written[name], given[name], f"{at}.{name}", fit)
+    elif type(given) is list:
+        for index, (one, other) in enumerate(zip(written, given, strict=False)):
+            _note_differences(one, other, f"{at}[{index}]", fit)
+
+
+def _note_failure(kind: Any, given: Any, error: ValueError, at: str, fit: Fit) -> None:
+    if type(given) is dict:
+        declared = {spelling for name in kind.model_fields for spelling in _spellings(kind, name)}
+        note_fields(declared, set(given), at, fit)
+    if not hasattr(error, "errors"):
+        fit.fail(at, error)
+        return
+    for one in error.errors():
+        path = "".join(f"[{step}]" if isinstance(step, int) else f".{step}" for step in one["loc"])
+        fit.fail(at + path, one["msg"])
+
+
+def _spellings(kind: Any, name: str) -> list[str]:
+    """Return the names that a field may have in JSON, beginning with the one that the model writes."""
+    field = kind.model_fields[name]
+    aliases = getattr(field.validation_alias, "choices", [field.validation_alias])
+    return [one for one in (field.serialization_alias or name, name, *aliases) if isinstance(one, str)]
+
+
+def _under_given_names(kind: Any, written: dict[str, Any], given: dict[str, Any]) -> dict[str, Any]:
+    """Rename the fields that the model has read under one name and writes under another."""
+    renamed = {}
+    for name in kind.model_fields:
+        spellings = _spellings(kind, name)
+        renamed[spellings[0]] = next((one for one in spellings if one in given), spellings[0])
+    return {renamed.get(name, name): value for name, value in written.items()}
+
+
+def _tags(kind: Any) -> set[str]:
+    names = [name for name, field in kind.model_fields.items() if get_origin(field.annotation) is Literal]
+    return {spelling for name in names for spelling in _spellings(kind, name)}

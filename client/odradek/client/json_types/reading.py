@@ -1,0 +1,207 @@
+"""`json_as`, which builds a reader for a type from the readers of its parts."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from collections.abc import Callable, Mapping, Sequence, Set
+from contextlib import suppress
+from decimal import Decimal
+from enum import Enum
+from functools import partial
+from types import NoneType
+from typing import Any, Final, Literal, NotRequired, Required, TypeVar, get_args, get_origin, overload
+
+from odradek.client.json_text import text_form_of
+from odradek.client.json_types import values
+from odradek.client.json_types.fit import Fit, Reader, with_floats
+from odradek.client.json_types.hints import field_hints, members_of, name_of, unwrapped
+from odradek.client.json_types.models import is_model, read_model
+from odradek.client.json_types.objects import ObjectField, ObjectReader, read_named_tuple
+from odradek.client.json_types.unions import UnionMember, read_union
+from odradek.client.serializers import json_serializer
+
+T = TypeVar("T")
+_COLLECTIONS: Final[Mapping[Any, type]] = {
+    list: list,
+    Sequence: list,
+    set: set,
+    frozenset: frozenset,
+    Set: frozenset,
+}
+
+
+@overload
+def json_as(kind: type[T]) -> Callable[[bytes], T]: ...
+@overload
+def json_as(kind: Any) -> Callable[[bytes], Any]: ...
+def json_as(kind: Any) -> Callable[[bytes], Any]:
+    """Return a deserializer that reads JSON as `kind`, such as a dataclass, a pydantic model or a union of them.
+
+    `kind` and its fields may be str, int, float, bool, None, Any, datetime, date, time, timedelta, UUID, Decimal,
+    enums, literals, lists, sets, tuples, dicts, unions, dataclasses, typed dicts, named tuples and models. `json_as`
+    raises TypeError for another type, and for a union such as `UUID | str`, whose members JSON cannot tell apart.
+
+    The deserializer ignores unknown fields. It raises ValueError, with the path of the field, for a missing field or a
+    value of the wrong type. Of a union it takes the member whose fields fit best, and raises ValueError if several fit
+    equally well: give each of them a `Literal` field then. Inside a model, pydantic's own rules apply.
+    """
+    if is_model(kind):
+        return kind.model_validate_json  # type: ignore[no-any-return]
+    readers = _Readers()
+    read = readers.of(kind)
+    parse_float = _exact_number if readers.has_decimals else None
+    name = name_of(kind)
+
+    def deserialize(data: bytes) -> Any:
+        fit = Fit()
+        made = read(json.loads(data, parse_float=parse_float), name, fit)
+        if fit.problems:
+            _, message = fit.problems[0]
+            raise ValueError(message)
+        if fit.doubt:
+            raise ValueError(fit.doubt)
+        return made
+
+    return deserialize
+
+
+def _exact_number(text: str) -> Decimal:
+    try:
+        return Decimal(text)
+    except ArithmeticError:
+        raise ValueError(f"the number {text:.80} is out of range") from None
+
+
+class _Readers:
+    """Builds the readers for one call of `json_as`."""
+
+    def __init__(self) -> None:
+        self.has_decimals = False
+        """Whether the type has a Decimal, so that the numbers of the JSON must not be parsed as floats."""
+        self._begun: list[Any] = []
+        """The types met so far. A list, because a hint need not be hashable."""
+        self._built: dict[int, Reader] = {}
+        """The readers, by their type's index in `_begun`."""
+
+    def of(self, hint: Any) -> Reader:
+        """Return the reader of a type. Raises TypeError."""
+        if hint in self._begun:
+            index = self._begun.index(hint)
+            # A type that contains itself has no reader yet.
+            return self._built.get(index) or (lambda value, at, fit: self._built[index](value, at, fit))
+        index = len(self._begun)
+        self._begun.append(hint)
+        members = members_of(hint)
+        self._built[index] = self._of_union(members) if len(members) > 1 else self._of_one(members[0])
+        return self._built[index]
+
+    def _of_union(self, members: list[Any]) -> Reader:
+        texts = [one for one in members if isinstance(one, type) and text_form_of(one)]
+        if texts and str in members:
+            raise TypeError(
+                f"json_as cannot tell {name_of(texts[0])} from str, because JSON has a string for both: "
+                "declare one of them, or a field for each"
+            )
+        if NoneType in members:
+            others = [one for one in members if one is not NoneType]
+            read = self._of_union(others) if len(others) > 1 else self.of(others[0])
+            return partial(values.read_optional, read)
+        return partial(read_union, [UnionMember(name_of(one), self.of(one)) for one in members])
+
+    def _of_one(self, hint: Any) -> Reader:
+        origin = get_origin(hint) or hint
+        arguments = get_args(hint)
+        if hint is Any:
+            return self._read_any
+        if origin is Literal:
+            return _choice_reader(arguments)
+        if origin in _COLLECTIONS:
+            item = self.of(arguments[0] if arguments else Any)
+            return partial(values.read_collection, _COLLECTIONS[origin], item)
+        if origin is tuple:
+            return self._of_tuple(arguments or (Any, ...))
+        if origin in (dict, Mapping):
+            return self._of_dict(*(arguments or (str, Any)))
+        if isinstance(origin, type) and (read := self._of_value(origin) or self._of_object(origin, hint)):
+            return read
+        raise TypeError(
+            f"json_as cannot make {hint!r} of JSON: use a pydantic model, or your own deserializer"
+        )
+
+    def _read_any(self, value: Any, at: str, fit: Fit) -> Any:
+        return with_floats(value) if self.has_decimals else value
+
+    def _of_tuple(self, arguments: tuple[Any, ...]) -> Reader:
+        if arguments[-1] is ...:
+            return partial(values.read_collection, tuple, self.of(arguments[0]))
+        return partial(values.read_tuple, [self.of(one) for one in arguments])
+
+    def _of_dict(self, key: Any, item: Any) -> Reader:
+        key_type = None if unwrapped(key) in (str, Any) else UnionMember(name_of(key), self.of(key))
+        return partial(values.read_dict, key_type, self.of(item))
+
+    def _of_value(self, kind: type) -> Reader | None:
+        if kind in (str, int, bool, NoneType):
+            return partial(values.read_exact, kind)
+        if kind is float:
+            return values.read_float
+        if issubclass(kind, Enum):
+            return _choice_reader(list(kind))
+        if form := text_form_of(kind):
+            self.has_decimals |= form.kind is Decimal
+            return partial(values.read_text, kind, form)
+        return None
+
+    def _of_object(self, kind: Any, hint: Any) -> Reader | None:
+        if is_model(kind):
+            return partial(read_model, kind)
+        if dataclasses.is_dataclass(kind):
+            hints = field_hints(hint)
+            fields = [self._dataclass_field(one, hints[one.name]) for one in dataclasses.fields(kind)]
+            return ObjectReader(get_origin(hint) or hint, fields)
+        if hasattr(kind, "__required_keys__"):
+            hints = field_hints(hint)
+            fields = [
+                self._field(name, one, _is_required_key(kind, name, one)) for name, one in hints.items()
+            ]
+            return ObjectReader(dict, fields)
+        if hasattr(kind, "_field_defaults"):
+            hints = field_hints(hint)
+            fields = [
+                self._field(name, hints.get(name, Any), name not in kind._field_defaults)
+                for name in kind._fields
+            ]
+            return partial(read_named_tuple, kind._fields, ObjectReader(kind, fields))
+        return None
+
+    def _field(self, name: str, hint: Any, is_required: bool) -> ObjectField:
+        return ObjectField(name, self.of(hint), is_required, is_tag=_is_tag(hint))
+
+    def _dataclass_field(self, field: dataclasses.Field[Any], hint: Any) -> ObjectField:
+        if not field.init:  # the class sets it, so only a tag is checked
+            read = self._field(field.name, hint if _is_tag(hint) else Any, is_required=False)
+            return read._replace(is_argument=False)
+        has_default = (
+            field.default is not dataclasses.MISSING or field.default_factory is not dataclasses.MISSING
+        )
+        return self._field(field.name, hint, is_required=not has_default)
+
+
+def _is_tag(hint: Any) -> bool:
+    return get_origin(unwrapped(hint)) is Literal
+
+
+def _is_required_key(kind: Any, name: str, hint: Any) -> bool:
+    # A typed dict does not see these markers in annotations that are strings.
+    if get_origin(hint) in (Required, NotRequired):
+        return get_origin(hint) is Required
+    return name in kind.__required_keys__
+
+
+def _choice_reader(meant: Sequence[Any]) -> Reader:
+    choices = []
+    for one in meant:
+        with suppress(TypeError, ValueError):  # no message can have a value that JSON cannot represent
+            choices.append(values.NamedValue(json.loads(json_serializer(one)), one))
+    return partial(values.read_choice, choices)
