@@ -1,7 +1,7 @@
 """The Python client of Odradek: producer, consumer and admin over gRPC, for asyncio.
 
 Start with `producer`, `consumer` or `admin`; the other files here are what they share. `sync` has the same
-clients for code without asyncio.
+clients for code without asyncio, and `tracing` their spans for OpenTelemetry.
 
 Names are imported at first use, so that importing an error does not load gRPC. Guide: docs/use/python.md.
 """
@@ -54,6 +54,7 @@ if TYPE_CHECKING:
     )
     from odradek.client.security import Security as Security
     from odradek.client.serializers import json_deserializer, json_serializer
+    from odradek.client.tracing import process_span
 
 __all__ = [
     "AccessDeniedError",
@@ -95,6 +96,7 @@ __all__ = [
     "json_as",
     "json_deserializer",
     "json_serializer",
+    "process_span",
 ]
 
 _MODULES = {
@@ -112,6 +114,7 @@ _MODULES = {
     "json_as": "json_types",
     "json_deserializer": "serializers",
     "json_serializer": "serializers",
+    "process_span": "tracing",
 }
 
 

@@ -27,7 +27,7 @@ from odradek.client.errors import (
 )
 from odradek.client.producer.batches import PartitionQueue, ProducerBatch
 from odradek.client.producer.metadata import ProducerMetadata
-from odradek.client.producer.outcomes import BatchAction, batch_outcome, is_worth_splitting
+from odradek.client.producer.outcomes import BatchAction, batch_outcome, is_too_large, is_worth_splitting
 from odradek.client.producer.promises import ListPart, Promise
 from odradek.client.records import check_int
 from odradek.proto.kafka.partitioner import Partitioner
@@ -428,6 +428,8 @@ class RecordAccumulator:
             self._delay(queue, batch, error, now_ms)
         elif outcome.action is BatchAction.SPLIT and is_certain and is_worth_splitting(batch.entries, error):
             queue.split(batch, len(batch.entries) // 2)
+        elif is_certain and is_too_large(error) and batch.drop_trace_headers():
+            pass  # it waits at the front of its queue, and may fit now
         else:
             if outcome.action is BatchAction.RENUMBER:
                 self._forget_identity(queue)

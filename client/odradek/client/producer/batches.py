@@ -16,6 +16,7 @@ from odradek.client.encoding import ANONYMOUS, BATCH_OVERHEAD, NO_SEQUENCE, Batc
 from odradek.client.errors import OdradekError
 from odradek.client.producer.promises import ListPart, Promise
 from odradek.client.records import RecordMetadata
+from odradek.client.tracing import TraceHeader
 
 _MAX_SEQUENCE: Final = 0x7FFFFFFF
 _ids = count()
@@ -68,6 +69,16 @@ class ProducerBatch:
                 self.entries, codec=codec, identity=self.identity, base_sequence=self.base_sequence
             )
         return self.encoded
+
+    def drop_trace_headers(self) -> bool:
+        """Remove the headers that tracing has added to the batch's only record. Returns whether there were any."""
+        ((timestamp_ms, key, value, headers),) = self.entries
+        own = [header for header in headers if not isinstance(header, TraceHeader)]
+        if len(own) == len(headers):
+            return False
+        self.entries = [(timestamp_ms, key, value, own)]
+        self.encoded = None
+        return True
 
     def succeed(self, base_offset: int, log_append_time_ms: int) -> None:
         """Complete the future of every record. `base_offset` is -1 if the batch was written at an unknown offset."""

@@ -102,6 +102,12 @@ def batch_outcome(error: OdradekError) -> BatchOutcome:
     return _UNKNOWN
 
 
+def is_too_large(error: OdradekError) -> bool:
+    """Return whether the node has rejected a batch for its size."""
+    is_invalid = error.reason in ("INVALID_RECORD", "INVALID_TIMESTAMP")
+    return batch_outcome(error) is _SPLIT and not is_invalid
+
+
 def is_worth_splitting(entries: Sequence[Entry], error: OdradekError) -> bool:
     """Return whether splitting a rejected batch may save some records; False if they all have the same defect, which
     halving the batch down to single records would take two calls per record to find out."""

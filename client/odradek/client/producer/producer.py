@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import sys
 import warnings
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
@@ -18,6 +19,7 @@ from time import monotonic_ns
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Self, TypedDict, Unpack
 
+from odradek.client import tracing
 from odradek.client.connection import DEFAULT_CLIENT_ID, ClusterConnection
 from odradek.client.encoding import codec_number
 from odradek.client.errors import (
@@ -43,6 +45,7 @@ from odradek.v1 import record_pb2
 
 if TYPE_CHECKING:
     from odradek.client.consumer.consumer import Consumer
+    from odradek.client.tracing.sending import R, SendSpan
 
 _CLOSE_AFTER_ERROR_MS: Final = 5_000
 
@@ -254,9 +257,13 @@ class Producer(Generic[V, K]):
             check_loop(self._loop)
         chosen = checked_options(options) if options else None
         record = self._check(topic, value, key, headers, partition, timestamp_ms, options=chosen)
-        if chosen is not None:
-            await self._check_queue(topic, chosen)
-        await self._buffer(record, promise)
+        if tracing.API in sys.modules and tracing.is_on():
+            with self._span_of(record, promise) as span:
+                await self._admit(span.record, chosen, span)
+        else:  # as `_admit`, without the cost of its call
+            if chosen is not None:
+                await self._check_queue(topic, chosen)
+            await self._buffer(record, promise)
         if self._transactions is not None:  # the transaction reports a failure, so asyncio need not log it
             promise.add_done_callback(_retrieve)
         return promise
@@ -287,12 +294,27 @@ class Producer(Generic[V, K]):
         future: asyncio.Future[Sequence[RecordMetadata]] = asyncio.Future()
         chosen = checked_options(options) if options else None
         listed = self._check_many(topic, values, keys, headers, partition, timestamps_ms, options=chosen)
-        if chosen is not None:
-            await self._check_queue(topic, chosen)
-        await self._buffer(listed, ListPart.whole(future, listed[2]))
+        if tracing.is_on():
+            with self._span_of(listed, future) as span:
+                await self._admit(span.record, chosen, ListPart.whole(span, listed[2]))
+        else:
+            await self._admit(listed, chosen, ListPart.whole(future, listed[2]))
         if self._transactions is not None:
             future.add_done_callback(_retrieve)
         return future
+
+    def _span_of(self, record: R, future: Promise) -> SendSpan[R]:
+        from odradek.client.tracing.sending import SendSpan
+
+        return SendSpan(record, future, self._settings.client_id, self._max_buffered_bytes)
+
+    async def _admit(
+        self, record: Checked | CheckedList, options: CheckedOptions | None, promise: Promise
+    ) -> None:
+        """Buffer a record or list, if its topic allows its options."""
+        if options is not None:
+            await self._check_queue(record[0], options)
+        await self._buffer(record, promise)
 
     async def _check_queue(self, topic: str, options: CheckedOptions) -> None:
         if self._queues.allow(topic, options):

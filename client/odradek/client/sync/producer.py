@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -16,7 +17,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any, Final, Generic, TypeVar, Unpack
 
-from odradek.client import producer
+from odradek.client import producer, tracing
 from odradek.client.errors import ClosedError
 from odradek.client.forking import check_not_inherited
 from odradek.client.producer.promises import ListPart, Promise
@@ -108,7 +109,12 @@ class _QueueProducer(producer.Producer[Any, Any]):
         self._check_may_send()
         future: Future[RecordMetadata] = _Delivery(self._report if is_reported else None)
         chosen = checked_options(options) if options else None
-        self._enqueue(background, self._check(*arguments, options=chosen), chosen, future)
+        record = self._check(*arguments, options=chosen)
+        if tracing.API in sys.modules and tracing.is_on():
+            with self._span_of(record, future) as span:
+                self._enqueue(background, span.record, chosen, span)
+        else:
+            self._enqueue(background, record, chosen, future)
         return future
 
     def put_many(
@@ -118,7 +124,11 @@ class _QueueProducer(producer.Producer[Any, Any]):
         future: Future[Sequence[RecordMetadata]] = _Delivery(self._report)
         chosen = checked_options(options) if options else None
         listed = self._check_many(*arguments, options=chosen)
-        self._enqueue(background, listed, chosen, ListPart.whole(future, listed[2]))
+        if tracing.is_on():
+            with self._span_of(listed, future) as span:
+                self._enqueue(background, span.record, chosen, ListPart.whole(span, listed[2]))
+        else:
+            self._enqueue(background, listed, chosen, ListPart.whole(future, listed[2]))
         return future
 
     def _check_may_send(self) -> None:

@@ -1,0 +1,64 @@
+"""Traces of OpenTelemetry, by its semantic conventions for messaging. Guide: docs/use/tracing.md.
+
+This module has the switch, and is all that a program without traces imports. The others import OpenTelemetry's API:
+`sending` has the span of a send, `processing` that of an attempt, and `spans` what they share.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from contextlib import AbstractContextManager, nullcontext
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from odradek.client.records import ConsumerRecord, QueueMessage
+
+API: Final = "opentelemetry.trace"
+"""Tracing is off until the program has imported this module. A send checks that inline, to spare a call."""
+
+
+class TraceHeader(NamedTuple):
+    """A header that tracing has added. The producer drops it from a record that would be too large with it."""
+
+    name: str
+    value: bytes
+
+
+def is_on() -> bool:
+    """Return whether the program has set a tracer provider, and has not turned Odradek's spans off."""
+    # The private variable is only a shortcut: without a provider, `get_tracer_provider` searches the environment.
+    if API not in sys.modules or getattr(sys.modules[API], "_TRACER_PROVIDER", True) is None:
+        return False
+    from opentelemetry import context, trace
+
+    # The SDK sets this key while it exports, so that an exporter's own sends make no further spans.
+    is_suppressed = context.get_value(context._SUPPRESS_INSTRUMENTATION_KEY)
+    return not is_suppressed and _is_enabled(trace.get_tracer_provider())
+
+
+@lru_cache(1)
+def _is_enabled(provider: object) -> bool:
+    from opentelemetry import trace
+
+    if isinstance(provider, trace.ProxyTracerProvider | trace.NoOpTracerProvider):
+        return False
+    if os.environ.get("OTEL_SDK_DISABLED", "").strip().lower() == "true":
+        return False
+    disabled = os.environ.get("OTEL_PYTHON_DISABLED_INSTRUMENTATIONS", "").split(",")
+    return {"odradek", "*"}.isdisjoint(name.strip() for name in disabled)
+
+
+def process_span(
+    record: ConsumerRecord[Any, Any] | QueueMessage[Any, Any], group: str | None = None
+) -> AbstractContextManager[object]:
+    """Trace a `with` block as the processing of a record, in the OpenTelemetry trace of the record's publisher.
+
+    Use it in a loop over a `Consumer` or `QueueConsumer`. `group` is the name of the consumer group or queue, for the
+    span's attributes. An exception marks the span as failed, and passes on. Does nothing while tracing is off."""
+    if not is_on():
+        return nullcontext()
+    from odradek.client.tracing.processing import processing
+
+    return processing(record, group)
