@@ -6,7 +6,6 @@ import urllib.request
 from collections import Counter
 
 import pytest
-from tests.compat.cluster.postgres import running_postgres
 from tests.support.clients import toolchains, wire
 from tests.support.clients.exactly_once import (
     COMPACTED_SOON,
@@ -16,6 +15,7 @@ from tests.support.clients.exactly_once import (
     own_cluster,
     read,
 )
+from tests.support.processes.postgres import running_postgres
 from tests.support.processes.programs import Program, repeating, wait_for
 from tests.support.processes.servers import HOST, free_port
 from tests.support.waiting import wait_until
