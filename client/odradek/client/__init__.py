@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin as Admin
+    from odradek.client.connecting.errors import SettingsError
     from odradek.client.consumer import Consumer as Consumer
     from odradek.client.consumer.queue_consumer import QueueConsumer
     from odradek.client.errors import (
@@ -88,6 +89,7 @@ __all__ = [
     "Security",
     "SendFailedError",
     "SequenceError",
+    "SettingsError",
     "TopicExistsError",
     "TopicPartition",
     "TransactionAbortedError",
@@ -110,6 +112,7 @@ _MODULES = {
     "QueueMessage": "records",
     "RecordMetadata": "records",
     "Security": "security",
+    "SettingsError": "connecting.errors",
     "TopicPartition": "records",
     "json_as": "json_types",
     "json_deserializer": "serializers",

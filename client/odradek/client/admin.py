@@ -95,7 +95,8 @@ PAGE_SIZE: Final = 500
 class Admin(DefinitionsCalls):
     """Manages topics, groups, queues, nodes and users: `async with Admin("localhost:50051") as admin`.
 
-    `bootstrap` has the gRPC addresses of one or more nodes. `timeout_ms` limits each call, including its retries.
+    `bootstrap` has the gRPC addresses of one or more nodes. Without it, the first call finds addresses and credentials
+    as the `odradek` command does. `timeout_ms` limits each call, including its retries.
     `client_id` names your program to the cluster, and `security` has the TLS settings and credentials.
 
     Read the result of a method that returns an `AsyncIterator` with `async for`. With `validate_only=True`, a method
@@ -104,7 +105,7 @@ class Admin(DefinitionsCalls):
 
     def __init__(
         self,
-        bootstrap: str | AdminTransport,
+        bootstrap: str | AdminTransport | None = None,
         *,
         client_id: str = DEFAULT_CLIENT_ID,
         timeout_ms: int = DEFAULT_TIMEOUT_MS,

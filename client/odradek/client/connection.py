@@ -12,12 +12,16 @@ import copy
 import logging
 from collections import Counter
 from collections.abc import Iterable
+from contextlib import suppress
+from functools import cached_property
 from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
 import grpc.aio
 
 from odradek.client import forking
+from odradek.client.connecting.defaults import ClusterAccess, default_access
+from odradek.client.connecting.local_cluster import stand_ins
 from odradek.client.errors import CallTimeoutError, ClosedError, OdradekError, unavailable
 from odradek.client.event_loop import check_loop
 from odradek.client.node_link import CallMetadata, ClientIdentity, NodeLink, other_cluster
@@ -71,14 +75,15 @@ class ClusterConnection:
     """Holds one link for each address, and chooses the node for a call. Only one event loop may use it.
 
     It starts with the `bootstrap` addresses (`host:port[,host:port...]`), and callers add those from metadata. It is an
-    async context manager, and closing it ends all calls in progress.
+    async context manager, and closing it ends all calls in progress. Without `bootstrap`, it asks `connecting/defaults`
+    at its first use, so that a client can be created before the environment is complete.
 
     `cluster_id` changes if the cluster at the bootstrap addresses is replaced. A caller whose request depends on
     earlier answers passes the id under which it got them, and then the request never reaches the new cluster."""
 
     def __init__(
         self,
-        bootstrap: str,
+        bootstrap: str | None,
         *,
         client_id: str = DEFAULT_CLIENT_ID,
         security: Security | None = None,
@@ -86,16 +91,37 @@ class ClusterConnection:
     ) -> None:
         if not isinstance(security, Security | None):
             raise TypeError(f"security must be a Security, not {type(security).__name__}")
-        self._client = ClientIdentity(client_id, security or Security(tls=False))
-        self._bootstrap = parse_addresses(bootstrap)
+        self._client_id = client_id
+        self._security = security
+        self._access = None if bootstrap is None else ClusterAccess(parse_addresses(bootstrap), security)
+        self.has_given_address = bootstrap is not None
         self._learnt: tuple[str, ...] = ()
         self._random = random or Random()
+        if self.has_given_address:
+            _ = self._preferred  # a seeded `random` is shared, so the order of its draws matters
         self._links: dict[str, NodeLink] = {}
-        self._preferred = self._random.choice(self._bootstrap)
         self._closed = False
         self._loop: asyncio.AbstractEventLoop | None = None
         self._warned_s: dict[str, dict[str, float]] = {}
         """When each recent cause was logged, by address."""
+
+    def access(self) -> ClusterAccess:
+        """Return the addresses and the login, which the first call finds if none were given. Raises SettingsError."""
+        if self._access is None:
+            self._access = default_access(self._security)
+        return self._access
+
+    @cached_property
+    def _client(self) -> ClientIdentity:
+        return ClientIdentity(self._client_id, self.access().security or Security(tls=False))
+
+    @cached_property
+    def _bootstrap(self) -> tuple[str, ...]:
+        return self.access().servers
+
+    @cached_property
+    def _preferred(self) -> str:
+        return self._random.choice(self._bootstrap)
 
     async def __aenter__(self) -> ClusterConnection:
         return self
@@ -331,10 +357,25 @@ class ClusterConnection:
             self._follow(successor)
             links = [self._link(address) for address in self._bootstrap]
             found = await self._first_ready(links, deadline_s)
+        if found is None and self.access().is_default and not self.cluster_id:
+            found = await self._stand_in(deadline_s)
         if found is None:
             raise self._why_none_is_ready(links)
         self._preferred = found.address
         return found
+
+    async def _stand_in(self, deadline_s: float) -> NodeLink | None:
+        """Connect to another node of the cluster on this machine, whose node at the default address is down."""
+        [default] = self._bootstrap
+        if _is_refusal(self._link(default).error):
+            return None
+        with suppress(TimeoutError):
+            async with asyncio.timeout_at(deadline_s):
+                addresses = await stand_ins(default, self._client_id, self._client.security)
+            if addresses:
+                self.learn(addresses)
+                return await self._first_ready([self._link(address) for address in addresses], deadline_s)
+        return None
 
     async def _first_ready(self, links: list[NodeLink], deadline_s: float) -> NodeLink | None:
         """Give each link a head start over the next, and then wait until one is ready or all have failed."""

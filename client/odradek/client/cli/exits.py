@@ -6,6 +6,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from odradek.client.connecting.errors import SettingsError, UnknownProfileError
+
 OK: Final = 0
 FAILED: Final = 1
 USAGE: Final = 2
@@ -51,6 +53,8 @@ def describe(error: Exception) -> tuple[int, str] | None:
     """Return the exit code and message for an expected error; None for one that only a bug raises."""
     if isinstance(error, CommandError):
         return error.exit_code, str(error)
+    if isinstance(error, SettingsError):
+        return NOT_FOUND if isinstance(error, UnknownProfileError) else USAGE, str(error)
     from odradek.client.errors import AccessDeniedError, NodeUnavailableError, OdradekError
 
     if isinstance(error, NodeUnavailableError):

@@ -23,8 +23,8 @@ from odradek.common.windows import IS_WINDOWS
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
-    from odradek.client.cli.connecting.profiles import Profile
     from odradek.client.cli.output.rendering import Table
+    from odradek.client.connecting.profiles import Profile
     from odradek.client.security import Security
 
 #: Each command's name and help line. The module of that name in `commands` adds its arguments with `fill(parser)`.
@@ -372,7 +372,7 @@ def show_rows(options: argparse.Namespace, rows: Sequence[dict[str, Any]], colum
 
 def cluster_of(options: argparse.Namespace) -> Profile:
     """Choose the cluster from the flags, the environment, the current profile or the default."""
-    from odradek.client.cli.connecting.profiles import choose, parse_servers
+    from odradek.client.connecting.profiles import choose, parse_servers
 
     server, profile = options.server, options.profile
     if "" not in (server, profile):
@@ -419,15 +419,15 @@ def reachable(cluster: Profile, security: Security | None) -> str:
     """Return the servers that accept a TCP connection, joined by commas. Raises CommandError if none does.
 
     Without this check, gRPC would wait for a dead server until the call times out, and then give a vague error."""
-    from odradek.client.cli.connecting import local_cluster
-
     failures = {server: _why_closed(server) for server in cluster.servers}
     found = [server for server, why in failures.items() if not why]
     hint = ""
     if not found and cluster.is_default:
+        from odradek.client.connecting.local_cluster import next_addresses
+
         [default] = cluster.servers
-        others = [one for one in local_cluster.next_addresses(default) if not _why_closed(one)]
-        found = [one for one in others if local_cluster.stands_in(one, default, security)]
+        others = [one for one in next_addresses(default) if not _why_closed(one)]
+        found = _stand_ins(default, cluster.client_id, security) if others else []
         hint = f". What listens at {others[0]} is not known to be of the same cluster" if others else ""
     if found:
         return ",".join(found)
@@ -436,6 +436,18 @@ def reachable(cluster: Profile, security: Security | None) -> str:
         f" start a node (`odradek start`), or give another address (-s HOST:PORT){hint}",
         exits.UNREACHABLE,
     )
+
+
+def _stand_ins(default: str, client_id: str, security: Security | None) -> list[str]:
+    import asyncio
+    from concurrent.futures import ThreadPoolExecutor
+
+    from odradek.client.connecting.local_cluster import stand_ins
+    from odradek.client.security import Security
+
+    with ThreadPoolExecutor(1) as thread:  # the caller may be on an event loop
+        search = stand_ins(default, client_id, security or Security(tls=False))
+        return thread.submit(asyncio.run, search).result()
 
 
 def _why_closed(server: str) -> str:

@@ -81,8 +81,9 @@ class Consumer(Generic[V, K]):
             async for record in consumer:
                 print(record.value)
 
-    `bootstrap` has the gRPC addresses of one or more nodes, such as "a:50051,b:50051". Choose what to read with exactly
-    one of these arguments:
+    `bootstrap` has the gRPC addresses of one or more nodes, such as "a:50051,b:50051". Without it, the consumer finds
+    addresses and credentials when it starts, as the `odradek` command does. Choose what to read with exactly one of
+    these arguments:
 
     * `topics`: a list of topic names. The consumer logs a warning about a missing topic, and waits for it.
     * `topic_pattern`: a regular expression that must match the whole name of a topic.
@@ -138,7 +139,7 @@ class Consumer(Generic[V, K]):
 
     _stream: ConsumeStream | None = None
 
-    def __init__(self, bootstrap: str, **settings: Unpack[ConsumerSettings[V, K]]) -> None:
+    def __init__(self, bootstrap: str | None = None, **settings: Unpack[ConsumerSettings[V, K]]) -> None:
         check_settings("Consumer", settings, ConsumerSettings.__annotations__)
         implied = {"auto_commit": False, "isolation_level": "read_committed"}
         chosen = {**implied, **settings} if settings.get("exactly_once") else dict(settings)
@@ -199,6 +200,7 @@ class Consumer(Generic[V, K]):
             raise ClosedError("the consumer is closed")
         if self._stream is None:
             check_process()
+            self._connection.access()
             self._loop = asyncio.get_running_loop()
             self._stream = ConsumeStream(self._connection, self._state, self._config, self._on_change)
 

@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, Unpack, cast
 
+from odradek.client.connecting import defaults
 from odradek.client.errors import OdradekError, TopicExistsError, UnknownTopicError
 from odradek.client.patterns.argument_checks import check_like
 from odradek.client.patterns.worker.handlers import result_of
@@ -97,19 +98,6 @@ class Log(Protocol):
         """Return the start and end offsets of all partitions of a topic. Raises UnknownTopicError."""
 
 
-class ClusterDefaults(Protocol):
-    """Supplies what the arguments of a `Cluster` leave out."""
-
-    def servers(self) -> str: ...
-
-    def security(self, servers: str | None) -> Security | None:
-        """Return the login for the addresses that the program names, or for the default ones."""
-
-
-defaults: ClusterDefaults | None = None
-"""Set by `odradek worker`, before it imports the program."""
-
-
 class Cluster:
     """The connection settings for a pattern, which is a class such as `WorkQueue` or `Subscriber`. Pass a `Cluster` in
     place of the addresses.
@@ -119,9 +107,8 @@ class Cluster:
       serializers and deserializers to the pattern instead.
     * `security`: a `Security` with TLS settings and credentials.
 
-    If the command `odradek worker` runs your code, `servers` and `security` default to the addresses and credentials
-    that the command uses. In other programs, a `Cluster` without `servers` raises ValueError when it is first used. By
-    default, patterns skip the records of aborted transactions.
+    Without `servers`, the pattern finds addresses and credentials as the `odradek` command does. If `odradek worker`
+    runs your code, that includes the command's options. By default, patterns skip the records of aborted transactions.
     """
 
     def __init__(
@@ -132,11 +119,8 @@ class Cluster:
         consumer: ConsumerSettings | None = None,
         security: Security | None = None,
     ) -> None:
-        if defaults is not None:
-            if security is None and not any(one and one.get("security") for one in (producer, consumer)):
-                security = defaults.security(servers)
-            if servers is None:
-                servers = defaults.servers()
+        if security is None and not any(one and one.get("security") for one in (producer, consumer)):
+            security = defaults.current.pattern_security(servers)
         self.addresses = servers
         self._security = security
         self._producer: ProducerSettings = {"security": security, **(producer or {})}
@@ -144,8 +128,6 @@ class Cluster:
         for name in (*self._producer, *self._consumer):
             if name.endswith("serializer"):
                 raise TypeError(f"a Cluster takes no {name}: give it to the pattern, such as the WorkQueue")
-        if servers is None:
-            return
         # Clients check their arguments when they are constructed, and connect only when they are entered.
         Cluster.admin(self)
         if producer:
@@ -153,19 +135,11 @@ class Cluster:
         if consumer:
             Cluster.reader(self, topics=("any",), topic_pattern=None, group_id="any")
 
-    @property
-    def _servers(self) -> str:
-        if self.addresses is None:
-            raise ValueError(
-                'no address given: name one, as in WorkQueue("localhost:50051", ...), or run this with `odradek worker`'
-            )
-        return self.addresses
-
     def writer(self) -> AbstractAsyncContextManager[Writer]:
         """Return a new `Producer` for this cluster. Open it with `async with`."""
         from odradek.client.producer import Producer
 
-        return Producer(self._servers, **self._producer)
+        return Producer(self.addresses, **self._producer)
 
     def reader(self, **settings: Unpack[ConsumerSettings]) -> AbstractAsyncContextManager[Reader]:
         """Return a new `Consumer` for this cluster. Open it with `async with`."""
@@ -187,7 +161,7 @@ class Cluster:
             **self._consumer,
             **settings,
         }
-        return Consumer(self._servers, **cast("ConsumerSettings", chosen))
+        return Consumer(self.addresses, **cast("ConsumerSettings", chosen))
 
     def queue_consumer(self, queue: str, credit: int, auto_renew_ms: int) -> QueueConsumer:
         """Return a new `QueueConsumer` for this cluster. Open it with `async with`."""
@@ -195,7 +169,7 @@ class Cluster:
         from odradek.client.consumer.queue_consumer import QueueConsumer
 
         return QueueConsumer(
-            self._servers,
+            self.addresses,
             queue,
             credit=credit,
             auto_renew_ms=auto_renew_ms,
@@ -207,7 +181,7 @@ class Cluster:
         """Return a new `Admin` for this cluster. Open it with `async with`."""
         from odradek.client.admin import Admin
 
-        return Admin(self._servers, security=self._security)
+        return Admin(self.addresses, security=self._security)
 
     async def create_topic(
         self,
@@ -268,8 +242,8 @@ async def _warn_of_retention(admin: Admin, topic: str) -> None:
                 )
 
 
-def log_of(servers: str | Log) -> Log:
-    if isinstance(servers, str):
+def log_of(servers: str | Log | None) -> Log:
+    if isinstance(servers, str | None):
         return Cluster(servers)
     return check_like("servers", servers, 'Cluster(...), or a str such as "a:50051,b:50051"', "reader")
 

@@ -110,7 +110,8 @@ class Producer(Generic[V, K]):
         async with Producer("localhost:50051") as producer:
             metadata = await producer.publish("greetings", b"hello", key=b"world")
 
-    `bootstrap` has the gRPC addresses of one or more nodes, such as "a:50051,b:50051". The options are:
+    `bootstrap` has the gRPC addresses of one or more nodes, such as "a:50051,b:50051". Without it, the producer finds
+    addresses and credentials when it starts, as the `odradek` command does. The options are:
 
     * `acks` ("all"): a write succeeds when every in-sync replica has the record on disk. With "leader", only the
       partition's leader must have the record, so a failure of that node can lose it.
@@ -139,7 +140,7 @@ class Producer(Generic[V, K]):
 
     _sender: Sender | None = None
 
-    def __init__(self, bootstrap: str, **settings: Unpack[ProducerSettings[V, K]]) -> None:
+    def __init__(self, bootstrap: str | None = None, **settings: Unpack[ProducerSettings[V, K]]) -> None:
         check_settings("Producer", settings, ProducerSettings.__annotations__)
         own: dict[str, Any] = {
             name: one for name, one in settings.items() if not name.endswith("_serializer")
@@ -203,6 +204,7 @@ class Producer(Generic[V, K]):
             raise ClosedError("the producer is closed")
         if self._sender is None:
             check_process()
+            self._connection.access()
             self._loop = asyncio.get_running_loop()
             self._sender = Sender(
                 self._connection,

@@ -13,7 +13,7 @@ class Admin(BlockingClient[admin.Admin]):
 
     def __init__(
         self,
-        bootstrap: str,
+        bootstrap: str | None = None,
         *,
         client_id: str = DEFAULT_CLIENT_ID,
         timeout_ms: int = DEFAULT_TIMEOUT_MS,

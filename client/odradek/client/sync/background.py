@@ -17,7 +17,9 @@ from contextlib import suppress
 from functools import partial, wraps
 from queue import Empty, SimpleQueue
 from typing import Any, Concatenate, Final, Generic, ParamSpec, Protocol, Self, TypeVar, overload
+from weakref import WeakSet
 
+from odradek.client.connection import ClusterConnection
 from odradek.client.errors import ClosedError
 from odradek.client.event_loop import check_process
 from odradek.common.windows import LONGEST_WAIT_S
@@ -29,6 +31,8 @@ EXIT_TIMEOUT_S: Final = 10.0
 class Closable(Protocol):
     """An asyncio client that the background loop can close."""
 
+    @property
+    def _connection(self) -> ClusterConnection: ...
     async def close(self) -> None: ...
     async def __aexit__(self, kind: Any, error: Any, trace: Any) -> None: ...
 
@@ -139,6 +143,7 @@ async def _answer(function: Callable[[], Any], reply: Reply) -> None:
 
 
 _background = BackgroundLoop()
+_started_without_address: WeakSet[BlockingClient[Any]] = WeakSet()
 
 
 def _after_fork() -> None:
@@ -197,6 +202,9 @@ class BlockingClient(Generic[C]):
                     check_process()
                     if self._pid != os.getpid():  # processes must not share the instance id of a consumer
                         self._client = self._make()
+                    self._client._connection.access()  # an error must reach the caller, not the loop
+                    if not self._client._connection.has_given_address:
+                        _started_without_address.add(self)
                     _background.clients.add(self._client)
                     if start := getattr(self._client, "start", None):
                         _background.loop.call_soon_threadsafe(start)
@@ -205,6 +213,26 @@ class BlockingClient(Generic[C]):
 
     def _run(self, function: Callable[[C], Any]) -> Any:
         return self._started().run(lambda: function(self._client))
+
+    def _reset(self) -> None:
+        """Close the asyncio client, so that the next call starts a new one."""
+        with _background.lock:
+            if self._is_closed or self._background is not _background:
+                return
+            old = self._client
+            self._client = self._make()
+            self._background = None
+        # As after an error, so that a producer waits only briefly for a node that has stopped.
+        _background.run(
+            partial(_background.close, old, lambda client: client.__aexit__(ClosedError, None, None))
+        )
+
+
+def forget_default_cluster() -> None:
+    """Make the clients without an address find it again at their next call. A test's broker needs this, because an
+    application's clients outlive it."""
+    for client in list(_started_without_address):
+        client._reset()
 
 
 @overload

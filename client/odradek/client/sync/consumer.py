@@ -33,7 +33,7 @@ class _Taken:
 class _PolledConsumer(consumer.Consumer[Any, Any]):
     """The asyncio consumer behind `sync.Consumer`. It passes rebalance callbacks to the polling thread."""
 
-    def __init__(self, bootstrap: str, settings: consumer.ConsumerSettings[Any, Any]) -> None:
+    def __init__(self, bootstrap: str | None, settings: consumer.ConsumerSettings[Any, Any]) -> None:
         super().__init__(bootstrap, **settings)
         for kind, callback in self._callbacks.items():
             if inspect.iscoroutinefunction(callback):
@@ -76,7 +76,9 @@ class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
     background thread, and must not block.
     """
 
-    def __init__(self, bootstrap: str, **settings: Unpack[consumer.ConsumerSettings[V, K]]) -> None:
+    def __init__(
+        self, bootstrap: str | None = None, **settings: Unpack[consumer.ConsumerSettings[V, K]]
+    ) -> None:
         super().__init__(lambda: _PolledConsumer(bootstrap, settings))
 
     def __iter__(self) -> Self:

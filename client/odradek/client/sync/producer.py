@@ -93,7 +93,7 @@ class _Delivery(Future[T]):
 class _QueueProducer(producer.Producer[Any, Any]):
     """The asyncio producer behind `sync.Producer`, with a queue that other threads fill through `put`."""
 
-    def __init__(self, bootstrap: str, settings: producer.ProducerSettings[Any, Any]) -> None:
+    def __init__(self, bootstrap: str | None, settings: producer.ProducerSettings[Any, Any]) -> None:
         super().__init__(bootstrap, **settings)
         self._queue: deque[tuple[Checked | CheckedList, Promise]] = deque()
         self._draining = asyncio.Lock()
@@ -216,7 +216,9 @@ class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
     `os._exit` and an unhandled SIGTERM lose buffered records.
     """
 
-    def __init__(self, bootstrap: str, **settings: Unpack[producer.ProducerSettings[V, K]]) -> None:
+    def __init__(
+        self, bootstrap: str | None = None, **settings: Unpack[producer.ProducerSettings[V, K]]
+    ) -> None:
         super().__init__(lambda: _QueueProducer(bootstrap, settings))
 
     def send(

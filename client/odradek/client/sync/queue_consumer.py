@@ -17,7 +17,10 @@ class QueueConsumer(BlockingClient[queue_consumer.QueueConsumer[Any, Any]], Gene
     once) to the number of threads. Call `stop` from a signal handler or another thread to end the loop."""
 
     def __init__(
-        self, bootstrap: str, queue: str, **settings: Unpack[queue_consumer.QueueConsumerSettings[V, K]]
+        self,
+        bootstrap: str | None = None,
+        queue: str = "",
+        **settings: Unpack[queue_consumer.QueueConsumerSettings[V, K]],
     ) -> None:
         super().__init__(lambda: queue_consumer.QueueConsumer(bootstrap, queue, **settings))
 

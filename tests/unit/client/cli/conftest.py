@@ -8,7 +8,7 @@ from functools import cache
 
 import pytest
 
-from odradek.client.patterns import log_access
+from odradek.client.connecting import defaults
 from odradek.node import cli
 from odradek.testing import BrokerThread
 
@@ -43,7 +43,9 @@ def no_names(monkeypatch):
 def _own_profiles(tmp_path, monkeypatch):
     monkeypatch.setenv("ODRADEK_CONFIG", str(tmp_path / "profiles.toml"))
     monkeypatch.delenv("ODRADEK_SERVER", raising=False)
-    monkeypatch.setattr(log_access, "defaults", None)  # `odradek worker` sets them for its process
+    monkeypatch.setattr(
+        defaults, "current", defaults.Defaults()
+    )  # `odradek worker` sets them for its process
 
 
 @pytest.fixture

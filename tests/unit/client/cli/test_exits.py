@@ -1,7 +1,7 @@
 import pytest
 
 from odradek.client.cli import exits
-from odradek.client.cli.connecting.profiles import ProfileError
+from odradek.client.connecting.errors import SettingsError
 from odradek.client.errors import from_reason
 
 
@@ -15,7 +15,7 @@ from odradek.client.errors import from_reason
         (from_reason("INVALID_CONFIG", "bad"), exits.FAILED, "bad (INVALID_CONFIG)"),
         (from_reason("NOT_CONTROLLER", "nobody leads"), exits.UNREACHABLE, "nobody leads (NOT_CONTROLLER)"),
         (from_reason("UNAVAILABLE", "refused"), exits.UNREACHABLE, "cannot reach the cluster: refused"),
-        (ProfileError("not TOML"), exits.USAGE, "not TOML"),
+        (SettingsError("not TOML"), exits.USAGE, "not TOML"),
         (UnicodeEncodeError("utf-8", "a\udcff", 1, 2, "surrogate"), exits.USAGE, r"'a\udcff' is not UTF-8"),
         (FileNotFoundError(2, "No such file", "x.txt"), exits.FAILED, "x.txt: No such file"),
     ],

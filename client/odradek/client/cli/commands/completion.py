@@ -14,6 +14,8 @@ from typing import Any, Final
 from odradek.client.cli import exits
 from odradek.client.cli.connecting import credentials
 from odradek.client.cli.main import CommandParser, Verbs, cluster_options, say
+from odradek.client.connecting.credentials import SETTINGS
+from odradek.client.connecting.errors import SettingsError
 
 #: The timeout for looking up names in the cluster, while the user's shell waits.
 LOOK_UP_S: Final = 1.5
@@ -196,7 +198,7 @@ def _subparsers(parser: CommandParser) -> dict[str, Any] | None:
 
 
 def _note(flags: dict[str, str], action: argparse.Action, value: str) -> None:
-    if action.dest in ("server", "profile", "registry", *credentials.SETTINGS):
+    if action.dest in ("server", "profile", "registry", *SETTINGS):
         flags[action.dest] = value
 
 
@@ -206,11 +208,11 @@ def words_of(wanted: Completions, environ: Any) -> list[str]:
     if wanted.kind == "file":
         return [FILES]
     if wanted.kind == "profile":
-        from odradek.client.cli.connecting.profiles import ProfileError, read_profiles
+        from odradek.client.connecting.profiles import read_profiles
 
         try:
             return [*words, *read_profiles(environ).by_name]
-        except (ProfileError, OSError):
+        except (SettingsError, OSError):
             return words
     if wanted.kind in _LOOK_UPS:
         return [*words, *_looked_up(wanted)]

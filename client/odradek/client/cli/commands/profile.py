@@ -7,20 +7,7 @@ import os
 from typing import Any, Final
 
 from odradek.client.cli import exits
-from odradek.client.cli.connecting import credentials
-from odradek.client.cli.connecting.profiles import (
-    DEFAULT_CLIENT_ID,
-    DEFAULT_SERVER,
-    Profile,
-    ProfileError,
-    Profiles,
-    format_profiles,
-    parse_profiles,
-    parse_servers,
-    profiles_path,
-    read_profiles,
-    write_profiles,
-)
+from odradek.client.cli.connecting.credentials import settings_of
 from odradek.client.cli.main import (
     CommandParser,
     Verbs,
@@ -32,6 +19,20 @@ from odradek.client.cli.main import (
     show_rows,
 )
 from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
+from odradek.client.connecting import credentials
+from odradek.client.connecting.errors import SettingsError
+from odradek.client.connecting.profiles import (
+    DEFAULT_CLIENT_ID,
+    DEFAULT_SERVER,
+    Profile,
+    Profiles,
+    format_profiles,
+    parse_profiles,
+    parse_servers,
+    profiles_path,
+    read_profiles,
+    write_profiles,
+)
 from odradek.common import text_files
 from odradek.common.windows import IS_WINDOWS
 
@@ -87,7 +88,7 @@ def _create(options: argparse.Namespace) -> int:
     profiles = read_profiles(os.environ)
     if options.name in profiles.by_name and not options.force:
         raise exits.CommandError(f"profile {options.name!r} exists: --force replaces it")
-    security = credentials.with_absolute_paths(credentials.settings_of(options, os.environ, {}))
+    security = credentials.with_absolute_paths(settings_of(options, os.environ, {}))
     profiles = profiles.put(options.name, Profile(servers, options.client_id, security))
     if not options.no_use:
         profiles = profiles.using(options.name)
@@ -130,7 +131,7 @@ def _show(options: argparse.Namespace) -> int:
         data = {
             "servers": list(chosen.servers),
             "client_id": chosen.client_id,
-            **credentials.masked(credentials.settings_of(options, os.environ, chosen.security)),
+            **credentials.masked(settings_of(options, os.environ, chosen.security)),
             "file": profiles_path(os.environ),
         }
     show(options, data, [properties(data)])
@@ -157,7 +158,7 @@ def _edit(options: argparse.Namespace) -> int:
     editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or ("notepad" if IS_WINDOWS else "vi")
     try:
         before = format_profiles(read_profiles(os.environ))
-    except ProfileError:  # so that the fault can be mended
+    except SettingsError:  # so that the fault can be mended
         before = text_files.read(profiles_path(os.environ)).encode(errors="replace").decode()
     with tempfile.NamedTemporaryFile("w", suffix=".toml", delete=False, encoding="utf-8", newline="") as copy:
         copy.write(before)

@@ -12,6 +12,7 @@ from odradek.client.cli import exits
 from odradek.client.cli.connecting import credentials
 from odradek.client.cli.connecting.registry import add_registry_option, open_registry
 from odradek.client.cli.main import CommandParser, Run, Verbs, complain, completes, say, show, show_rows
+from odradek.client.connecting.errors import SettingsError
 from odradek.client.wording import printable
 from odradek.common import text_files
 
@@ -230,7 +231,7 @@ async def _import(options: argparse.Namespace) -> int:
             flags, variables, {"tls": options.url.lower().startswith("https:")}
         )
         security = credentials.security_of(settings)
-    except exits.CommandError as error:
+    except (exits.CommandError, SettingsError) as error:
         why = str(error).replace("ODRADEK_", "ODRADEK_SOURCE_").replace(" --", " --source-")
         raise exits.usage(f"the source: {why}") from None
     async with (

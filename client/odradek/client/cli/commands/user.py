@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.arguments import name_checks
-from odradek.client.cli.connecting.credentials import ask_password, secret_in
+from odradek.client.cli.connecting.credentials import ask_password
 from odradek.client.cli.main import (
     CommandParser,
     Verbs,
@@ -20,6 +20,7 @@ from odradek.client.cli.main import (
     target_of,
 )
 from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
+from odradek.client.connecting.credentials import secret_in
 from odradek.client.wording import counted
 from odradek.common import text_files
 from odradek.common.windows import is_terminal

@@ -1,4 +1,4 @@
-"""Gives the patterns that `odradek worker` runs the command's address and login, where the program names none.
+"""Gives the clients and patterns of `odradek worker` the command's address and login, if the program names none.
 
 A login belongs to the addresses that the options, ODRADEK_SERVER or the profile name, and goes to no others. If nothing
 names an address, the program's own stands for `--server`.
@@ -13,19 +13,21 @@ from typing import Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.connecting import credentials
-from odradek.client.cli.connecting.local_cluster import THIS_MACHINE
-from odradek.client.cli.connecting.profiles import Profile
 from odradek.client.cli.main import cluster_of, cluster_options, complain
+from odradek.client.connecting import defaults
+from odradek.client.connecting.credentials import Settings
+from odradek.client.connecting.errors import SettingsError
+from odradek.client.connecting.local_cluster import THIS_MACHINE
+from odradek.client.connecting.profiles import Profile
 from odradek.client.errors import OdradekError
-from odradek.client.patterns import log_access
 from odradek.client.security import Security
 from odradek.common.addresses import canonical_host, split_address
 
 _PROBE_TIMEOUT_MS: Final = 15_000
 
 
-class WorkerDefaults:
-    """The address and login of the command. They are read only when a pattern needs them, so a profile that the program
+class WorkerDefaults(defaults.Defaults):
+    """The address and login of the command. They are read only when they are needed, so a profile that the program
     does not use cannot stop it. A pickled copy serves a child process, which then asks for no password again."""
 
     def __init__(self, options: argparse.Namespace) -> None:
@@ -33,36 +35,30 @@ class WorkerDefaults:
         self._options = argparse.Namespace(**flags)
         self._has_flags = any(value is not None for value in flags.values())
         self._chosen: Profile | None = None
-        self._logins: dict[str | None, credentials.Settings] = {}
+        self._logins: dict[str | None, Settings] = {}
 
     def install(self) -> None:
         """Apply the defaults to this process. Call it before the program is imported."""
-        log_access.defaults = self
+        defaults.current = self
 
-    def servers(self) -> str:
-        return ",".join(self._cluster().servers)
-
-    def security(self, servers: str | None) -> Security | None:
+    def pattern_security(self, servers: str | None) -> Security | None:
         try:
             if servers not in self._logins:
                 is_meant = servers is None or self._is_meant_for(servers)
                 self._logins[servers] = self._login() if is_meant else {}
             return credentials.security_of(self._logins[servers])
-        except OSError as error:
-            raise _unreadable(error) from None
+        except (SettingsError, OSError) as error:
+            raise _command_error(error) from None
 
-    def _cluster(self) -> Profile:
+    def cluster(self) -> Profile:
         if self._chosen is None:
-            try:
-                named = cluster_of(self._options)
-            except OSError as error:
-                raise _unreadable(error) from None
+            named = cluster_of(self._options)
             login = credentials.settings_of(self._options, os.environ, named.security)
             self._chosen = named._replace(security=login)
         return self._chosen
 
-    def _login(self) -> credentials.Settings:
-        cluster = self._cluster()
+    def _login(self) -> Settings:
+        cluster = self.cluster()
         self._chosen = cluster._replace(security=credentials.with_password(cluster.security))
         return self._chosen.security
 
@@ -71,8 +67,8 @@ class WorkerDefaults:
         from odradek.client.connection import parse_addresses
 
         try:
-            cluster = self._cluster()
-        except exits.CommandError as error:
+            cluster = self.cluster()
+        except (SettingsError, OSError) as error:
             if self._has_flags:
                 raise
             complain(f"using {servers} without a login: {error}")
@@ -83,9 +79,8 @@ class WorkerDefaults:
         if _endpoints(parse_addresses(servers)) <= _endpoints(cluster.servers):
             return True
         if cluster.security or self._has_flags:
-            complain(
-                f"the program names {servers}, so the address and login of {self.servers()} are not used there"
-            )
+            ours = ",".join(cluster.servers)
+            complain(f"the program names {servers}, so the address and login of {ours} are not used there")
         return False
 
 
@@ -106,7 +101,7 @@ def _is_open(servers: str) -> bool:
     return True
 
 
-def _unreadable(error: OSError) -> exits.CommandError:
+def _command_error(error: SettingsError | OSError) -> exits.CommandError:
     """Convert the error, which the command would otherwise show as one of the program, with a traceback."""
     code, text = exits.describe(error) or (exits.FAILED, str(error))
     return exits.CommandError(text, code)

@@ -71,7 +71,7 @@ def test_each_refusal_has_one_line_and_an_exit_code(odradek, ca, tmp_path, monke
         assert (done.code, len(done.err.splitlines())) == (code, bool(said)) and said in done.err
 
 
-def test_a_profile_keeps_its_secrets_private(root, monkeypatch):
+def test_a_profile_keeps_its_secrets_private(root, monkeypatch, caplog):
     assert root("profile", "create", "prod").code == exits.OK
     for name in "SERVER", "TLS_CA", "USERNAME", "PASSWORD":
         monkeypatch.delenv(f"ODRADEK_{name}")
@@ -82,7 +82,8 @@ def test_a_profile_keeps_its_secrets_private(root, monkeypatch):
         assert "********" in shown and "root-secret" not in shown
     assert root("user", "list").code == exits.OK
     os.chmod(path, 0o644)
-    assert "other users can read the secrets" in root("profile", "list").err
+    root("profile", "list")
+    assert "other users can read the secrets" in caplog.text
 
 
 def test_a_new_user_writes_and_reads_with_the_acls_of_these_roles(root, tmp_path, monkeypatch):

@@ -6,7 +6,7 @@ import pytest
 from tests.support.processes.servers import quiet_ports
 
 from odradek.client.cli import exits
-from odradek.client.cli.connecting import profiles
+from odradek.client.connecting import profiles
 from odradek.testing import BrokerThread
 
 

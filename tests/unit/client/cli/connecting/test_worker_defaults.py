@@ -13,7 +13,7 @@ from odradek.client.cli import exits
 from odradek.client.cli.connecting import credentials, worker_defaults
 from odradek.client.cli.connecting.worker_defaults import WorkerDefaults
 from odradek.client.cli.main import add_cluster_options
-from odradek.client.patterns import Cluster, WorkQueue
+from odradek.client.patterns import Cluster
 from odradek.client.sync import Admin, Producer
 from odradek.testing import BrokerThread
 
@@ -39,7 +39,8 @@ def install(monkeypatch):
 
 
 def chosen(cluster):
-    return cluster._servers, cluster._security and cluster._security.username
+    access = cluster.admin()._connection.access()
+    return ",".join(access.servers), access.security and access.security.username
 
 
 @pytest.mark.parametrize(
@@ -91,13 +92,17 @@ def test_a_copy_for_a_child_process_has_the_typed_password(install, deaf, monkey
     monkeypatch.setattr(credentials, "ask_password", lambda _: typed.pop())
     defaults = install(f"-s {deaf} --no-tls --username ann")
     Cluster()
-    assert pickle.loads(pickle.dumps(defaults)).security(deaf).password == "secret"
+    assert pickle.loads(pickle.dumps(defaults)).pattern_security(deaf).password == "secret"
 
 
-async def test_outside_the_command_only_the_run_needs_an_address():
-    worker = WorkQueue(queue="q", handler=print)
-    with pytest.raises(ValueError, match="no address given"):
-        await worker.run()
+def test_a_client_gets_the_options_only_without_an_address(install):
+    defaults = install("-s localhost:4 --username dan", **CAY)
+    defaults = pickle.loads(pickle.dumps(defaults))  # as in a child process
+    defaults.install()
+    found = Admin()._client._connection.access()
+    assert found.servers == ("localhost:4",)
+    assert found.security.username == "dan"
+    assert Admin("localhost:4")._client._connection.access().security is None
 
 
 @pytest.mark.ci

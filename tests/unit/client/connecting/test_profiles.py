@@ -1,9 +1,9 @@
 import pytest
 
 from odradek.client.cli import exits
-from odradek.client.cli.connecting.profiles import (
+from odradek.client.connecting.errors import SettingsError
+from odradek.client.connecting.profiles import (
     Profile,
-    ProfileError,
     Profiles,
     choose,
     format_profiles,
@@ -39,21 +39,21 @@ def test_the_file_says_what_it_was_told():
     ],
 )
 def test_wrong_files(text, said):
-    with pytest.raises(ProfileError, match=said):
+    with pytest.raises(SettingsError, match=said):
         parse_profiles(text)
 
 
 def test_servers():
     assert parse_servers("a:1, b,[::1]:5,[::2]") == ("a:1", "b:50051", "[::1]:5", "[::2]:50051")
     for wrong in ("", "a:b", "a:0", "a b:1", "a,,b"):
-        with pytest.raises(ProfileError, match="host:port"):
+        with pytest.raises(SettingsError, match="host:port"):
             parse_servers(wrong)
 
 
 def test_changes():
     assert TWO.without("b").current is None and TWO.without("a").current == "b"
     assert TWO.using("a").current == "a"
-    with pytest.raises(ProfileError, match="there are: a, b") as unknown:
+    with pytest.raises(SettingsError, match="there are: a, b") as unknown:
         TWO.using("c")
     assert exits.describe(unknown.value) == (exits.NOT_FOUND, str(unknown.value))
 
@@ -73,10 +73,10 @@ def test_who_wins(tmp_path):
     assert choose(None, None, named).servers == ("env:1",)
     assert choose(None, "a", named).servers == ("h:1",)
     assert choose(["flag:1"], None, named).servers == ("flag:1",)
-    with pytest.raises(ProfileError):
+    with pytest.raises(SettingsError):
         choose(None, "", named)
     assert choose(["flag:1"], "b", named) == Profile(("flag:1",), 'x"y')
-    with pytest.raises(ProfileError):
+    with pytest.raises(SettingsError):
         choose(None, "c", file)
 
 
@@ -90,10 +90,10 @@ def test_a_broken_file_names_itself(tmp_path):
     (tmp_path / "p.toml").write_bytes(b'# \xfc\n[profiles.a] # \xfc\nservers = ["a:1"]\n')
     assert read_profiles({"ODRADEK_CONFIG": str(tmp_path / "p.toml")}).get("a").servers == ("a:1",)
     (tmp_path / "p.toml").write_bytes(b'# \xfc\ncurrent = "#\xfc"\n')
-    with pytest.raises(ProfileError, match=r"p\.toml: line 2 is not UTF-8"):
+    with pytest.raises(SettingsError, match=r"p\.toml: line 2 is not UTF-8"):
         read_profiles({"ODRADEK_CONFIG": str(tmp_path / "p.toml")})
     (tmp_path / "p.toml").write_text("[")
-    with pytest.raises(ProfileError, match=r"p\.toml: not TOML"):
+    with pytest.raises(SettingsError, match=r"p\.toml: not TOML"):
         read_profiles({"ODRADEK_CONFIG": str(tmp_path / "p.toml")})
 
 

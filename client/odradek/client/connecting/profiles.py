@@ -1,4 +1,4 @@
-"""Reads and writes profiles, which are named clusters in a file, and chooses a command's cluster in this order:
+"""Reads and writes profiles, which are named clusters in a file, and chooses the cluster in this order:
 
     -s/--server  >  --profile  >  ODRADEK_SERVER  >  the profile in use  >  localhost:50051
 
@@ -13,16 +13,16 @@ The file is TOML, at $ODRADEK_CONFIG or ~/.config/odradek/profiles.toml:
 
 from __future__ import annotations
 
+import logging
 import os
 import re
-import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
-from odradek.client.cli.connecting.credentials import SECRETS, SETTINGS, Settings, masked
-from odradek.client.cli.exits import NOT_FOUND, USAGE, CommandError
+from odradek.client.connecting.credentials import SECRETS, SETTINGS, Settings, masked
+from odradek.client.connecting.errors import SettingsError, UnknownProfileError
 from odradek.common import text_files
 from odradek.common.windows import IS_WINDOWS
 
@@ -34,12 +34,7 @@ _SERVER: Final = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[^\s:,\[\]]+):(\d{1,5})")
 _STRING_OR_COMMENT: Final = r"""("(?:[^"\\\n]|\\.)*"|'[^'\n]*')|#.*"""
 _FIELDS: Final = ("servers", "client_id", *SETTINGS)
 
-
-class ProfileError(CommandError, ValueError):
-    """A profile, the profiles file or a server address is invalid, or there is no profile of that name."""
-
-    def __init__(self, message: str, exit_code: int = USAGE) -> None:
-        super().__init__(message, exit_code)
+log = logging.getLogger(__name__)
 
 
 class Profile(NamedTuple):
@@ -48,7 +43,7 @@ class Profile(NamedTuple):
     servers: tuple[str, ...]
     client_id: str = DEFAULT_CLIENT_ID
     security: Settings = MappingProxyType({})
-    #: Whether no option, variable or profile names a cluster, so that the command uses the one on this machine.
+    #: Whether no option, variable or profile names a cluster, so that the one on this machine is used.
     is_default: bool = False
 
     def __repr__(self) -> str:
@@ -67,15 +62,15 @@ class Profiles(NamedTuple):
         return any(SECRETS & profile.security.keys() for profile in self.by_name.values())
 
     def get(self, name: str) -> Profile:
-        """Return the profile of that name. Raises ProfileError if there is none."""
+        """Return the profile of that name. Raises UnknownProfileError if there is none."""
         if name not in self.by_name:
             known = ", ".join(sorted(self.by_name)) or "none yet"
-            raise ProfileError(f"there is no profile {name!r}; there are: {known}", NOT_FOUND)
+            raise UnknownProfileError(f"there is no profile {name!r}; there are: {known}")
         return self.by_name[name]
 
     def put(self, name: str, profile: Profile) -> Profiles:
         if _NAME.fullmatch(name) is None:
-            raise ProfileError(
+            raise SettingsError(
                 f"{name!r} is not a name for a profile: use 1 to 64 letters, digits, '_' and '-'"
             )
         return self._replace(by_name={**self.by_name, name: profile})
@@ -98,13 +93,13 @@ def profiles_path(environ: Mapping[str, str]) -> str:
 
 
 def parse_servers(text: str) -> tuple[str, ...]:
-    """Parse `host:port,host:port`. The default port is 50051. Raises ProfileError."""
+    """Parse `host:port,host:port`. The default port is 50051. Raises SettingsError."""
     servers = []
     for one in (part.strip().removeprefix("PLAINTEXT://") for part in text.split(",")):
         with_port = one if ":" in one and not one.endswith("]") else f"{one}:50051"
         found = _SERVER.fullmatch(with_port)
         if found is None or not 0 < int(found[2]) < 65536:
-            raise ProfileError(
+            raise SettingsError(
                 f"{one!r} is not a server: write host:port, or several with commas between them"
             )
         servers.append(with_port)
@@ -112,20 +107,20 @@ def parse_servers(text: str) -> tuple[str, ...]:
 
 
 def parse_profiles(text: str) -> Profiles:
-    """Parse the text of a profiles file. Raises ProfileError."""
+    """Parse the text of a profiles file. Raises SettingsError."""
     import tomllib
 
     try:
         text_files.checked(re.sub(_STRING_OR_COMMENT, r"\1", text))
         data = tomllib.loads(text)
     except text_files.EncodingError as error:
-        raise ProfileError(str(error)) from None
+        raise SettingsError(str(error)) from None
     except tomllib.TOMLDecodeError as error:
-        raise ProfileError(f"not TOML: {error}") from None
+        raise SettingsError(f"not TOML: {error}") from None
     unknown = data.keys() - {"current", "profiles"}
     tables = data.get("profiles", {})
     if unknown or not isinstance(tables, dict):
-        raise ProfileError(
+        raise SettingsError(
             f"unknown: {', '.join(sorted(unknown)) or 'profiles'}; allowed: current, [profiles.NAME]"
         )
     profiles = Profiles()
@@ -133,14 +128,14 @@ def parse_profiles(text: str) -> Profiles:
         profiles = profiles.put(name, _parse_profile(name, table))
     current = data.get("current")
     if current is not None and str(current) not in profiles.by_name:
-        raise ProfileError(f"current = {current!r} names a profile that is not in the file")
+        raise SettingsError(f"current = {current!r} names a profile that is not in the file")
     return profiles._replace(current=current and str(current))
 
 
 def _parse_profile(name: str, table: Any) -> Profile:
     allowed = f'allowed are servers = ["host:port"], {", ".join(_FIELDS[1:])}'
     if not isinstance(table, dict):
-        raise ProfileError(f"profile {name} must be a table, which begins with [profiles.{name}]: {allowed}")
+        raise SettingsError(f"profile {name} must be a table, which begins with [profiles.{name}]: {allowed}")
     if unknown := sorted(table.keys() - set(_FIELDS)):
         from difflib import get_close_matches
 
@@ -148,21 +143,21 @@ def _parse_profile(name: str, table: Any) -> Profile:
         advice = f"is {meant[0]} meant?" if meant else allowed
         if unknown[0] == "current":
             advice = "it belongs above the first [profiles.NAME]"
-        raise ProfileError(f"profile {name} cannot have the key {unknown[0]!r}: {advice}")
+        raise SettingsError(f"profile {name} cannot have the key {unknown[0]!r}: {advice}")
     servers, client_id = table.get("servers"), table.get("client_id", DEFAULT_CLIENT_ID)
     if not isinstance(servers, list) or not servers or not all(isinstance(one, str) for one in servers):
-        raise ProfileError(f'profile {name}: servers must be a list, such as ["localhost:50051"]')
+        raise SettingsError(f'profile {name}: servers must be a list, such as ["localhost:50051"]')
     if not isinstance(client_id, str) or not client_id:
-        raise ProfileError(f"profile {name}: client_id must be a string that is not empty")
+        raise SettingsError(f"profile {name}: client_id must be a string that is not empty")
     security = {setting: table[setting] for setting in SETTINGS if setting in table}
     for setting, value in security.items():
         kind, wanted = (bool, "true or false") if setting == "tls" else (str, "a string in quotes")
         if not isinstance(value, kind):
-            raise ProfileError(f"profile {name}: {setting} must be {wanted}")
+            raise SettingsError(f"profile {name}: {setting} must be {wanted}")
     try:
         return Profile(parse_servers(",".join(servers)), client_id, security)
-    except ProfileError as error:
-        raise ProfileError(f"profile {name}: {error}") from None
+    except SettingsError as error:
+        raise SettingsError(f"profile {name}: {error}") from None
 
 
 def format_profiles(profiles: Profiles) -> str:
@@ -189,17 +184,17 @@ def _quoted(text: str | bool) -> str:
 
 
 def read_profiles(environ: Mapping[str, str]) -> Profiles:
-    """Read the profiles file; without a file there are no profiles. Raises ProfileError or OSError."""
+    """Read the profiles file; without a file there are no profiles. Raises SettingsError or OSError."""
     path = profiles_path(environ)
     try:
         profiles = parse_profiles(text_files.read(path))
         is_shared = not IS_WINDOWS and os.stat(path).st_mode & 0o044
     except FileNotFoundError:
         return Profiles()
-    except ProfileError as error:
-        raise ProfileError(f"{path}: {error}") from None
+    except SettingsError as error:
+        raise SettingsError(f"{path}: {error}") from None
     if is_shared and profiles.has_secrets:
-        sys.stderr.write(f"odradek: other users can read the secrets in {path}: run chmod 600 on it\n")
+        log.warning("other users can read the secrets in %s: run chmod 600 on it", path)
     return profiles
 
 
@@ -225,8 +220,8 @@ def write_profiles(environ: Mapping[str, str], profiles: Profiles) -> None:
 
 
 def choose(servers: Sequence[str] | None, profile_name: str | None, environ: Mapping[str, str]) -> Profile:
-    """Choose a command's cluster from the flags, else ODRADEK_SERVER, the current profile, or localhost. Raises
-    ProfileError or OSError."""
+    """Choose the cluster from a command's flags, else ODRADEK_SERVER, the current profile, or localhost. Raises
+    SettingsError or OSError."""
     if profile_name is not None:
         profile = read_profiles(environ).get(profile_name)
         return profile._replace(servers=tuple(servers)) if servers else profile
