@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from typing import Any, Final, Generic, NamedTuple, Self, TypedDict, Unpack
@@ -75,6 +75,16 @@ class JoinedQueue(ExtendedTuple, _JoinedQueueItems):
 class _ReceiveStream(ReconnectingStream):
     """The Receive stream of a `QueueConsumer`."""
 
+    _state: QueueConsumerState
+
+    @property
+    def reader_name(self) -> str:
+        return f"the consumer of queue {self._state.join.queue}"
+
+    @property
+    def topics(self) -> Sequence[str]:
+        return self._state.joined.topics if self._state.joined else ()
+
     def reopen_if_cancelled(self) -> None:
         if self._task.cancelling():  # the end of `asyncio.run` cancels all tasks
             self.reopen()
@@ -86,7 +96,6 @@ class _ReceiveStream(ReconnectingStream):
 
     def _on_cluster_replaced(self) -> None:
         super()._on_cluster_replaced()
-        assert isinstance(self._state, QueueConsumerState)
         self._state.is_cluster_new = True
 
     async def _learn_addresses(self, first: pb.ReceiveResponse) -> None:

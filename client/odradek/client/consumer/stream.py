@@ -10,6 +10,7 @@ import asyncio
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Final
 
 import grpc.aio
@@ -47,6 +48,9 @@ _WRITE_FAILED: Final = "Internal error from Core"
 _AGAIN: Final = frozenset({"UNAVAILABLE", "CANCELLED", "DEADLINE_EXCEEDED"})
 _FEW_TIMES: Final = frozenset({"INTERNAL", "UNKNOWN", "RESOURCE_EXHAUSTED", "NOT_FOUND", "DATA_LOSS"})
 
+watched_streams: ContextVar[set[ReconnectingStream] | None] = ContextVar("watched_streams", default=None)
+"""If set, a stream that is opened in this context is in the set until it closes. `health` sets it."""
+
 log = logging.getLogger(__name__)
 
 
@@ -60,7 +64,7 @@ class ReconnectingStream(ABC):
         state: ConsumerState | QueueConsumerState,
         on_change: Callable[[], None],
     ) -> None:
-        self._connection = connection
+        self.connection = connection
         self._state = state
         self._method = method
         self._on_change = on_change
@@ -77,6 +81,25 @@ class ReconnectingStream(ABC):
         self.failure: OdradekError | None = None
         self._task = asyncio.get_running_loop().create_task(self._run())
         self._look_up: asyncio.Task[None] | None = None
+        self.loop = asyncio.get_running_loop()
+        self._watched = watched_streams.get()
+        if self._watched is not None:
+            self._watched.add(self)
+
+    @property
+    @abstractmethod
+    def reader_name(self) -> str:
+        """The consumer of this stream, as a message names it."""
+
+    @property
+    @abstractmethod
+    def topics(self) -> Sequence[str]:
+        """The topics that the consumer reads. It is empty if they are not known by name."""
+
+    @property
+    def answering_address(self) -> str | None:
+        """The address of the node that serves the stream now, or None between two streams."""
+        return self._address if self._is_answered else None
 
     def wake(self) -> None:
         """Wake the writer task if the consumer has requests to send, or else set a timer for when it will."""
@@ -100,6 +123,8 @@ class ReconnectingStream(ABC):
     async def close(self) -> None:
         """Send the last acknowledgements, half-close the stream, and wait until the node ends it."""
         self._is_closing = True
+        if self._watched is not None:
+            self._watched.discard(self)
         self._awake.set()
         if self._timer is not None:
             self._timer.cancel()
@@ -122,12 +147,12 @@ class ReconnectingStream(ABC):
                 self._on_change()
                 if self._is_closing:
                     return
-                self._connection.avoid(address)
+                self.connection.avoid(address)
                 if not is_settled and self._is_final(error):
                     self.failure = error
                     self._on_change()
                     return
-                addresses = self._connection.addresses
+                addresses = self.connection.addresses
                 # The connection reports the addresses that it cannot reach.
                 if error.reason != "UNAVAILABLE" and self._failures == len(addresses):
                     log.warning("reading from %s failed, retrying: %s", ", ".join(addresses), error)
@@ -140,7 +165,7 @@ class ReconnectingStream(ABC):
                         address,
                         error,
                     )
-                await asyncio.sleep(self._connection.backoff_ms(self._failures, error.retry_after_ms) / 1000)
+                await asyncio.sleep(self.connection.backoff_ms(self._failures, error.retry_after_ms) / 1000)
                 self._failures += 1
         except Exception as error:  # a bug: the callers that wait for records get it
             self.failure = OdradekError("CLIENT_ERROR", repr(error))
@@ -162,13 +187,13 @@ class ReconnectingStream(ABC):
     async def _serve(self) -> OdradekError:
         """Run one stream from its first request to its end, and return the error that ended it."""
         try:
-            address = self._address = await self._connection.choose()
-            stream = self._connection.open_stream(address, self._method)
+            address = self._address = await self.connection.choose()
+            stream = self.connection.open_stream(address, self._method)
         except OdradekError as error:
             return error
-        if self._connection.is_replaced(self._cluster_id):
+        if self.connection.is_replaced(self._cluster_id):
             self._on_cluster_replaced()
-        self._cluster_id = self._connection.cluster_id
+        self._cluster_id = self.connection.cluster_id
         writer: asyncio.Task[None] | None = None
         try:
             await stream.write(self._state.first_request())
@@ -183,12 +208,12 @@ class ReconnectingStream(ABC):
         except grpc.aio.AioRpcError as failed:
             if failed.details() == _WRITE_FAILED:
                 return unavailable("the stream ended during a write")
-            return self._connection.on_failure(address, failed)
+            return self.connection.on_failure(address, failed)
         except (asyncio.InvalidStateError, grpc.aio.UsageError):
             # gRPC raises these for a stream that failed before anything could be written to it.
             trailing, details = await stream.trailing_metadata(), await stream.details()
             ended = grpc.aio.AioRpcError(await stream.code(), grpc.aio.Metadata(), trailing, details, None)
-            return self._connection.on_failure(address, ended)
+            return self.connection.on_failure(address, ended)
         finally:
             self._is_answered = False
             if writer is not None:
@@ -235,8 +260,8 @@ class ReconnectingStream(ABC):
     async def _find(self, topics: Sequence[str]) -> list[str]:
         """Request the metadata of `topics`, learn the nodes' addresses, and return the topics that do not exist."""
         request = log_pb.MetadataRequest(topics=topics)
-        found = await self._connection.call(METADATA, request, timeout_ms=_LOOK_UP_TIMEOUT_MS)
-        self._connection.learn(format_address(node.host, node.port) for node in found.nodes)
+        found = await self.connection.call(METADATA, request, timeout_ms=_LOOK_UP_TIMEOUT_MS)
+        self.connection.learn(format_address(node.host, node.port) for node in found.nodes)
         return [one.name for one in found.topics if one.error.reason == "UNKNOWN_TOPIC_OR_PARTITION"]
 
 
@@ -254,6 +279,14 @@ class ConsumeStream(ReconnectingStream):
         self._config = config
         self._has_warned = False
 
+    @property
+    def reader_name(self) -> str:
+        return f"the consumer of {', '.join(self.topics) or self._config.topic_pattern}"
+
+    @property
+    def topics(self) -> Sequence[str]:
+        return self._config.topics or sorted({topic for topic, _ in self._config.partitions or ()})
+
     def _on_answered(self, address: str, first: pb.ConsumeResponse) -> None:
         super()._on_answered(address, first)
         is_wanted = self._config.is_member and self._config.group_protocol == "consumer"
@@ -268,9 +301,7 @@ class ConsumeStream(ReconnectingStream):
 
     async def _learn_addresses(self, first: pb.ConsumeResponse) -> None:
         """Learn the addresses of the nodes from Metadata, and warn of subscribed topics that do not exist."""
-        # A pattern needs all topics.
-        named = self._config.topics or sorted({topic for topic, _ in self._config.partitions or ()})
-        missing = await self._find(named)
+        missing = await self._find(self.topics)  # a pattern names none, and gets all
         if self._config.topics and missing:
             await asyncio.sleep(CREATION_S)
             for name in await self._find(missing):

@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli import exits
+from odradek.client.cli.health.probe import HealthAddress, check_health, health_address
 from odradek.client.cli.main import CommandParser, add_cluster_options, report
 
 if TYPE_CHECKING:
@@ -24,6 +25,8 @@ _EPILOG: Final = f"""examples:
   odradek worker mails:worker              worker = WorkQueue(...) in mails.py
   odradek worker shop.tasks:make_workers
   odradek worker images:worker --processes 8
+  odradek worker mails:worker --health :8080
+  odradek worker --check-health :8080      as the health check of that worker's container
 
 A service is an object of the Python client, such as a WorkQueue, that calls your function (the
 handler) for each message. NAME is a service, a list of services, or a function without arguments
@@ -52,6 +55,7 @@ def fill(parser: CommandParser) -> None:
     parser.epilog = _EPILOG
     parser.add_argument(
         "target",
+        nargs="?",
         metavar="MODULE:NAME",
         help="the Python module, and the name of the worker in it; the current directory is searched too",
     )
@@ -61,6 +65,19 @@ def fill(parser: CommandParser) -> None:
         metavar="N",
         help="handle a queue's messages in N child processes, each with one message at a time;"
         " overrides the `concurrency` argument of WorkQueue",
+    )
+    parser.add_argument(
+        "--health",
+        type=health_address,
+        metavar="[HOST]:PORT",
+        help="answer GET /health at this address, with 200 if the worker can receive and otherwise with 503;"
+        " without HOST, on every address of this machine",
+    )
+    parser.add_argument(
+        "--check-health",
+        type=health_address,
+        metavar="[HOST]:PORT",
+        help="run no worker, but ask the one with this --health address, and exit with 0 or 1",
     )
     parser.add_argument(
         "--log-level",
@@ -79,7 +96,19 @@ def _process_count(text: str) -> int:
 
 
 def _run(options: argparse.Namespace) -> int:
-    """Run the command. An error of the user's code gets its traceback, where `guarded` would call it our bug."""
+    try:
+        if (options.target is None) == (options.check_health is None):
+            raise exits.usage("name a worker as MODULE:NAME, or pass --check-health without one")
+        if options.check_health:
+            check_health(options.check_health)
+            return exits.OK
+    except exits.CommandError as error:
+        return report(error)
+    return _run_worker(options)
+
+
+def _run_worker(options: argparse.Namespace) -> int:
+    """Run the worker. An error of the user's code gets its traceback, where `guarded` would call it our bug."""
     import traceback
 
     from odradek.client.errors import OdradekError
@@ -121,7 +150,7 @@ def _load_and_serve(options: argparse.Namespace) -> None:
 
         place = partial(in_processes, options.target, load, ProcessLauncher(), options.processes)
     disable_grpc_fork_handlers()  # another library of the program may open the first channel
-    _run_to_the_end(_serve(options.target, load(), place))
+    _run_to_the_end(_serve(options.target, load(), place, options.health))
 
 
 def _run_to_the_end(serving: Coroutine[Any, Any, None]) -> None:
@@ -137,19 +166,24 @@ def _run_to_the_end(serving: Coroutine[Any, Any, None]) -> None:
         task.result()
 
 
-async def _serve(target: str, found: Any, place: Callable[[list[Service]], list[Service]]) -> None:
+async def _serve(
+    target: str, found: Any, place: Callable[[list[Service]], list[Service]], address: HealthAddress | None
+) -> None:
     import asyncio
     import logging
 
+    from odradek.client.cli.health.listener import Stage, WorkerHealth
     from odradek.client.cli.worker_target import STOP_SIGNALS, services_of
     from odradek.client.patterns.service import first_of
 
     log, loop = logging.getLogger(__name__), asyncio.get_running_loop()
     is_stopping, exit_code = False, 0
     tasks: list[asyncio.Task[None]] = []
+    health = WorkerHealth()
 
     def stop() -> None:
         log.info("stopping when the running handlers have finished; a second signal exits at once")
+        health.stage = Stage.STOPPING
         for service in services:
             service.stop()
 
@@ -175,9 +209,13 @@ async def _serve(target: str, found: Any, place: Callable[[list[Service]], list[
             await service.ready()
         if not is_stopping and not any(task.done() for task in tasks):
             log.info("%s is running", target)
+            health.stage = Stage.RUNNING
 
     async with AsyncExitStack() as stack:
+        if address is not None:
+            await stack.enter_async_context(health.listening(address))
         services = place(await services_of(target, found, stack))
+        health.services = services
         for number in STOP_SIGNALS:
             # The loop's own registration wakes it, whichever thread the kernel gives the signal to. Windows' default
             # loop takes no registrations, and wakes at every signal.

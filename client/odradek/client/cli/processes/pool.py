@@ -79,6 +79,12 @@ class HandlerPool:
     async def ready(self) -> None:
         await self._ready.wait()
 
+    def problem(self) -> str | None:
+        """Return why the pool takes no messages, for the health check."""
+        if self._loaded:
+            return None
+        return f"no handler process of {self._queue.name} has loaded {self._setup.target}"
+
     async def _note_ready(self) -> None:
         await self._queue.service.ready()
         self._ready.set()

@@ -1,0 +1,1 @@
+"""The health check of `odradek worker`. The worker runs `listener`, and `--check-health` runs `probe`."""
