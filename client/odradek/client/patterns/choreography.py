@@ -54,6 +54,7 @@ from odradek.client.patterns.clock import Clock, clock_of, sleep_unless
 from odradek.client.patterns.dedup_window import DedupWindow
 from odradek.client.patterns.header_fields import field, text_of
 from odradek.client.patterns.log_access import Log, Writer, log_of
+from odradek.client.patterns.plain_json import plain_json
 from odradek.client.patterns.retry_policy import RetryPolicy, policy_of
 from odradek.client.patterns.worker.handlers import HandlerRunner, error_text, from_any_handler
 from odradek.client.patterns.worker.worker_lane import WorkerLane
@@ -139,7 +140,7 @@ async def _publish(writer: Writer, topic: str, event: SagaEvent) -> None:
         field(EVENT_ID, event.event_id),
         field(CAUSE_ID, event.cause_id),
     ]
-    await writer.publish(topic, json.dumps(event.data).encode(), event.saga_id.encode(), headers=headers)
+    await writer.publish(topic, plain_json(event.data, "an event"), event.saga_id.encode(), headers=headers)
 
 
 class Participant:

@@ -21,6 +21,7 @@ from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from odradek.client.patterns import header_fields
 from odradek.client.patterns.argument_checks import check_plain_function
+from odradek.client.patterns.plain_json import plain_json
 from odradek.client.records import ConsumerRecord, Header
 
 COMMIT_ID: Final = "commit_id"
@@ -123,7 +124,8 @@ class Commit:
 
     @property
     def value(self) -> bytes:
-        return json.dumps([{"type": event.type, "data": event.data} for event in self.events]).encode()
+        events = [{"type": event.type, "data": event.data} for event in self.events]
+        return plain_json(events, "an event")
 
     @property
     def headers(self) -> tuple[Header, ...]:

@@ -36,16 +36,18 @@ do not compact it.
 from __future__ import annotations
 
 import asyncio
+import json
 import uuid
 from collections.abc import Callable, Collection, Sequence
 from contextlib import AsyncExitStack
-from typing import Final, Generic, NamedTuple, Self, TypeVar
+from typing import Any, Final, Generic, NamedTuple, Self, TypeVar
 from weakref import WeakValueDictionary
 
 from odradek.client.errors import ClosedError
 from odradek.client.patterns.argument_checks import check_like, check_number, check_topic
 from odradek.client.patterns.event_fold import Aggregate, Commit, ConflictError, Event, EventFold, Versioned
 from odradek.client.patterns.log_access import KEEP_ALL, Log, Writer, log_of
+from odradek.client.patterns.plain_json import changes_in_json, warn_once
 from odradek.client.patterns.snapshots import Snapshots, SnapshotStore, StateSnapshot
 from odradek.client.patterns.topic_follower import TopicFollower
 from odradek.client.patterns.worker.handlers import is_async
@@ -222,16 +224,29 @@ class EventStore(Generic[S]):
         # Capture positions and states without an await between them: a position must never be ahead of the states.
         positions = {tp.partition: max(0, self._follower.position(tp)) for tp in self._follower.partitions}
         changed = self._fold.take_changed()
-        states = {
-            name: StateSnapshot(self._aggregate.to_json(one.state), one.version, one.partition, one.offset)
-            for name, one in changed.items()
-        }
         try:
+            states = {
+                name: StateSnapshot(self._json_of(one.state), one.version, one.partition, one.offset)
+                for name, one in changed.items()
+            }
             await self._snapshots.save(Snapshots(states, positions))
         except BaseException:
             self._fold.put_back_changed(changed)
             raise
         return len(states)
+
+    def _json_of(self, state: S) -> Any:
+        """Convert a state for a snapshot. Raises TypeError if its keys would differ after a restart."""
+        data = self._aggregate.to_json(state)
+        if changes := changes_in_json(data):
+            restored = self._aggregate.from_json(json.loads(json.dumps(data)))
+            for change in changes - changes_in_json(self._aggregate.to_json(restored)):
+                if change.is_key and not issubclass(change.written, str):
+                    raise TypeError(
+                        f"a snapshot would return {change}: give the Aggregate to_json and from_json"
+                    )
+                warn_once("a snapshot", change)
+        return data
 
     async def _restore(self) -> dict[int, Position]:
         """Load the snapshots, and return the position from which to read each partition."""

@@ -16,6 +16,8 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any, NamedTuple, TypeAlias
 
+from odradek.client.patterns.plain_json import plain_json
+
 
 class Kind(Enum):
     """An enum of the things that can happen in a saga. `Outcome.kind` is `COMPLETED` (all steps succeeded),
@@ -48,7 +50,7 @@ class SagaEntry(NamedTuple):
         fields = {"number": self.number, "kind": self.kind.value, "step": self.step, "data": self.data}
         if self.took_effect:
             fields["took_effect"] = True
-        return json.dumps(fields).encode()
+        return plain_json(fields, "the data or a result of a saga")
 
     @classmethod
     def from_json(cls, text: bytes) -> SagaEntry | None:

@@ -5,6 +5,7 @@ from tests.unit.client.patterns.memory_log import MemoryLog
 
 from odradek.client.patterns.event_fold import Aggregate, Commit, ConflictError, Event
 from odradek.client.patterns.event_sourcing import EventStore
+from odradek.client.patterns.plain_json import warn_once
 from odradek.client.patterns.snapshots import MemorySnapshots, Snapshots, StateSnapshot
 
 
@@ -108,6 +109,31 @@ async def test_a_snapshot_saves_reading():
         assert (accounts.get("alice").state, accounts.get("alice").version) == (15, 6)
         assert accounts.get("bob").state == 7
         assert accounts.get("carol").version == 0
+
+
+async def test_a_snapshot_must_not_turn_keys_into_strings():
+    def count(counts, event):
+        return {event.data["amount"]: 1}
+
+    async def snapshot(aggregate):
+        async with EventStore(MemoryLog(), "counts", aggregate, snapshots=MemorySnapshots()) as store:
+            await store.execute("alice", lambda _: [Event("changed", {"amount": 5})])
+            return await store.snapshot()
+
+    with pytest.raises(TypeError, match="a key of type int as str"):
+        await snapshot(Aggregate({}, count))
+    assert (
+        await snapshot(Aggregate({}, count, from_json=lambda data: {int(key): data[key] for key in data}))
+        == 1
+    )
+
+
+def test_event_data_that_returns_as_another_type_is_logged_once(caplog):
+    warn_once.cache_clear()
+    for _ in range(2):
+        assert Commit("alice", "c", 0, (Event("moved", {"to": [(1, 2)]}),)).value
+    assert len(caplog.messages) == 1
+    assert "a value of type tuple as list" in caplog.text
 
 
 async def test_a_snapshot_may_be_ahead_of_its_position():
