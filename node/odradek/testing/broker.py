@@ -10,6 +10,7 @@ import asyncio
 import json
 import os
 from collections.abc import Mapping
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from datetime import timedelta
 from types import MappingProxyType, TracebackType
@@ -30,6 +31,7 @@ from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
 from odradek.testing.clock import AdvancedClock, AdvancedServer
+from odradek.testing.default_cluster import default_cluster
 from odradek.testing.delays import Delays
 from odradek.testing.faults import Faults
 from odradek.testing.kafka_faults import FindPartition, KafkaFaults
@@ -313,6 +315,11 @@ class Broker:
         from odradek.client import Admin
 
         return Admin(self.grpc_servers)
+
+    def as_default(self) -> AbstractContextManager[None]:
+        """Return a context manager in which clients and commands without an address use this broker, also in
+        subprocesses. Synchronous clients that already exist, such as a module's `Producer()`, follow it too."""
+        return default_cluster(self.grpc_servers)
 
     # -- inside
 

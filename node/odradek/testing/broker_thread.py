@@ -9,6 +9,7 @@ import asyncio
 import os
 import threading
 from collections.abc import Coroutine, Mapping
+from contextlib import AbstractContextManager
 from datetime import timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, TypeVar, Unpack
@@ -177,6 +178,11 @@ class BrokerThread:
         from odradek.client import sync
 
         return sync.Admin(self.grpc_servers)
+
+    def as_default(self) -> AbstractContextManager[None]:
+        """Return a context manager in which clients and commands without an address use this broker, also in
+        subprocesses. Synchronous clients that already exist, such as a module's `Producer()`, follow it too."""
+        return self.broker.as_default()
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the event loop of the broker, and return its result. Do not call `run` from the broker's

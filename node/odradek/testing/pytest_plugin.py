@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 _BROKER_ARGUMENTS = frozenset({"settings", "grpc", "data", "definitions"})
 _TOPIC_ARGUMENTS = frozenset({"partitions", "configs"})
 _BROKERS = ("odradek_broker", "odradek_module_broker", "odradek_session_broker")
+_DEFAULT_BROKER = "odradek_default_broker"
 _running = pytest.StashKey[list["BrokerThread"]]()
 _conflict = pytest.StashKey[str]()
 _topic_numbers = itertools.count(1)
@@ -83,6 +84,15 @@ def odradek_topic(request: pytest.FixtureRequest) -> str:
     return broker.create_topic(name, given.get("partitions", 1), given.get("configs") or {})
 
 
+@pytest.fixture
+def odradek_default_broker(request: pytest.FixtureRequest) -> Iterator[BrokerThread]:
+    """The test's broker, which clients without an address use, such as the application's `Producer()`. A test without
+    another broker fixture gets `odradek_broker`."""
+    broker: BrokerThread = request.getfixturevalue(_broker_among(request.fixturenames) or _BROKERS[0])
+    with broker.as_default():
+        yield broker
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_call(item: pytest.Item) -> None:
     if _conflict in item.stash:
@@ -97,6 +107,8 @@ def pytest_runtest_teardown(item: pytest.Item) -> None:
 
 def _broker_among(fixtures: Sequence[str]) -> str | None:
     implied = _BROKERS[-1] if "odradek_topic" in fixtures else None
+    if _DEFAULT_BROKER in fixtures:
+        implied = _BROKERS[0]
     return next((name for name in _BROKERS if name in fixtures), implied)
 
 
@@ -124,7 +136,8 @@ def _broker(config: pytest.Config, users: Sequence[pytest.Item]) -> Iterator[Bro
                 raise
             item.stash[_conflict] = str(error)
         else:
-            wants_grpc.append(given.get("grpc", config.getini("odradek_grpc")))
+            is_default = _DEFAULT_BROKER in getattr(item, "fixturenames", ())
+            wants_grpc.append(is_default or given.get("grpc", config.getini("odradek_grpc")))
     grpc = any(wants_grpc or [config.getini("odradek_grpc")])
     data = chosen.pop("data", None)
     definitions = chosen.pop("definitions", _ini_definitions(config))

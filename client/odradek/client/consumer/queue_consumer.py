@@ -110,7 +110,8 @@ class QueueConsumer(Generic[V, K]):
                 print(message.value)
                 await consumer.accept(message)
 
-    `bootstrap` has the gRPC addresses of one or more nodes, and `queue` names an existing queue. A delivered message is
+    `bootstrap` has the gRPC addresses of one or more nodes, and `queue` names an existing queue. Without `bootstrap`,
+    the consumer finds addresses and credentials when it starts, as the `odradek` command does. A delivered message is
     locked, which hides it from the queue's other consumers. The options are:
 
     * `credit` (1): how many unsettled messages this consumer may hold. Raise it to process messages concurrently.
@@ -128,10 +129,12 @@ class QueueConsumer(Generic[V, K]):
 
     _stream: _ReceiveStream | None = None
 
-    def __init__(self, bootstrap: str, queue: str, **settings: Unpack[QueueConsumerSettings[V, K]]) -> None:
+    def __init__(
+        self, bootstrap: str | None = None, queue: str = "", **settings: Unpack[QueueConsumerSettings[V, K]]
+    ) -> None:
         check_settings("QueueConsumer", settings, QueueConsumerSettings.__annotations__)
         if not isinstance(queue, str) or not queue:
-            raise ValueError(f"queue must be a name, not {queue!r}")
+            raise ValueError(f'queue must be a name, not {queue!r}: without an address, write queue="NAME"')
         renew_ms = check_int("auto_renew_ms", settings.get("auto_renew_ms", 300_000), 0, INT64_MAX)
         credit = check_int("credit", settings.get("credit", 1), 1, CREDIT_MAX)
         self._queue = queue
@@ -168,6 +171,7 @@ class QueueConsumer(Generic[V, K]):
             raise ClosedError("the consumer is closed")
         if self._stream is None:
             check_process()
+            self._connection.access()
             disable_grpc_fork_handlers()
             self._loop = asyncio.get_running_loop()
             self._stream = _ReceiveStream(self._connection, RECEIVE, self._state, self._on_change)

@@ -7,6 +7,8 @@ from tests.support.processes.servers import quiet_ports
 
 from odradek.client.cli import exits
 from odradek.client.connecting import profiles
+from odradek.client.errors import OdradekError
+from odradek.client.sync import Admin, Producer
 from odradek.testing import BrokerThread
 
 
@@ -42,3 +44,21 @@ def test_a_separate_node_on_the_next_port_is_named_and_not_used(alone, port):
     with BrokerThread(grpc=True, grpc_port=port + 1):
         outcome = alone("topic", "list")
     assert outcome.code == exits.UNREACHABLE and f"What listens at localhost:{port + 1}" in outcome.err
+
+
+def test_a_client_without_an_address_finds_the_same_stand_in(port):
+    settings = {"odradek.grpc.advertised.listener": f"localhost:{port}"}
+    with BrokerThread(settings=settings, grpc=True, grpc_port=port + 1) as broker:
+        broker.create_topic("t")
+        with Producer() as producer:
+            producer.publish("t", b"x")
+        assert len(broker.records("t")) == 1
+
+
+def test_a_client_without_an_address_leaves_a_separate_node_alone(port):
+    with (
+        BrokerThread(grpc=True, grpc_port=port + 1),
+        Admin(timeout_ms=200) as admin,
+        pytest.raises(OdradekError),
+    ):
+        admin.list_topics()
