@@ -3,6 +3,8 @@
 Start with `producer`, `consumer` or `admin`; the other files here are what they share. `sync` has the same
 clients for code without asyncio, and `tracing` their spans for OpenTelemetry.
 
+`connecting` finds the cluster of a client without an address, and `json_types` reads typed messages.
+
 Names are imported at first use, so that importing an error does not load gRPC. Guide: docs/use/python.md.
 """
 

@@ -35,8 +35,8 @@ that returns either. The function may be async, or an async context manager.
 If your code gives a service no cluster address, the service connects with this command's address
 and credentials. Addresses and credentials in your code override the command's options. If your code
 names a different address, the command's credentials are not sent to that address.
-If your code creates its own Producer, Consumer or Admin object, pass that object an address and
-credentials, because the command's options do not apply to it.
+A Producer, Consumer, QueueConsumer or Admin without an address uses the command's address and
+credentials too. If you give such a client an address, also give it credentials.
 
 The first SIGTERM or Ctrl-C lets the running handlers finish. A second signal exits immediately, and
 unfinished messages are redelivered. A worker that reaches no node within 30 seconds of starting
