@@ -60,9 +60,11 @@ async def test_a_retry_that_is_not_due_does_not_hold_up_a_new_worker(broker):
     async with broker.producer() as producer:
         await producer.publish("jobs", b"job")
     async with running(first):
-        await until(lambda: len(first._lanes[-1]._in_flight))
+        await until(lambda: len(first._retries._lane._in_flight))
         async with running(second):
-            await until(lambda: len(first._lanes[-1]._in_flight) + len(second._lanes[-1]._in_flight) == 1)
+            await until(
+                lambda: len(first._retries._lane._in_flight) + len(second._retries._lane._in_flight) == 1
+            )
     original, copy, *_ = await broker.records("jobs.g.retry")
     assert (copy.value, copy.headers) == (b"job", original.headers)
 

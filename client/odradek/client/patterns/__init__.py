@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from odradek.client.patterns.saga import Saga, SagaRunner, Step, StepContext
     from odradek.client.patterns.service import running
     from odradek.client.patterns.snapshots import MemorySnapshots, SnapshotTopic
+    from odradek.client.patterns.worker.middleware import WorkMessage
     from odradek.client.patterns.worker.redriving import redrive
     from odradek.client.patterns.worker.work_queue import WorkQueue
 
@@ -52,6 +53,7 @@ __all__ = [
     "StoredEvent",
     "Subscriber",
     "TopicSeenStore",
+    "WorkMessage",
     "WorkQueue",
     "emit",
     "redrive",
@@ -71,6 +73,7 @@ _NAMES = {
     "saga": "Saga SagaRunner Step StepContext",
     "service": "running",
     "snapshots": "MemorySnapshots SnapshotTopic",
+    "worker.middleware": "WorkMessage",
     "worker.redriving": "redrive",
     "worker.work_queue": "WorkQueue",
 }

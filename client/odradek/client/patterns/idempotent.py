@@ -123,17 +123,23 @@ class IdempotentHandler:
 
     async def attempt(self, record: ConsumerRecord, timeout_ms: int | None) -> None:
         """Handle a record for a `WorkQueue`, unless it is a duplicate. Raises TimeoutError after `timeout_ms`."""
+        await self._attempt(record, timeout_ms, self._runner, attempt=1)
+
+    async def _attempt(
+        self, record: ConsumerRecord, timeout_ms: int | None, runner: HandlerRunner, attempt: int
+    ) -> None:
+        """Handle a record inside the middleware of `runner`. The key is stored only if that succeeds too."""
         if is_async(self._handler):
             async with asyncio.timeout(None if timeout_ms is None else timeout_ms / 1000):
-                await self._once(record, self._handler)
+                await self._once(record, partial(runner.call_inline, self._handler, attempt=attempt))
             return
-        call = partial(self._runner.call, self._handler, timeout_ms=timeout_ms)
+        call = partial(runner.call, self._handler, timeout_ms=timeout_ms, attempt=attempt)
         work = asyncio.create_task(outcome_of(self._once(record, call, timeout_ms)))
         try:
             (await asyncio.shield(work)).result()
         except asyncio.CancelledError:
             # A thread cannot be stopped. Its key is still stored, and the next attempt waits for that.
-            if work not in self._runner.in_thread:
+            if work not in runner.in_thread:
                 work.cancel()
             raise
 

@@ -31,6 +31,7 @@ from odradek.client.patterns.argument_checks import check_plain_function, check_
 from odradek.client.patterns.event_fold import Aggregate, Event, EventFold, StoredEvent
 from odradek.client.patterns.log_access import KEEP_ALL, Log, log_of
 from odradek.client.patterns.topic_follower import TopicFollower
+from odradek.client.patterns.worker.handlers import HandlerRunner
 from odradek.client.records import ConsumerRecord, TopicPartition
 
 
@@ -59,6 +60,7 @@ class ReadModel:
         self._log = log_of(servers)
         self._topic = check_topic("topic", topic)
         self._project = project
+        self._runner = HandlerRunner(1)
         self._fold: EventFold[Any] = EventFold(Aggregate(None, _no_state))
         self._follower = TopicFollower(self._log, topic, self._on_record)
 
@@ -91,7 +93,7 @@ class ReadModel:
     def _on_record(self, record: ConsumerRecord) -> None:
         found = self._fold.apply(record)
         for stored in (found and found[1]) or ():
-            self._project(stored)
+            self._runner.call_inline(self._project, stored)
 
 
 def _no_state(state: None, _: Event) -> None:

@@ -14,8 +14,8 @@ from contextlib import suppress
 from typing import Any, Final, NamedTuple, Self
 
 from odradek.client.errors import DeserializationError
+from odradek.client.patterns.worker.attempts import WorkCounts
 from odradek.client.patterns.worker.handlers import message_of
-from odradek.client.patterns.worker.queue_lane import WorkCounts
 from odradek.client.records import ConsumerRecord
 
 SIZE_BYTES: Final = 8
@@ -32,9 +32,10 @@ class ChildSetup(NamedTuple):
 
 
 class HandlerJob(NamedTuple):
-    """A record for the handler, and the counts of the whole worker, which the handler may read."""
+    """A record, the number of the attempt, and the counts of the whole worker, which the handler may read."""
 
     record: ConsumerRecord
+    attempt: int
     counts: WorkCounts
 
 

@@ -124,13 +124,13 @@ class HandlerPool:
         if len(self._loaded) == self._count:
             self._may_begin.set()
 
-    async def _handle(self, record: ConsumerRecord) -> Exception | None:
+    async def _handle(self, record: ConsumerRecord, attempt: int) -> Exception | None:
         report = None
         while report is None:
             process = await self._idle_process()
             try:
                 report = await process.call(
-                    HandlerJob(record, self._queue.service.counts), self._queue.timeout_ms
+                    HandlerJob(record, attempt, self._queue.service.counts), self._queue.timeout_ms
                 )
             finally:
                 self._on_change()  # before the settlement, which would bring the next message

@@ -1,5 +1,7 @@
 """Calls the handlers of a program: an `async def` on the event loop, a plain function in a thread.
 
+`HandlerRunner` is the one place through which the patterns' calls pass, and it enters the `middleware`.
+
 Invariant: a call raises CancelledError only if its caller is cancelled. Whatever a handler raises is an `Exception` for
 the caller, except for SystemExit, and for KeyboardInterrupt on the event loop, which may be Ctrl-C.
 """
@@ -11,16 +13,15 @@ import contextvars
 import functools
 import inspect
 import logging
-import sys
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import CancelledError, Future, wait
 from contextlib import nullcontext, suppress
-from types import FrameType
-from typing import Any, Final, NamedTuple, Self, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from odradek.client.patterns.worker.forked_children import ForkBoundary
 from odradek.client.patterns.worker.handler_threads import HandlerThreads
+from odradek.client.patterns.worker.middleware import Middleware, MiddlewareChain, built_in, work_message
 
 T = TypeVar("T")
 
@@ -30,8 +31,6 @@ of work that is merely late would do it twice."""
 _THREADS_MAX: Final = 1_000
 _NO_LOOP: Final = ("no running event loop", "There is no current event loop", "Non-thread-safe operation")
 _LOOP_RUNS: Final = ("from a running event loop", "loop is already running", "another loop is running")
-_LOOP_CALLS: Final = ("get_running_loop", "get_event_loop", "_get_event_loop", "get_debug", "call_soon")
-"""The functions that show a use of the event loop. The constructor of a future calls `get_debug`."""
 _PROOFS: Final = 3
 """A plain function is written for the event loop if so many calls have worked only there, and none in a thread."""
 _ERROR_CHARACTERS_MAX: Final = 2_000
@@ -78,42 +77,71 @@ class ThreadTimeoutError(TimeoutError):
 
 
 class HandlerRunner:
-    """Runs the handlers of one pattern. Its threads start when they are needed, and end when it is collected."""
+    """Runs the handlers of one pattern. Its threads start when they are needed, and end when it is collected.
 
-    def __init__(self, concurrency: int = _THREADS_MAX) -> None:
+    With a `queue`, the handlers' arguments are records, and middleware gets each as a `WorkMessage`.
+    """
+
+    def __init__(
+        self,
+        concurrency: int = _THREADS_MAX,
+        *,
+        queue: str | None = None,
+        middleware: tuple[Middleware, ...] = (),
+    ) -> None:
         if concurrency < 1:
             raise ValueError("concurrency must be at least 1")
         self.submit: Callable[[Callable[[], CallOutcome]], Future[CallOutcome]] = HandlerThreads().submit
         """Starts the call of a plain function. A handler process replaces it."""
         self._slots = asyncio.Semaphore(concurrency)
+        self._queue = queue
+        self._middleware = middleware
         # By id, since a handler need not be hashable.
         self._worked_in_thread: set[int] = set()
         self._worked_on_loop: dict[int, int] = {}
         self.in_thread: set[asyncio.Task[Any] | None] = set()
         """The tasks whose handler is running in a thread. Cancelling such a task does not stop the handler."""
 
-    async def call(self, handler: Callable[[T], Any], argument: T, timeout_ms: int | None = None) -> Any:
+    async def call(
+        self, handler: Callable[[T], Any], argument: T, timeout_ms: int | None = None, attempt: int = 1
+    ) -> Any:
         """Run a handler and return its result. Raises TimeoutError after `timeout_ms`, plus `GRACE_S` in a thread."""
-        if is_async(handler):
-            return await _completed(handler(argument), timeout_ms)
-        return await self._call_plain(handler, argument, timeout_ms)
+        middleware = built_in() + self._middleware
+        chain = self._chain(middleware, argument, attempt) if middleware else None
+        if not is_async(handler):
+            return await self._call_plain(handler, argument, timeout_ms, chain)
+        work = handler(argument) if chain is None else chain.call_async(handler, argument)
+        return await _completed(work, timeout_ms)
 
-    async def _call_plain(self, handler: Callable[[T], Any], argument: T, timeout_ms: int | None) -> Any:
+    def call_inline(self, handler: Callable[[T], Any], argument: T, attempt: int = 1) -> Any:
+        """Call a handler inside the middleware, in the caller's thread and task. Await the result of an async one."""
+        middleware = built_in() + self._middleware
+        if not middleware:
+            return handler(argument)
+        chain = self._chain(middleware, argument, attempt)
+        return chain.call_async(handler, argument) if is_async(handler) else chain.call(handler, argument)
+
+    def _chain(self, middleware: tuple[Middleware, ...], argument: Any, attempt: int) -> MiddlewareChain:
+        message = argument if self._queue is None else work_message(argument, self._queue, attempt)
+        return MiddlewareChain(middleware, message)
+
+    async def _call_plain(
+        self, handler: Callable[[T], Any], argument: T, timeout_ms: int | None, chain: MiddlewareChain | None
+    ) -> Any:
         """Call a function in a thread, and again on the event loop if it fails for the lack of one.
 
         That repeats what it did before the error. So one that is written for the loop, as `lambda record:
-        asyncio.gather(...)`, begins there once that is proven, and until a call raises or does without the loop.
+        asyncio.gather(...)`, begins there once that is proven, and until a call raises.
         """
         key = id(handler)
         if key not in self._worked_in_thread and self._worked_on_loop.get(key, 0) >= _PROOFS:
-            with _LoopWatch() as watch:
-                outcome = _call_on_loop(handler, argument)
-            if outcome.error is not None or not watch.has_asked:
+            outcome = await _call_on_loop(handler, argument, timeout_ms, chain)
+            if outcome.error is not None:
                 self._worked_on_loop[key] = _PROOFS - 1
             if not outcome.needs_thread:
                 return await _completed(outcome.result(), timeout_ms)
         async with self._slots:
-            outcome = await self._call_in_thread(handler, argument, timeout_ms)
+            outcome = await self._call_in_thread(handler, argument, timeout_ms, chain)
         if outcome.error is None:
             self._worked_in_thread.add(key)
         if not outcome.needs_loop:
@@ -123,17 +151,19 @@ class HandlerRunner:
             log.warning(
                 "%r uses the event loop, so it is called again there: make it an `async def`", handler
             )
-        again = _call_on_loop(handler, argument)
+        again = await _call_on_loop(handler, argument, timeout_ms, chain)
         result = await _completed((outcome if again.needs_thread else again).result(), timeout_ms)
         self._worked_on_loop[key] += 1  # only now, or the retries of one record would be proofs
         return result
 
     async def _call_in_thread(
-        self, handler: Callable[[T], Any], argument: T, timeout_ms: int | None
+        self, handler: Callable[[T], Any], argument: T, timeout_ms: int | None, chain: MiddlewareChain | None
     ) -> CallOutcome:
-        loop, task = asyncio.get_running_loop(), asyncio.current_task()
+        loop = asyncio.get_running_loop()
+        task = asyncio.current_task()
         context = contextvars.copy_context()
-        call = self.submit(lambda: context.run(_run, loop, handler, argument))
+        surrounded = None if chain is None else _SurroundedCall(handler, chain, loop, timeout_ms)
+        call = self.submit(lambda: context.run(_run, loop, surrounded or handler, argument))
         ended = asyncio.Event()
         call.add_done_callback(lambda _: loop.is_closed() or loop.call_soon_threadsafe(ended.set))
         limit_s = None if timeout_ms is None else timeout_ms / 1000 + GRACE_S
@@ -162,25 +192,56 @@ class HandlerRunner:
             self.in_thread.discard(task)
             if timer is not None:
                 timer.cancel()
+            if surrounded is not None:
+                surrounded.cancel()
 
 
-class _LoopWatch:
-    """Notes whether a block asks for the event loop. Under a profiler, whose hook it would need, it assumes so."""
+class _SurroundedCall:
+    """The call of a plain function inside its middleware, in a thread.
 
-    def __enter__(self) -> Self:
-        self.has_asked = sys.getprofile() is not None
-        if not self.has_asked:
-            sys.setprofile(self._on_event)
-        return self
+    The function may only return its work, as `lambda record: send(record)` does with an async `send`. The thread then
+    waits for the event loop to do that work, because a middleware must end in the thread in which it began.
+    """
 
-    def __exit__(self, *_: object) -> None:
-        if not self.has_asked:
-            sys.setprofile(None)
+    def __init__(
+        self,
+        handler: Callable[[Any], Any],
+        chain: MiddlewareChain,
+        loop: asyncio.AbstractEventLoop,
+        timeout_ms: int | None,
+    ) -> None:
+        self._handler = handler
+        self._chain = chain
+        self._loop = loop
+        self._timeout_ms = timeout_ms
+        self._is_cancelled = False
+        self._task: asyncio.Task[Any] | None = None
 
-    def _on_event(self, frame: FrameType, event: str, called: Any) -> None:
-        if (called.__name__ if event == "c_call" else frame.f_code.co_name) in _LOOP_CALLS:
-            self.has_asked = True
-            sys.setprofile(None)
+    def __call__(self, argument: Any) -> Any:
+        return self._chain.call(self._call_and_wait, argument)
+
+    def cancel(self) -> None:
+        """Cancel the work on the event loop, also if it has not begun."""
+        self._is_cancelled = True
+        if self._task is not None:
+            self._task.cancel()
+
+    def _call_and_wait(self, argument: Any) -> Any:
+        returned = self._handler(argument)
+        if not inspect.isawaitable(returned) and not inspect.isasyncgen(returned):
+            return returned
+        if asyncio.isfuture(returned) and returned.get_loop() is not self._loop:  # the thread's own loop
+            return returned.get_loop().run_until_complete(returned)
+        if self._is_cancelled:  # the loop may never run again
+            raise asyncio.CancelledError
+        outcome = asyncio.run_coroutine_threadsafe(outcome_of(self._complete(returned)), self._loop).result()
+        return outcome.result()
+
+    async def _complete(self, returned: Any) -> Any:
+        if self._is_cancelled:
+            raise asyncio.CancelledError
+        self._task = asyncio.current_task()
+        return await _completed(returned, self._timeout_ms)
 
 
 async def _completed(returned: Any, timeout_ms: int | None) -> Any:
@@ -228,7 +289,11 @@ def _call(handler: Callable[[T], Any], argument: T) -> CallOutcome:
         return CallOutcome(error=error)
 
 
-def _call_on_loop(handler: Callable[[T], Any], argument: T) -> CallOutcome:
+async def _call_on_loop(
+    handler: Callable[[T], Any], argument: T, timeout_ms: int | None, chain: MiddlewareChain | None
+) -> CallOutcome:
+    if chain is not None:
+        return await outcome_of(_completed(chain.call_async(handler, argument), timeout_ms))
     outcome = _call(handler, argument)
     if isinstance(outcome.error, KeyboardInterrupt):
         raise outcome.error

@@ -8,36 +8,31 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.errors import (
     AccessDeniedError,
     DeserializationError,
     InvalidRequestError,
-    OdradekError,
     UnknownGroupError,
 )
 from odradek.client.patterns.header_fields import field, without
 from odradek.client.patterns.log_access import Cluster
 from odradek.client.patterns.retry_policy import RetryPolicy
 from odradek.client.patterns.service import first_of
-from odradek.client.patterns.worker.dead_letters import ATTEMPTS, retry_topic
+from odradek.client.patterns.worker.attempts import Attempts
+from odradek.client.patterns.worker.dead_letters import ATTEMPTS
 from odradek.client.patterns.worker.handlers import error_text
+from odradek.client.patterns.worker.takeover import GroupTakeover
 from odradek.client.queue_descriptions import skipped_text
 from odradek.client.queue_replicas import warning_of_one_replica
 from odradek.client.records import ConsumerRecord, QueueMessage, check_int
 
 if TYPE_CHECKING:
-    from odradek.client.admin import Admin
     from odradek.client.consumer.queue_consumer import JoinedQueue, QueueConsumer
-
-Failure: TypeAlias = tuple[Exception, int | None]
-"""The error of an attempt, and the back-off in ms before the next one, or None for a dead letter."""
-Attempt: TypeAlias = Callable[[ConsumerRecord, int, RetryPolicy], Awaitable[Failure | None]]
 
 _RENEW_MS: Final = 365 * 24 * 3_600_000
 _CONCURRENCY_MAX: Final = 10_000
@@ -47,19 +42,8 @@ _DELIVERIES_MAX: Final = 32_767
 _SPARE_DELIVERIES: Final = 5
 """A new queue allows so many deliveries beyond `max_attempts`, for messages that kill their workers."""
 _QUEUE_BACKOFF_MAX_MS: Final = 900_000
-_OLD_GROUP_POLL_S: Final = 1.0
-_OLD_RETRIES_POLL_S: Final = 30.0
 
 log = logging.getLogger("odradek.client.patterns.queue_lane")
-
-
-@dataclass(slots=True)
-class WorkCounts:
-    """Counts the records that this worker has handled, put aside for a retry, and made dead letters."""
-
-    done: int = 0
-    retried: int = 0
-    dead: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,14 +61,17 @@ class QueuePlan:
 
 
 class QueueLane:
-    """Runs `attempt` for each message of a queue, and accepts, releases or rejects the message."""
+    """Makes an attempt at each message of a queue, and accepts, releases or rejects the message."""
 
-    def __init__(self, cluster: Cluster, plan: QueuePlan, attempt: Attempt, counts: WorkCounts) -> None:
+    def __init__(self, cluster: Cluster, plan: QueuePlan, attempts: Attempts) -> None:
         check_int("concurrency", plan.concurrency, 1, _CONCURRENCY_MAX)
         self._cluster = cluster
         self._plan = plan
-        self._attempt = attempt
-        self._counts = counts
+        self._attempts = attempts
+        self._takeover: GroupTakeover | None = None
+        if plan.old_group is not None:
+            assert plan.topic is not None, plan
+            self._takeover = GroupTakeover(cluster, plan.queue, plan.topic, plan.old_group)
         self._credit = plan.concurrency
         if cluster.addresses is not None:
             self._consumer = self._new_consumer()  # raises for wrong settings
@@ -172,27 +159,14 @@ class QueueLane:
             self._retry = replace(self._retry, max_attempts=joined.max_deliveries)
 
     async def _check_start(self, joined: JoinedQueue) -> None:
-        """Refuse a queue on another topic, or one that began at the end and so lacks the old group's backlog."""
+        """Refuse a queue on another topic, or one that cannot take over from the old group."""
         plan = self._plan
         if plan.topic is not None and plan.topic not in joined.topics:
             raise ValueError(
                 f"queue {plan.queue} reads {', '.join(joined.topics)}, and not topic {plan.topic}"
             )
-        if plan.old_group is None:
-            return
-        async with self._cluster.admin() as admin:
-            queue = await admin.describe_queue(plan.queue)
-        if not queue.max_deliveries:
-            raise ValueError(
-                f"to take over from group {plan.old_group}, this user needs DescribeConfigs on group {plan.queue}"
-            )
-        # CreateQueue sets this only for a new queue that begins at the start, or at offsets as in `_create`.
-        if queue.configs.get("share.auto.offset.reset") != "earliest":
-            raise ValueError(
-                f"queue {plan.queue} did not begin at the offsets of group {plan.old_group}, and would repeat its "
-                f"work or would skip its backlog: run `odradek queue delete {plan.queue}`, "
-                "and this worker creates it there"
-            )
+        if self._takeover is not None:
+            await self._takeover.check_start()
 
     async def _check_order(self) -> None:
         """Refuse a queue without the order that the handler relies on."""
@@ -205,32 +179,16 @@ class QueueLane:
             raise ValueError(f"queue {name} is not ordered: run `odradek queue create {name} --ordered`")
 
     async def _tell_when_drained(self) -> None:
-        topic, group_id = self._plan.topic, self._plan.old_group
-        if topic is None or group_id is None:
-            return
-        retries = retry_topic(topic, group_id)
-        while True:
-            with suppress(OdradekError):  # the advice must not end the work
-                if await self._is_drained(retries, group_id):
-                    break
-            await asyncio.sleep(_OLD_RETRIES_POLL_S)
-        log.warning("topic %s is drained: the WorkQueue no longer needs group %s", retries, group_id)
-
-    async def _is_drained(self, retries: str, group_id: str) -> bool:
-        # In this order: a retry is written before the record that it comes from is committed.
-        async with self._cluster.admin() as admin:
-            with suppress(UnknownGroupError):
-                if (await admin.get_group(group_id)).members:
-                    return False
-            committed = admin.list_group_offsets(f"{group_id}.retry")
-            done = {(one.topic, one.partition): one.offset async for one in committed}
-        bounds = await self._cluster.bounds(retries)
-        return all(max(done.get(tp, 0), start) >= end for tp, (start, end) in bounds.items())
+        if self._takeover is not None:
+            await self._takeover.tell_when_drained()
 
     async def _work(self, consumer: QueueConsumer, message: QueueMessage) -> None:
-        attempts, headers = message.delivery_count - 1, without(message.headers, (ATTEMPTS,))
-        record = ConsumerRecord(*message[:6], (*headers, field(ATTEMPTS, attempts)) if attempts else headers)
-        if (failure := await self._attempt(record, attempts, self._retry)) is None:
+        failed = message.delivery_count - 1
+        headers = without(message.headers, (ATTEMPTS,))
+        record = ConsumerRecord(*message[:6], (*headers, field(ATTEMPTS, failed)) if failed else headers)
+        async with self._attempts.slots:
+            failure = await self._attempts.make(record, failed, self._retry)
+        if failure is None:
             consumer._accept_nowait(message)
             return
         error, delay_ms = failure
@@ -238,12 +196,12 @@ class QueueLane:
             cause = error.__cause__ if isinstance(error, DeserializationError) else None
             reason = f"unreadable: {error_text(cause)}" if cause else error_text(error)
             if await consumer.reject(message, reason):
-                self._counts.dead += 1
+                self._attempts.counts.dead += 1
             return
         delay = delay_ms / 1000 if self._has_own_backoff else None
         with suppress(InvalidRequestError):  # the delay is too long, which is logged; the message comes again
             if await consumer.release(message, delay=delay, reason=error_text(error)):
-                self._counts.retried += 1
+                self._attempts.counts.retried += 1
 
     async def _create(self) -> bool:
         """Create the queue. Returns False if the worker was stopped first."""
@@ -262,16 +220,12 @@ class QueueLane:
         if plan.retry is not None:
             settings["max_deliveries"] = min(retry.max_attempts + _SPARE_DELIVERIES, _DELIVERIES_MAX)
         async with self._cluster.admin() as admin:
-            if plan.old_group is not None:
-                if not await self._wait_until_empty(admin, plan.old_group):
+            if self._takeover is not None:
+                await self._takeover.wait_until_empty(admin, self._stopping)
+                if self._stopping.is_set():
                     return False
-                committed = admin.list_group_offsets(plan.old_group)
                 settings["start"] = "earliest"
-                settings["start_offsets"] = {
-                    one.partition: one.offset
-                    async for one in committed
-                    if one.topic == topic and one.offset >= 0
-                }
+                settings["start_offsets"] = await self._takeover.start_offsets(admin)
             try:
                 created = await admin.create_queue(plan.queue, topic=topic, **settings)
             except AccessDeniedError as error:
@@ -285,19 +239,3 @@ class QueueLane:
         if created.skipped and plan.old_group is None:
             log.warning("%s", skipped_text(plan.queue, created))
         return True
-
-    async def _wait_until_empty(self, admin: Admin, group_id: str) -> bool:
-        """Wait until the old workers have stopped: the queue would repeat what they handle after its creation."""
-        has_told = False
-        with suppress(UnknownGroupError):
-            while not self._stopping.is_set() and (await admin.get_group(group_id)).members:
-                if not has_told:
-                    log.warning(
-                        "queue %s begins when the workers of group %s have stopped",
-                        self._plan.queue,
-                        group_id,
-                    )
-                has_told = True
-                with suppress(TimeoutError):
-                    await asyncio.wait_for(self._stopping.wait(), _OLD_GROUP_POLL_S)
-        return not self._stopping.is_set()

@@ -9,14 +9,8 @@ handler raises, the worker releases the record with a delay. After the last atte
 `Reject`, the record is a dead letter of the queue. `odradek queue redrive` makes such records ready again.
 
 How, with `topic` and `group_id`: the workers are a consumer group, so more workers than partitions do not help. A
-record that failed goes to the retry topic `<topic>.<group>.retry`, with the number of attempts and the time of the next
-one, and every worker reads that topic too. Records that are not due wait in memory, up to `waiting` and 50 MB per
-worker; with more of them, delays get longer. At a rebalance the worker writes them to the retry topic again. Dead
-letters go to `<topic>.dlq` with the reason in their headers (`dead_letters`), and `redrive` sends them back.
-
-With all three, the queue takes over from the consumer group: it is created at the group's committed offsets when the
-group has no members, and the worker also finishes the records in the retry topic and logs when none is left. It refuses
-a queue that began at the end of the topic.
+record that failed goes to a retry topic, and in the end to `<topic>.dlq` (`retry_lane`). With all three arguments, the
+queue takes over from the consumer group (`takeover`).
 
 Guaranteed: every record is handled at least once, or is a dead letter. It is acknowledged only after it was handled, or
 after its retry or dead letter was written. `stop` waits for the handlers that run.
@@ -42,13 +36,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypedDict, Unpack
+from typing import Any, Final, TypeAlias, TypedDict, Unpack
 
-from odradek.client.errors import DeserializationError, UnknownTopicError
 from odradek.client.forking import disable_grpc_fork_handlers
 from odradek.client.patterns.argument_checks import (
     check_function,
@@ -57,38 +51,29 @@ from odradek.client.patterns.argument_checks import (
     check_number,
     check_topic,
 )
-from odradek.client.patterns.clock import Clock, clock_of, sleep_unless
-from odradek.client.patterns.header_fields import number_of
-from odradek.client.patterns.idempotent import IdempotentHandler, StoreNotOpenError
-from odradek.client.patterns.log_access import Cluster, Log, Writer, log_of
+from odradek.client.patterns.clock import Clock, clock_of
+from odradek.client.patterns.log_access import Cluster, Log, log_of
 from odradek.client.patterns.retry_policy import RetryPolicy, policy_of
 from odradek.client.patterns.service import Service, running
 from odradek.client.patterns.worker import dead_letters
+from odradek.client.patterns.worker.attempts import Attempts, Handle, RecordHandler, WorkCounts, inner_handler
 from odradek.client.patterns.worker.handlers import (
     HandlerRunner,
-    ThreadTimeoutError,
-    abandoned,
     from_any_handler,
+    is_async,
 )
-from odradek.client.patterns.worker.queue_lane import Failure, QueueLane, QueuePlan, WorkCounts
-from odradek.client.patterns.worker.worker_lane import WorkerLane
+from odradek.client.patterns.worker.middleware import Middleware, checked_middleware
+from odradek.client.patterns.worker.queue_lane import QueueLane, QueuePlan
+from odradek.client.patterns.worker.retry_lane import GroupPlan, RetryLane
 from odradek.client.queue_rules import checked_rules
-from odradek.client.records import ConsumerRecord, TopicPartition, check_settings
+from odradek.client.records import ConsumerRecord, check_settings
 from odradek.client.serializers import decoder_of
-
-if TYPE_CHECKING:
-    from odradek.client.consumer import ConsumerSettings
 
 log = logging.getLogger("odradek.client.patterns.work_queue")
 
 Handler: TypeAlias = Callable[[ConsumerRecord[Any, Any]], Awaitable[None] | None]
-Handle: TypeAlias = Callable[[ConsumerRecord], Awaitable[Exception | None]]
-"""Decodes and handles a record. It returns the error of a deserializer, and raises that of the handler."""
 _DEFAULT_CONCURRENCY: Final = 10
 _DEFAULT_WAITING: Final = 1_000
-_WAITING_BYTES: Final = 50_000_000
-_ABANDONED_MAX: Final = 100
-"""How many threads beyond `concurrency` may hang. Only the end of the process frees them."""
 
 
 class WorkQueueSettings(TypedDict, total=False):
@@ -101,6 +86,7 @@ class WorkQueueSettings(TypedDict, total=False):
     max_bytes: int | None
     waiting: int
     attempt_timeout_ms: int | None
+    middleware: Sequence[Middleware]
     key_deserializer: Callable[[bytes], Any] | None
     value_deserializer: Callable[[bytes], Any] | None
     clock: Clock
@@ -126,6 +112,8 @@ class WorkQueue:
       ordered queue, and `run` raises ValueError if the queue exists and is not ordered.
     * `max_length`, `max_bytes` (None): the limits of a queue that the worker creates, as in `Admin.create_queue`.
     * `attempt_timeout_ms` (None): the time after which an attempt counts as failed. An `async` handler is cancelled.
+    * `middleware`: a list of functions that take a `WorkMessage` and return a context manager. The worker enters them
+      around each call of the handler, the first outermost, in the handler's thread, task or process.
     * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object, such as `json_as(Mail)`. A
       message that cannot be decoded becomes a dead letter without a retry.
     * `group_id`: a consumer group to use instead of a queue. The attributes `retry_topic` and `dead_letter_topic` then
@@ -185,65 +173,50 @@ class WorkQueue:
         _check_rules(queue, group_id, settings)
         check_function("the handler", handler, "the record")
         self._log = Cluster() if servers is None else log_of(servers)
-        self._topic = topic or ""
-        self._group_id = group_id or ""
-        self._handler: Handler = handler
-        self._decode = decoder_of(settings)
-        self._retry = policy_of("retry", settings.get("retry"))
-        self._attempt_timeout_ms = settings.get("attempt_timeout_ms")
-        # An IdempotentHandler is taken apart: the time limit and child processes are for the handler that it wraps.
-        self._once = handler if type(handler) is IdempotentHandler else None
-        self._handle: Handle = self._handle_here
-        self._clock = clock_of(settings.get("clock"))
+        self._name = queue or topic or ""
         self._random = settings.get("random") or Random()
+        self._queue_plan = None if queue is None else _plan_of(queue, topic, group_id, settings)
+        self._group_plan = _group_plan_of(topic, group_id, settings)
         concurrency = settings.get("concurrency", _DEFAULT_CONCURRENCY)
-        self.retry_topic = dead_letters.retry_topic(self._topic, self._group_id) if group_id else ""
-        self.dead_letter_topic = dead_letters.dead_letter_topic(self._topic) if group_id else ""
+        runner = HandlerRunner(
+            concurrency, queue=queue or group_id, middleware=_middleware_of(handler, settings)
+        )
+        self._handler = RecordHandler(
+            handler, decoder_of(settings), runner, settings.get("attempt_timeout_ms")
+        )
+        self.retry_topic = dead_letters.retry_topic(topic, group_id) if topic and group_id else ""
+        self.dead_letter_topic = dead_letters.dead_letter_topic(topic) if topic and group_id else ""
         """The topics of a consumer group's failures. Both are empty without a `group_id`."""
         self.counts = WorkCounts()
-        self._runner = HandlerRunner(concurrency)
-        self._slots = asyncio.Semaphore(concurrency)
         self._ready = asyncio.Event()
         self._stopping = asyncio.Event()
-        self._leaving = asyncio.Event()
-        """Set at a rebalance or at `stop`, to wake the retries that wait in memory for their due time."""
-        self._newest_retried: dict[TopicPartition, int] = {}
-        self._abandoned_max = concurrency + _ABANDONED_MAX
         self._fatal: BaseException | None = None
         """What `run` raises when the handlers that run have finished."""
-        self._writer: Writer | None = None
-        self._plan = None if queue is None else _plan_of(queue, topic, group_id, settings)
-        self._lanes = [self._main_lane(concurrency)]
-        if group_id is not None:
-            self._lanes.append(self._retry_lane(settings.get("waiting", _DEFAULT_WAITING)))
+        self._build_lanes(self._handler.here, concurrency)
 
-    def _main_lane(self, concurrency: int) -> Service:
-        if self._plan is None:
-            reading: ConsumerSettings = {"topics": (self._topic,), "group_id": self._group_id}
-            return WorkerLane(self._log, self._on_fresh, concurrency, reading)
+    def _build_lanes(self, handle: Handle, concurrency: int) -> None:
+        """Make the lanes, which pass up to `concurrency` records at a time to `handle`."""
+        attempts = Attempts(handle, concurrency, self.counts, self._random, self._stop_with)
+        self._retries = None if self._group_plan is None else RetryLane(self._log, self._group_plan, attempts)
+        self._lanes = [self._main_lane(attempts, concurrency)]
+        if self._retries is not None:
+            self._lanes.append(self._retries)
+
+    def _main_lane(self, attempts: Attempts, concurrency: int) -> Service:
+        if self._queue_plan is None:
+            assert self._retries is not None
+            return self._retries.fresh_lane(concurrency)
         if not isinstance(self._log, Cluster):
             raise TypeError(f"queue= needs addresses or a Cluster, not {type(self._log).__name__}")
-        return QueueLane(
-            self._log, replace(self._plan, concurrency=concurrency), self._on_message, self.counts
-        )
-
-    def _retry_lane(self, waiting: int) -> WorkerLane:
-        # Retries have their own group, so that those that wait do not delay a rebalance of the main topic.
-        reading: ConsumerSettings = {
-            "topics": (self.retry_topic,),
-            "group_id": f"{self._group_id}.retry",
-            "on_revoked": self._on_revoked,
-        }
-        return WorkerLane(self._log, self._on_retry, waiting, reading, window_bytes=_WAITING_BYTES)
+        return QueueLane(self._log, replace(self._queue_plan, concurrency=concurrency), attempts)
 
     async def run(self) -> None:
         """Handle messages until you call `stop`. Raises OdradekError if reading fails, or a retry or dead letter cannot
         be written."""
         disable_grpc_fork_handlers()
+        writing = nullcontext() if self._retries is None else self._retries.writing()
         try:
-            if self.retry_topic:
-                await self._create_topics()
-            async with self._log.writer() as self._writer, running(*self._lanes):
+            async with writing, running(*self._lanes):
                 self._ready.set()
                 await self._stopping.wait()
         finally:
@@ -260,7 +233,6 @@ class WorkQueue:
         """Take no new messages. `run` returns when the running handlers have finished."""
         self._ready.set()
         self._stopping.set()
-        self._leaving.set()
         for lane in self._lanes:
             lane.stop()
 
@@ -268,141 +240,48 @@ class WorkQueue:
         self._fatal = self._fatal or error
         self.stop()
 
-    async def _create_topics(self) -> None:
-        try:
-            partition_count = len(await self._log.bounds(self._topic))
-        except UnknownTopicError:
-            partition_count = None
-        create = self._log.create_topic
-        if isinstance(self._log, Cluster):  # another log has no replicas
-            create = partial(self._log.create_topic, as_safe_as=self._topic)
-        await create(self.retry_topic, partition_count=partition_count)
-        await create(self.dead_letter_topic)
-
-    def _on_revoked(self, _: object) -> None:
-        if not self._stopping.is_set():
-            self._leaving.set()
-            self._leaving = asyncio.Event()
-
-    async def _on_message(self, record: ConsumerRecord, attempts: int, retry: RetryPolicy) -> Failure | None:
-        async with self._slots:
-            return await self._attempt(record, attempts, retry)
-
-    async def _on_fresh(self, record: ConsumerRecord) -> bool:
-        async with self._slots:
-            await self._attempt_or_put_aside(record, 0)
-        return True
-
-    async def _on_retry(self, record: ConsumerRecord) -> bool:
-        assert self._writer is not None
-        leaving, tp = self._leaving, record.topic_partition
-        due_ms = number_of(record.headers, dead_letters.DUE) or 0
-        if await sleep_unless(leaving, self._clock, due_ms):
-            async with self._slots:
-                if not leaving.is_set():
-                    self._newest_retried[tp] = max(record.offset, self._newest_retried.get(tp, -1))
-                    await self._attempt_or_put_aside(
-                        dead_letters.as_first_read(record), dead_letters.attempts_of(record)
-                    )
-                    return True
-        if self._stopping.is_set() and record.offset > self._newest_retried.get(tp, -1):
-            return False
-        # Publish the retry again: left unacknowledged, it would make the next worker repeat the finished records after
-        # it.
-        await self._writer.publish(record.topic, record.value, record.key, headers=record.headers)
-        return True
-
-    async def _attempt(self, record: ConsumerRecord, attempts: int, retry: RetryPolicy) -> Failure | None:
-        """Run the handler for a record that has failed `attempts` times. Returns None if it succeeds."""
-        try:
-            unreadable = await self._handle(record)
-        except StoreNotOpenError:  # stop the worker, or every record would become a dead letter
-            raise
-        except SystemExit as error:
-            self._stop_with(error)
-            return RuntimeError(f"the handler called sys.exit({error.code!r})"), 0
-        except Exception as error:  # whatever a handler raises is a failed attempt
-            if isinstance(error, ThreadTimeoutError) and len(abandoned) >= self._abandoned_max:
-                text = "handlers hang in their threads: start the worker again, best with --processes"
-                self._stop_with(RuntimeError(f"{len(abandoned)} {text}"))
-            work = f"message {record.message_id}"
-            return error, retry.on_failure(work, attempts + 1, error, self._random)
-        if isinstance(unreadable, DeserializationError):
-            why = unreadable.message.partition(": ")[2]
-            log.error("message %s: %s, so it is a dead letter", record.message_id, why)
-            return unreadable, None
-        self.counts.done += 1
-        return None
-
-    async def _handle_here(self, record: ConsumerRecord) -> Exception | None:
-        if self._once is None:
-            return await self._decode_and_call(self._handler, record, self._attempt_timeout_ms)
-        return await self._decode_and_call(
-            partial(self._once.attempt, timeout_ms=self._attempt_timeout_ms), record
-        )
-
-    async def _decode_and_call(
-        self, handler: Handler, record: ConsumerRecord, timeout_ms: int | None = None
-    ) -> Exception | None:
-        try:
-            decoded = self._decode(record)
-        except DeserializationError as error:
-            return error
-        await self._runner.call(handler, decoded, timeout_ms)
-        return None
-
-    async def _attempt_or_put_aside(self, record: ConsumerRecord, attempts: int) -> None:
-        assert self._writer is not None
-        if (failure := await self._attempt(record, attempts, self._retry)) is None:
-            return
-        error, delay_ms = failure
-        due_ms = None if delay_ms is None else self._clock.now_ms() + delay_ms
-        headers = dead_letters.failed_headers(record, self._group_id, attempts + 1, error, due_ms)
-        topic = self.dead_letter_topic if due_ms is None else self.retry_topic
-        await self._writer.publish(topic, record.value, record.key, headers=headers)
-        if due_ms is None:
-            self.counts.dead += 1
-        else:
-            self.counts.retried += 1
-
 
 class SplitWorkQueue:
     """A `WorkQueue` under `odradek worker --processes`: the parent calls `delegate`, and its children `handle`."""
 
     def __init__(self, service: WorkQueue) -> None:
         self.service = service
-        self.name = service._plan.queue if service._plan else service._topic
-        self.runner = service._runner
-        self.timeout_ms = service._attempt_timeout_ms
+        self.name = service._name
+        self.runner = service._handler.runner
+        self.timeout_ms = service._handler.timeout_ms
 
     @property
     def is_stopping(self) -> bool:
         return self.service._stopping.is_set()
 
-    def delegate(self, handle: Handle, concurrency: int) -> None:
-        """Pass the records to `handle`. The store of an `IdempotentHandler` stays here, for all children."""
-        service, once = self.service, self.service._once
-
-        async def handle_once(record: ConsumerRecord) -> Exception | None:
-            async def handle_raw(_: ConsumerRecord) -> None:
-                if (unreadable := await handle(record)) is not None:
-                    raise unreadable
-
-            assert once is not None
-            return await service._decode_and_call(partial(once._once, handler=handle_raw), record)
-
-        service._handle = handle if once is None else handle_once
-        service._slots = asyncio.Semaphore(concurrency)
-        service._lanes[0] = service._main_lane(concurrency)
+    def delegate(self, in_child: Handle, concurrency: int) -> None:
+        """Have the worker, which does not run yet, pass its records to `in_child`."""
+        self.service._build_lanes(partial(self.service._handler.through, in_child), concurrency)
 
     def set_credit(self, credit: int) -> None:
         if isinstance(lane := self.service._lanes[0], QueueLane):
             lane.set_credit(credit)
 
-    async def handle(self, record: ConsumerRecord, counts: WorkCounts) -> Exception | None:
-        """Decode and handle a record, as `Handle` says. The parent applies the time limit."""
+    async def handle(self, record: ConsumerRecord, attempt: int, counts: WorkCounts) -> Exception | None:
+        """Decode and handle a record, as `Handle` says. The handler sees the parent's `counts`."""
         self.service.counts = counts
-        return await self.service._decode_and_call((self.service._once or self.service)._handler, record)
+        return await self.service._handler.for_parent(record, attempt)
+
+
+def _middleware_of(handler: Handler, settings: WorkQueueSettings) -> tuple[Middleware, ...]:
+    middleware = checked_middleware(settings.get("middleware", ()), is_async(inner_handler(handler)))
+    for one in middleware:
+        check_function("a middleware", one, "the message")
+    return middleware
+
+
+def _group_plan_of(topic: str | None, group_id: str | None, settings: WorkQueueSettings) -> GroupPlan | None:
+    # A worker on a queue also gets an error for a wrong policy or clock.
+    retry = policy_of("retry", settings.get("retry"))
+    clock = clock_of(settings.get("clock"))
+    if topic is None or group_id is None:
+        return None
+    return GroupPlan(topic, group_id, retry, settings.get("waiting", _DEFAULT_WAITING), clock)
 
 
 def _plan_of(queue: str, topic: str | None, group_id: str | None, settings: WorkQueueSettings) -> QueuePlan:

@@ -36,6 +36,16 @@ def queue(handler=lambda record: run(record), **settings):
     code = lambda text: compile(text, "message", "exec")
     return WorkQueue(queue="{queue}", handler=handler, value_deserializer=code, **settings)
 
+@contextlib.contextmanager
+def around(message):
+    global inside
+    inside = message.queue, message.attempt
+    try:
+        yield
+    except ZeroDivisionError:
+        print("passed through")
+        raise
+
 @contextlib.asynccontextmanager
 async def make():
     global worker, loop
@@ -106,6 +116,17 @@ def test_a_process_that_dies_fails_only_its_message(site, odradek):
     letters = odradek("consume", f"dlq.{site.queue}", "-e", "-f", "json").out
     for reason in ("signal 9 (SIGKILL)", "Reject: no", "unreadable: SyntaxError"):
         assert reason in letters
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("handler", ["run", "IdempotentHandler(run_async, MemorySeenStore())"])
+def test_middleware_runs_in_the_process_of_the_handler(site, odradek, handler):
+    odradek("config", "set", f"group:{site.queue}", "odradek.share.max.deliveries=2")
+    site.publish("print('in', *inside); 1 / (inside[1] - 1); worker.stop()")
+    site.start(1, f"queue({handler}, middleware=[around], retry=RetryPolicy(2, first_delay_ms=0))")
+    code, output = site.end()
+    said = [line for line in output.splitlines() if line.startswith(("in ", "passed"))]
+    assert (code, said) == (0, [f"in {site.queue} 1", "passed through", f"in {site.queue} 2"]), output
 
 
 @pytest.mark.ci

@@ -114,7 +114,7 @@ async def test_a_thread_that_hangs_times_out_and_frees_its_place(monkeypatch):
         ("neither neither neither any", "TL TL TL T"),
         ("any loop loop loop any", "T TL TL TL T"),
         ("loop loop loop loop thread any", "TL TL TL L LT T"),
-        ("loop loop loop any any any", "TL TL TL L T T"),
+        ("loop loop loop any any any", "TL TL TL L L L"),
         ("loop loop loop guarded guarded", "TL TL TL L T"),
         ("fails fails fails any", "TL TL TL T"),
         ("quotes", "T"),

@@ -17,7 +17,7 @@ from odradek.client.patterns import (
     redrive,
     running,
 )
-from odradek.client.patterns.worker import queue_lane
+from odradek.client.patterns.worker import takeover
 from odradek.client.patterns.worker.dead_letters import attempts_of
 from odradek.node.queues.consuming.outbox import SettlementOutbox
 from odradek.testing import Broker
@@ -174,8 +174,8 @@ async def test_a_worker_of_an_existing_queue_refuses_another_topic(broker):
 async def test_a_queue_takes_over_from_a_consumer_group_with_its_backlog_and_its_retries(
     broker, monkeypatch, caplog
 ):
-    monkeypatch.setattr(queue_lane, "_OLD_GROUP_POLL_S", 0.02)
-    monkeypatch.setattr(queue_lane, "_OLD_RETRIES_POLL_S", 0.02)
+    monkeypatch.setattr(takeover, "_OLD_GROUP_POLL_S", 0.02)
+    monkeypatch.setattr(takeover, "_OLD_RETRIES_POLL_S", 0.02)
     seen, is_due = [], asyncio.Event()
 
     async def fail(record):
