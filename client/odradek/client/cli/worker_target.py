@@ -9,17 +9,18 @@ import os
 import signal
 import sys
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
-from importlib import import_module
 from pathlib import Path
 from typing import Any, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.connecting.worker_defaults import WorkerDefaults
+from odradek.client.cli.worker_django import django_hint, import_with_django, keep_worker_logging
 from odradek.client.patterns.service import Service
 from odradek.client.patterns.worker.handlers import result_of
 
 STOP_SIGNALS: Final = [one for one in signal.Signals if one.name in ("SIGTERM", "SIGINT", "SIGBREAK")]
 """The signals that stop a worker. The last is Windows' Ctrl-Break, which one program can send to another."""
+_LOG_FORMAT: Final = "%(asctime)s %(levelname)s %(message)s"
 
 
 def load_target(target: str, defaults: WorkerDefaults, log_level: str) -> Any:
@@ -28,8 +29,10 @@ def load_target(target: str, defaults: WorkerDefaults, log_level: str) -> Any:
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True, write_through=False)
     defaults.install()
-    found = _find(target)
-    logging.basicConfig(level=log_level.upper(), format="%(asctime)s %(levelname)s %(message)s")
+    with django_hint():
+        found = _find(target)
+    logging.basicConfig(level=log_level.upper(), format=_LOG_FORMAT)
+    keep_worker_logging(log_level.upper(), _LOG_FORMAT)
     return found
 
 
@@ -41,7 +44,7 @@ def _find(target: str) -> Any:
         )
     sys.path.insert(0, os.getcwd())
     try:
-        loaded = import_module(module)
+        loaded = import_with_django(module)
     except ModuleNotFoundError as error:
         if not f"{module}.".startswith(f"{error.name}."):  # the module lacks something that it imports
             raise
@@ -70,7 +73,8 @@ async def services_of(target: str, found: Any, stack: AsyncExitStack) -> list[Se
             inspect.signature(found).bind()
         except TypeError:
             raise exits.usage(f"{target} takes arguments: name the WorkQueue, not its handler") from None
-        found = await result_of(found())
+        with django_hint():
+            found = await result_of(found())
     if isinstance(found, AbstractAsyncContextManager) and not _is_service(found):
         found = await stack.enter_async_context(found)
     services = list(found) if isinstance(found, list | tuple) else [found]

@@ -7,8 +7,10 @@ and a call whose exception a middleware suppresses has succeeded, with the resul
 from __future__ import annotations
 
 import inspect
+import sys
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, ExitStack
+from functools import cache
 from typing import Any, NamedTuple, TypeAlias
 
 from odradek.client.patterns.worker.forked_children import ForkBoundary
@@ -36,7 +38,24 @@ def built_in() -> tuple[Middleware, ...]:
     has a `queue`, and otherwise the handler's argument, such as a `StepContext`. Calls of the second kind may nest,
     as those of an `IdempotentHandler` do.
     """
-    return ()
+    return for_django() if "django.db" in sys.modules else ()
+
+
+def for_django() -> tuple[Middleware, ...]:
+    """Return Django's middleware, if the program has loaded Django's settings and its databases."""
+    if "django.db" not in sys.modules:
+        return ()
+    settings = getattr(sys.modules.get("django.conf"), "settings", None)  # another thread may be importing it
+    return _django_middleware() if settings is not None and settings.configured else ()
+
+
+@cache
+def _django_middleware() -> tuple[Middleware, ...]:
+    if sys.modules["django"].VERSION < (4, 1):  # it has no health checks
+        return ()
+    from odradek.client.patterns.worker.django_connections import DjangoConnections
+
+    return (DjangoConnections,)
 
 
 class MiddlewareChain(NamedTuple):
