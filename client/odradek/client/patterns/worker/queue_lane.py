@@ -10,7 +10,6 @@ import asyncio
 import logging
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.errors import (
@@ -73,16 +72,11 @@ class QueueLane:
             assert plan.topic is not None, plan
             self._takeover = GroupTakeover(cluster, plan.queue, plan.topic, plan.old_group)
         self._credit = plan.concurrency
-        if cluster.addresses is not None:
-            self._consumer = self._new_consumer()  # raises for wrong settings
+        self._consumer = self._new_consumer()  # raises for wrong settings
         self._retry = RetryPolicy()
         self._has_own_backoff = True
         self._ready = asyncio.Event()
         self._stopping = asyncio.Event()
-
-    @cached_property
-    def _consumer(self) -> QueueConsumer:
-        return self._new_consumer()  # raises for a cluster without addresses
 
     async def run(self) -> None:
         has_created = False
