@@ -1,11 +1,13 @@
 """Sets Django up for `odradek worker`, if DJANGO_SETTINGS_MODULE is set.
 
-A setup that fails is not yet an error: the program may not use Django, or may first extend `sys.path` and then call
-`django.setup()` itself.
+A module that calls `django.setup()` at its top level is left to do so, because it may first prepare what the settings
+read, such as a `.env` file. A setup that fails is not yet an error: the program may not use Django, or may extend
+`sys.path` and call the setup somewhere else.
 """
 
 from __future__ import annotations
 
+import ast
 import logging
 import os
 import sys
@@ -13,6 +15,7 @@ import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib import import_module
+from importlib.machinery import PathFinder, SourceFileLoader
 from types import ModuleType
 from typing import Final
 
@@ -26,7 +29,7 @@ _VARIABLE: Final = "DJANGO_SETTINGS_MODULE"
 def import_with_django(name: str) -> ModuleType:
     """Set Django up if the environment asks for it, and import a module. Raises CommandError if the module needs a
     setup that fails."""
-    if not os.environ.get(_VARIABLE):
+    if not os.environ.get(_VARIABLE) or _calls_setup(name):
         return import_module(name)
     failure = _set_up()
     if failure is None:
@@ -77,6 +80,22 @@ def keep_worker_logging(level: str, line_format: str) -> None:
         handler = logging.StreamHandler()
         handler.setFormatter(logging.Formatter(line_format))
         ours.addHandler(handler)
+
+
+def _calls_setup(name: str) -> bool:
+    """Return whether a module has the statement `django.setup()` at its top level, without importing any package."""
+    path = sys.path
+    for part in name.split("."):
+        spec = PathFinder.find_spec(part, path)
+        if spec is None:
+            return False
+        path = list(spec.submodule_search_locations or ())
+    if spec is None or not isinstance(spec.loader, SourceFileLoader):
+        return False
+    statements = ast.parse(spec.loader.get_source(spec.name) or "", spec.loader.path).body
+    return any(
+        isinstance(one, ast.Expr) and ast.unparse(one).startswith("django.setup(") for one in statements
+    )
 
 
 def _set_up() -> Exception | None:

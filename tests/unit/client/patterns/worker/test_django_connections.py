@@ -1,0 +1,114 @@
+"""Django's connections around a handler. Each test is a program, because Django cannot be unloaded."""
+
+import subprocess
+import sys
+
+import pytest
+from tests.support.places import ROOT
+from tests.support.processes.postgres import running_postgres
+
+PRELUDE = """
+import asyncio, sys
+import django
+from asgiref.sync import async_to_sync, sync_to_async
+from django.conf import settings
+from django.db import connection, connections, transaction
+from odradek.client.patterns.worker.handlers import HandlerRunner
+
+runner = HandlerRunner()
+asyncio.run(runner.call(id, None))  # before Django has settings
+settings.configure(DEBUG=True, DATABASES={databases})
+django.setup()
+
+def query(alias):
+    connections[alias].cursor().execute("select 1")
+    return connections[alias].connection, len(connections[alias].queries)
+
+async def query_async(alias):
+    return await sync_to_async(query)(alias)
+
+HANDLERS = [query, query_async, lambda alias: query_async(alias)]
+"""
+ON_SQLITE = """
+async def ages():
+    for handler in HANDLERS:
+        for alias, is_kept in (("default", False), ("kept", True)):
+            first, _ = await runner.call(handler, alias)
+            second, logged = await runner.call(handler, alias)
+            assert (first is second, logged) == (is_kept, 1), (handler, alias)
+
+async def beside_another_call(_):
+    first, _ = await query_async("default")
+    await runner.call(query_async, "default")
+    second, _ = await query_async("default")
+    assert first is second
+
+async def in_a_test_case():
+    await runner.call(query_async, "default")
+
+asyncio.run(ages())
+asyncio.run(runner.call(beside_another_call, None))
+with transaction.atomic():
+    async_to_sync(in_a_test_case)()
+    query("default")
+"""
+ON_POSTGRES = """
+from odradek.client.patterns import IdempotentHandler, WorkQueue, running
+from tests.unit.client.patterns.memory_log import MemoryLog
+
+class Store:
+    async def contains(self, key):
+        await query_async("default")
+    async def add(self, key):
+        pass
+
+def end_all_connections():
+    with connection.cursor() as cursor:
+        others = "pid <> pg_backend_pid() and backend_type = 'client backend'"
+        cursor.execute(f"select pg_terminate_backend(pid, 60000) from pg_stat_activity where {others}")
+        assert cursor.fetchall()
+
+async def main():
+    for handler in HANDLERS:
+        for alias in connections:
+            await runner.call(handler, alias)
+            await asyncio.to_thread(end_all_connections)
+            await runner.call(handler, alias)
+    await query_async("default")
+    await asyncio.to_thread(end_all_connections)
+    log = MemoryLog()
+    log.write("jobs", b"job")
+    worker = WorkQueue(log, "jobs", "workers", IdempotentHandler(id, Store()))
+    async with running(worker):
+        await log.until(lambda: log.committed)
+    assert (worker.counts.done, worker.counts.retried) == (1, 0)
+
+asyncio.run(main())
+"""
+
+
+def run(program, databases):
+    command = [sys.executable, "-c", PRELUDE.format(databases=databases) + program]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=120)
+    assert ended.returncode == 0, ended.stderr
+
+
+def test_old_connections_are_closed_unless_somebody_uses_them(tmp_path):
+    database = {"ENGINE": "django.db.backends.sqlite3", "NAME": str(tmp_path / "db")}
+    run(ON_SQLITE, {"default": database, "kept": {**database, "CONN_MAX_AGE": 600}})
+
+
+@pytest.mark.ci
+def test_no_call_fails_after_postgres_has_ended_its_connection(tmp_path):
+    with running_postgres(tmp_path / "postgres.log") as postgres:
+        database = {
+            "ENGINE": "django.db.backends.postgresql",
+            "HOST": "127.0.0.1",
+            "PORT": postgres.port,
+            "NAME": "postgres",
+            "USER": "postgres",
+        }
+        run(
+            ON_POSTGRES,
+            {"default": {**database, "CONN_MAX_AGE": None}, "other": {**database, "CONN_MAX_AGE": 600}},
+        )
