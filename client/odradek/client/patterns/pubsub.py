@@ -33,6 +33,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
+from odradek.client import tracing
 from odradek.client.errors import DeserializationError
 from odradek.client.patterns.argument_checks import check_function, check_name, check_topic
 from odradek.client.patterns.log_access import Log, Writer, log_of
@@ -124,13 +125,15 @@ class Subscriber:
         self._lane.stop()
 
     async def _handle(self, record: ConsumerRecord) -> bool:
-        try:
-            decoded = self._decode(record)
-        except DeserializationError as error:
-            await self._put_aside(record, error)
-        else:
-            await self._runner.call(self._handler, decoded)
-            self.handled_count += 1
+        with tracing.process_span(record, self._name):
+            try:
+                decoded = self._decode(record)
+            except DeserializationError as error:
+                tracing.note_error(error)
+                await self._put_aside(record, error)
+            else:
+                await self._runner.call(self._handler, decoded)
+                self.handled_count += 1
         return True
 
     async def _put_aside(self, record: ConsumerRecord, error: DeserializationError) -> None:

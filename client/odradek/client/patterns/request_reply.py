@@ -38,6 +38,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Self, TypeAlias
 
+from odradek.client import tracing
 from odradek.client.errors import (
     ClosedError,
     InvalidRecordError,
@@ -288,6 +289,7 @@ class Responder:
         self._runner = HandlerRunner(concurrency)
         self._clock = clock_of(clock)
         self._writer: Writer | None = None
+        self._group_id = group_id
         self._lane = WorkerLane(
             self._log, self._on_request, concurrency, {"topics": (topic,), "group_id": group_id}
         )
@@ -317,7 +319,8 @@ class Responder:
             self.counts.expired += 1
         else:
             try:
-                await self._answer(request, reply_to, field(CORRELATION_ID, correlation_id))
+                with tracing.process_span(request, self._group_id):
+                    await self._answer(request, reply_to, field(CORRELATION_ID, correlation_id))
                 self.counts.answered += 1
             except (
                 UnknownTopicError,
@@ -353,6 +356,7 @@ class Responder:
 
     def _failed(self, request: ConsumerRecord, error: Exception) -> Headers:
         self.counts.failed += 1
+        tracing.note_error(error)
         # A handler may raise on purpose, but it does not end cancelled on purpose.
         level = logging.WARNING if isinstance(error.__cause__, asyncio.CancelledError) else logging.INFO
         log.log(level, "request %d of %s-%d failed: %.2000r", request.offset, *request.topic_partition, error)

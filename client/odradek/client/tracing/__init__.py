@@ -1,7 +1,8 @@
 """Traces of OpenTelemetry, by its semantic conventions for messaging. Guide: docs/use/tracing.md.
 
 This module has the switch, and is all that a program without traces imports. The others import OpenTelemetry's API:
-`sending` has the span of a send, `processing` that of an attempt, and `spans` what they share.
+`sending` has the span of a send, `processing` that of an attempt, and `spans` what they share. `flushing` exports
+spans early.
 """
 
 from __future__ import annotations
@@ -51,14 +52,44 @@ def _is_enabled(provider: object) -> bool:
 
 
 def process_span(
-    record: ConsumerRecord[Any, Any] | QueueMessage[Any, Any], group: str | None = None
+    record: ConsumerRecord[Any, Any] | QueueMessage[Any, Any],
+    group: str | None = None,
+    attempt: int | None = None,
 ) -> AbstractContextManager[object]:
     """Trace a `with` block as the processing of a record, in the OpenTelemetry trace of the record's publisher.
 
-    Use it in a loop over a `Consumer` or `QueueConsumer`. `group` is the name of the consumer group or queue, for the
-    span's attributes. An exception marks the span as failed, and passes on. Does nothing while tracing is off."""
+    Use it in a loop over a `Consumer` or `QueueConsumer`. `group` (the name of the consumer group or queue) and
+    `attempt` (a number from 1) become attributes of the span. An exception marks the span as failed, and passes on.
+    The function does nothing while tracing is off."""
     if not is_on():
         return nullcontext()
-    from odradek.client.tracing.processing import processing
+    from odradek.client.tracing.processing import ProcessSpan
 
-    return processing(record, group)
+    return ProcessSpan(record, group, attempt)
+
+
+def span_if_lost(record: ConsumerRecord, group: str | None, attempt: int) -> AbstractContextManager[object]:
+    """Record a failed attempt if a block raises, for a process that has died with the span of its attempt."""
+    if not is_on():
+        return nullcontext()
+    from odradek.client.tracing.processing import LostSpan
+
+    return LostSpan(record, group, attempt)
+
+
+def note_error(error: BaseException) -> None:
+    """Mark the span of the surrounding `process_span` as failed, for an error that is caught inside its block."""
+    if is_on():
+        from opentelemetry import trace
+
+        from odradek.client.tracing import spans
+
+        spans.note_error(trace.get_current_span(), error)
+
+
+def flush(wait_s: float) -> None:
+    """Export the finished spans now, and wait for that for at most `wait_s`."""
+    if is_on():
+        from odradek.client.tracing import flushing
+
+        flushing.flush(wait_s)

@@ -73,15 +73,9 @@ class SendSpan(Generic[R]):
             self._future.set_exception(exception)
 
     def _end(self, error: BaseException | None) -> None:
-        if self._is_ended:
-            return
-        self._is_ended = True
-        if error is not None:
-            spans.note_error(self._span, error)
-        try:
-            self._span.end()
-        except Exception:  # it runs the program's span processors, which must not stop the producer
-            spans.log.exception("a span processor failed")
+        if not self._is_ended:
+            self._is_ended = True
+            spans.end(self._span, error)
 
 
 def _creation_context(entry: Entry) -> trace.SpanContext:

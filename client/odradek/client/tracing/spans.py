@@ -76,3 +76,13 @@ def note_error(span: trace.Span, error: BaseException) -> None:
     span.set_attribute("error.type", error.reason if isinstance(error, OdradekError) else name)
     frames = "".join(traceback.format_tb(error.__traceback__))
     span.add_event("exception", {"exception.type": name, "exception.stacktrace": frames + name})
+
+
+def end(span: trace.Span, error: BaseException | None) -> None:
+    """End a span, as failed if there is an error."""
+    if error is not None:
+        note_error(span, error)
+    try:
+        span.end()
+    except Exception:  # it runs the program's span processors, whose bugs must fail no message
+        log.exception("a span processor failed")

@@ -172,6 +172,7 @@ async def _serve(
     import asyncio
     import logging
 
+    from odradek.client import tracing
     from odradek.client.cli.health.listener import Stage, WorkerHealth
     from odradek.client.cli.worker_target import STOP_SIGNALS, services_of
     from odradek.client.patterns.service import first_of
@@ -231,4 +232,5 @@ async def _serve(
             raise error from error.__cause__
         finally:
             if exit_code:
+                tracing.flush(_GOODBYE_S)
                 os._exit(exit_code)  # an ordinary exit would wait for the threads of plain functions

@@ -15,6 +15,7 @@ import sys
 from collections.abc import Callable
 from typing import Any, Final
 
+from odradek.client import tracing
 from odradek.client.cli import exits
 from odradek.client.cli.processes.channel import ChildSetup, HandlerJob
 from odradek.client.cli.processes.process import HandlerProcess, ProcessDiedError, ProcessLauncher
@@ -128,10 +129,10 @@ class HandlerPool:
         report = None
         while report is None:
             process = await self._idle_process()
+            job = HandlerJob(record, attempt, self._queue.service.counts)
             try:
-                report = await process.call(
-                    HandlerJob(record, attempt, self._queue.service.counts), self._queue.timeout_ms
-                )
+                with tracing.span_if_lost(record, self._queue.queue_or_group, attempt):
+                    report = await process.call(job, self._queue.timeout_ms)
             finally:
                 self._on_change()  # before the settlement, which would bring the next message
         for position in report.stopped:

@@ -2,6 +2,9 @@
 
 From the outside in, an attempt is: the store of an `IdempotentHandler`, the time limit, the middleware, the handler.
 With `--processes` the last two run in a child, and the parent keeps one store for all children.
+
+The span of an attempt is outside the middleware, which sees neither a failed deserializer nor the time limit. It is
+current in the middleware and the handler, because their thread or task gets a copy of the context.
 """
 
 from __future__ import annotations
@@ -14,6 +17,7 @@ from functools import partial
 from random import Random
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from odradek.client import tracing
 from odradek.client.errors import DeserializationError
 from odradek.client.patterns.idempotent import Handler, IdempotentHandler, StoreNotOpenError
 from odradek.client.patterns.retry_policy import RetryPolicy
@@ -55,6 +59,7 @@ class RecordHandler:
         decode: Callable[[ConsumerRecord], ConsumerRecord[Any, Any]],
         runner: HandlerRunner,
         timeout_ms: int | None,
+        queue: str | None,
     ) -> None:
         self._once = handler if type(handler) is IdempotentHandler else None
         self._handler = inner_handler(handler)
@@ -63,29 +68,35 @@ class RecordHandler:
         """Has only the built-in middleware, which a store in a database needs too."""
         self.runner = runner
         self.timeout_ms = timeout_ms
+        self.queue = queue
+        """The name of the queue, or else of the consumer group."""
 
     async def here(self, record: ConsumerRecord, attempt: int) -> Exception | None:
         """Make the whole attempt in this process."""
-        try:
-            decoded = self._decode(record)
-        except DeserializationError as error:
-            return error
-        if self._once is None:
-            await self.runner.call(self._handler, decoded, self.timeout_ms, attempt)
-        else:
-            once = partial(
-                self._once._attempt, timeout_ms=self.timeout_ms, runner=self.runner, attempt=attempt
-            )
-            await self._store_runner.call(once, decoded)
+        with tracing.process_span(record, self.queue, attempt):
+            try:
+                decoded = self._decode(record)
+            except DeserializationError as error:
+                tracing.note_error(error)
+                return error
+            if self._once is None:
+                await self.runner.call(self._handler, decoded, self.timeout_ms, attempt)
+            else:
+                once = partial(
+                    self._once._attempt, timeout_ms=self.timeout_ms, runner=self.runner, attempt=attempt
+                )
+                await self._store_runner.call(once, decoded)
         return None
 
     async def for_parent(self, record: ConsumerRecord, attempt: int) -> Exception | None:
         """Do a child's part of an attempt."""
-        try:
-            decoded = self._decode(record)
-        except DeserializationError as error:
-            return error
-        await self.runner.call(self._handler, decoded, None, attempt)
+        with tracing.process_span(record, self.queue, attempt):
+            try:
+                decoded = self._decode(record)
+            except DeserializationError as error:
+                tracing.note_error(error)
+                return error
+            await self.runner.call(self._handler, decoded, None, attempt)
         return None
 
     async def through(self, in_child: Handle, record: ConsumerRecord, attempt: int) -> Exception | None:
@@ -95,6 +106,8 @@ class RecordHandler:
         try:
             decoded = self._decode(record)  # for the store's key
         except DeserializationError as error:
+            with tracing.process_span(record, self.queue, attempt):
+                tracing.note_error(error)
             return error
 
         async def send_undecoded(_: ConsumerRecord) -> None:

@@ -182,7 +182,7 @@ class WorkQueue:
             concurrency, queue=queue or group_id, middleware=_middleware_of(handler, settings)
         )
         self._handler = RecordHandler(
-            handler, decoder_of(settings), runner, settings.get("attempt_timeout_ms")
+            handler, decoder_of(settings), runner, settings.get("attempt_timeout_ms"), queue or group_id
         )
         self.retry_topic = dead_letters.retry_topic(topic, group_id) if topic and group_id else ""
         self.dead_letter_topic = dead_letters.dead_letter_topic(topic) if topic and group_id else ""
@@ -248,6 +248,7 @@ class SplitWorkQueue:
         self.service = service
         self.name = service._name
         self.runner = service._handler.runner
+        self.queue_or_group = service._handler.queue
         self.timeout_ms = service._handler.timeout_ms
 
     @property
