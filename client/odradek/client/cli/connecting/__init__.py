@@ -1,1 +1,1 @@
-"""Chooses the cluster of a command, and its credentials. Start with `profiles`."""
+"""Adds flags, prompts and the worker's options to `client/connecting`, which chooses the cluster and the login."""

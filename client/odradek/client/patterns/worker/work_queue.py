@@ -98,8 +98,8 @@ class WorkQueue:
 
     Each message is handled at least once, or becomes a dead letter. The arguments are:
 
-    * `servers`: gRPC addresses or a `Cluster`. If `odradek worker` runs your code, the default is the cluster that this
-      command connects to.
+    * `servers`: gRPC addresses or a `Cluster`. The default is the cluster of the `odradek` command, with the options of
+      `odradek worker` if that runs your code.
     * `queue`: the name of the queue. The worker creates the queue if it is missing.
     * `handler`: a function that takes a `ConsumerRecord`. If the handler raises `Reject`, the message becomes a dead
       letter at once. Any other exception causes a retry. On a retry, the header `__odradek.errors.attempts` has the
