@@ -147,9 +147,10 @@ def checked_headers(headers: object) -> Headers:
         raise TypeError(f"{_FORMS_OF_HEADERS}, not a {type(headers).__name__}")
     checked = []
     for header in headers:
+        # A text of two characters would unpack as a name and a value.
+        pair: Any = None if isinstance(header, str) else header
         try:
-            # A text of two characters would unpack as a name and a value.
-            name, content = () if isinstance(header, str) else header
+            name, content = pair
         except (TypeError, ValueError):
             raise TypeError(f"{_FORMS_OF_HEADERS}, but it holds {header!r:.80}") from None
         _check_text("headers: the name of a header", name)
