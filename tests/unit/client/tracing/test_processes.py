@@ -1,12 +1,15 @@
 """Traces through `odradek worker --processes`, whose children hold spans back for a batch, and may be killed."""
 
 import json
+import os
+import subprocess
+import sys
 
 import pytest
-from tests.portable.commands import Command, interrupt
 
 pytestmark = pytest.mark.ci
 
+MAIN = "import sys; from odradek.node.cli import main; sys.exit(main())"
 #: The batch processor never exports on its own schedule, so each span in the file was flushed.
 TASKS = """
 import os, time
@@ -45,15 +48,19 @@ def test_each_attempt_has_one_span_even_if_its_process_is_killed(broker, odradek
         for value in (b"x", b"1", b"2", b"3", b"4"):
             producer.publish(queue, value)
     (tmp_path / "tasks.py").write_text(TASKS)
-    odradek = Command(broker.grpc_servers, tmp_path)
-    odradek.environment["QUEUE"] = queue
-    try:
-        worker = odradek.start("worker", "tasks:worker", "--processes", "1")
-        assert any(b"handled 4" in line for line in worker.stdout)
-        interrupt(worker)
-        assert worker.wait() == 0
-    finally:
-        odradek.kill_all()
+    command = [sys.executable, "-c", MAIN, "worker", "tasks:worker", "--processes", "1"]
+    settings = {
+        "QUEUE": queue,
+        "ODRADEK_SERVER": broker.grpc_servers,
+        "ODRADEK_CONFIG": str(tmp_path / "none"),
+    }
+    with subprocess.Popen(command, cwd=tmp_path, env=os.environ | settings, stdout=subprocess.PIPE) as worker:
+        try:
+            assert any(b"handled 4" in line for line in worker.stdout)
+            worker.terminate()
+            assert worker.wait() == 0
+        finally:
+            worker.kill()
     exported = [json.loads(line) for line in (tmp_path / "spans").read_text().splitlines()]
 
     def children_of(span_id):

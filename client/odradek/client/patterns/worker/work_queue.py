@@ -178,11 +178,12 @@ class WorkQueue:
         self._queue_plan = None if queue is None else _plan_of(queue, topic, group_id, settings)
         self._group_plan = _group_plan_of(topic, group_id, settings)
         concurrency = settings.get("concurrency", _DEFAULT_CONCURRENCY)
+        queue_or_group = queue or group_id
         runner = HandlerRunner(
-            concurrency, queue=queue or group_id, middleware=_middleware_of(handler, settings)
+            concurrency, queue=queue_or_group, middleware=_middleware_of(handler, settings)
         )
         self._handler = RecordHandler(
-            handler, decoder_of(settings), runner, settings.get("attempt_timeout_ms"), queue or group_id
+            handler, decoder_of(settings), runner, settings.get("attempt_timeout_ms"), queue_or_group
         )
         self.retry_topic = dead_letters.retry_topic(topic, group_id) if topic and group_id else ""
         self.dead_letter_topic = dead_letters.dead_letter_topic(topic) if topic and group_id else ""
