@@ -8,7 +8,7 @@ from tests.support.processes.servers import HOST, free_port
 from tests.support.waiting import wait_until
 
 from odradek.client.cli.exits import CommandError
-from odradek.client.cli.health.probe import HealthAddress, check_health
+from odradek.client.cli.worker_health.probe import HealthAddress, check_health
 from odradek.client.sync import Admin, Producer
 
 WORKER = [sys.executable, "-P", "-c", "from odradek.node.cli import main; raise SystemExit(main())", "worker"]

@@ -11,8 +11,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli import exits
-from odradek.client.cli.health.probe import HealthAddress, check_health, health_address
 from odradek.client.cli.main import CommandParser, add_cluster_options, report
+from odradek.client.cli.worker_health.probe import HealthAddress, check_health, health_address
 
 if TYPE_CHECKING:
     from odradek.client.patterns.service import Service
@@ -173,7 +173,7 @@ async def _serve(
     import logging
 
     from odradek.client import tracing
-    from odradek.client.cli.health.listener import Stage, WorkerHealth
+    from odradek.client.cli.worker_health.listener import Stage, WorkerHealth
     from odradek.client.cli.worker_target import STOP_SIGNALS, services_of
     from odradek.client.patterns.service import first_of
 

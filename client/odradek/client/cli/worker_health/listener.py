@@ -14,8 +14,8 @@ from http import HTTPStatus
 from typing import Final
 
 from odradek.client.cli import exits
-from odradek.client.cli.health.probe import PATH, HealthAddress
 from odradek.client.cli.processes.pool import HandlerPool
+from odradek.client.cli.worker_health.probe import PATH, HealthAddress
 from odradek.client.consumer.health import ConsumerWatch
 from odradek.client.patterns.service import Service
 

@@ -4,8 +4,8 @@ import pytest
 from tests.support.processes.servers import free_port
 
 from odradek.client.cli import exits
-from odradek.client.cli.health.listener import Stage, WorkerHealth
-from odradek.client.cli.health.probe import HealthAddress, check_health
+from odradek.client.cli.worker_health.listener import Stage, WorkerHealth
+from odradek.client.cli.worker_health.probe import HealthAddress, check_health
 from odradek.client.patterns import Subscriber, WorkQueue, running
 from odradek.testing import Broker
 
