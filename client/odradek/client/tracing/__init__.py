@@ -69,7 +69,7 @@ def process_span(
 
 
 def span_if_lost(record: ConsumerRecord, group: str | None, attempt: int) -> AbstractContextManager[object]:
-    """Record a failed attempt if a block raises, for a process that has died with the span of its attempt."""
+    """Record a failed attempt if a block raises: the child that has its span has died, or never gets the job."""
     if not is_on():
         return nullcontext()
     from odradek.client.tracing.processing import LostSpan

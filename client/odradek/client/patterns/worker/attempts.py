@@ -3,8 +3,9 @@
 From the outside in, an attempt is: the store of an `IdempotentHandler`, the time limit, the middleware, the handler.
 With `--processes` the last two run in a child, and the parent keeps one store for all children.
 
-The span of an attempt is outside the middleware, which sees neither a failed deserializer nor the time limit. It is
-current in the middleware and the handler, because their thread or task gets a copy of the context.
+`RecordHandler.here` is the one way to a handler, in a child too. It opens the span of the attempt outside the
+middleware, which sees neither a failed deserializer nor the time limit. The span is current in the middleware and
+the handler, because their thread or task gets a copy of the context. The parent records a span only if no child could.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ class FailedAttempt(NamedTuple):
 
 
 class RecordHandler:
-    """The program's handler with its deserializers and time limit. `here` and `for_parent` are each a `Handle`."""
+    """The program's handler with its deserializers and time limit. Its method `here` is a `Handle`."""
 
     def __init__(
         self,
@@ -88,26 +89,18 @@ class RecordHandler:
                 await self._store_runner.call(once, decoded)
         return None
 
-    async def for_parent(self, record: ConsumerRecord, attempt: int) -> Exception | None:
-        """Do a child's part of an attempt."""
-        with tracing.process_span(record, self.queue, attempt):
-            try:
-                decoded = self._decode(record)
-            except DeserializationError as error:
-                tracing.note_error(error)
-                return error
-            await self.runner.call(self._handler, decoded, None, attempt)
-        return None
+    def for_child(self) -> RecordHandler:
+        """Return a child's part, without the store and the time limit, which the parent keeps."""
+        return RecordHandler(self._handler, self._decode, self.runner, None, self.queue)
 
     async def through(self, in_child: Handle, record: ConsumerRecord, attempt: int) -> Exception | None:
         """Do the parent's part of an attempt."""
         if self._once is None:
             return await in_child(record, attempt)
         try:
-            decoded = self._decode(record)  # for the store's key
+            with tracing.span_if_lost(record, self.queue, attempt):
+                decoded = self._decode(record)  # for the store's key
         except DeserializationError as error:
-            with tracing.process_span(record, self.queue, attempt):
-                tracing.note_error(error)
             return error
 
         async def send_undecoded(_: ConsumerRecord) -> None:

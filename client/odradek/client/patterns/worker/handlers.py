@@ -21,13 +21,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from odradek.client.patterns.worker.forked_children import ForkBoundary
 from odradek.client.patterns.worker.handler_threads import HandlerThreads
-from odradek.client.patterns.worker.middleware import (
-    Middleware,
-    MiddlewareChain,
-    built_in,
-    for_django,
-    work_message,
-)
+from odradek.client.patterns.worker.middleware import Middleware, MiddlewareChain, built_in, work_message
 
 T = TypeVar("T")
 
@@ -248,7 +242,7 @@ class _SurroundedCall:
             raise asyncio.CancelledError
         self._task = asyncio.current_task()
         if inspect.iscoroutine(returned):  # its connections are not those of the waiting thread
-            returned = MiddlewareChain(for_django(), None).call_async(lambda work: work, returned)
+            returned = MiddlewareChain(built_in(), None).call_async(lambda work: work, returned)
         return await _completed(returned, self._timeout_ms)
 
 

@@ -32,17 +32,8 @@ Middleware: TypeAlias = Callable[
 
 
 def built_in() -> tuple[Middleware, ...]:
-    """Return the middleware that the program's libraries need now, outermost first. Each call of a handler asks.
-
-    A built-in middleware surrounds the handlers of all patterns. It gets a `WorkMessage` from a `HandlerRunner` that
-    has a `queue`, and otherwise the handler's argument, such as a `StepContext`. Calls of the second kind may nest,
-    as those of an `IdempotentHandler` do.
-    """
-    return for_django() if "django.db" in sys.modules else ()
-
-
-def for_django() -> tuple[Middleware, ...]:
-    """Return Django's middleware, if the program has loaded Django's settings and its databases."""
+    """Return the middleware for the handlers of all patterns: Django's, once the program has loaded its settings and
+    its databases. Each call of a handler asks. Its calls may nest, as those of an `IdempotentHandler` do."""
     if "django.db" not in sys.modules:
         return ()
     settings = getattr(sys.modules.get("django.conf"), "settings", None)  # another thread may be importing it

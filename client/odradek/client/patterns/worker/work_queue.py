@@ -251,6 +251,7 @@ class SplitWorkQueue:
         self.runner = service._handler.runner
         self.queue_or_group = service._handler.queue
         self.timeout_ms = service._handler.timeout_ms
+        self._child_part = service._handler.for_child()
 
     @property
     def is_stopping(self) -> bool:
@@ -267,7 +268,7 @@ class SplitWorkQueue:
     async def handle(self, record: ConsumerRecord, attempt: int, counts: WorkCounts) -> Exception | None:
         """Decode and handle a record, as `Handle` says. The handler sees the parent's `counts`."""
         self.service.counts = counts
-        return await self.service._handler.for_parent(record, attempt)
+        return await self._child_part.here(record, attempt)
 
 
 def _middleware_of(handler: Handler, settings: WorkQueueSettings) -> tuple[Middleware, ...]:
