@@ -1,21 +1,20 @@
 """Sets Django up for `odradek worker`, if DJANGO_SETTINGS_MODULE is set.
 
-A module that calls `django.setup()` at its top level is left to do so, because it may first prepare what the settings
-read, such as a `.env` file. A setup that fails is not yet an error: the program may not use Django, or may extend
-`sys.path` and call the setup somewhere else.
+The program comes first: it may call `django.setup()` itself, after preparing what the settings read, such as a `.env`
+file. An earlier setup would silently give it other settings. A module that needs the setup and does not make it fails
+at its first model, and is imported again after the setup.
 """
 
 from __future__ import annotations
 
-import ast
+import inspect
 import logging
 import os
 import sys
 import traceback
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from importlib import import_module
-from importlib.machinery import PathFinder, SourceFileLoader
 from types import ModuleType
 from typing import Final
 
@@ -27,26 +26,31 @@ _VARIABLE: Final = "DJANGO_SETTINGS_MODULE"
 
 
 def import_with_django(name: str) -> ModuleType:
-    """Set Django up if the environment asks for it, and import a module. Raises CommandError if the module needs a
-    setup that fails."""
-    if not os.environ.get(_VARIABLE) or _calls_setup(name):
-        return import_module(name)
-    failure = _set_up()
-    if failure is None:
-        with _keeping_loggers():  # a second setup would disable those of the applications
-            return import_module(name)
+    """Import a module. If that fails without Django's setup, make the setup and repeat it. Raises CommandError if the
+    module needs a setup that fails."""
     try:
-        module = import_module(name)
+        return import_module(name)
     except Exception as error:
-        if _is_for_lack_of_setup(error) or error_text(error) == error_text(failure):
-            raise _refusal(failure) from None
-        raise
-    failure = _set_up()
-    if failure is not None and _uses_django(module):
+        if not _is_setup_due():
+            raise
+        first_error = error
+    if (failure := _set_up()) is not None:
+        is_cause = _is_for_lack_of_setup(first_error) or error_text(first_error) == error_text(failure)
+        raise _refusal(failure) if is_cause else first_error
+    with _keeping_loggers():  # the module may repeat the setup
+        return import_module(name)
+
+
+def set_up_django(module: ModuleType, target: object) -> None:
+    """Make the setup, unless the imported module has made it or its target will. Raises CommandError if it fails for a
+    module that uses Django."""
+    if not _is_setup_due() or _calls_setup(target):
+        return
+    if (failure := _set_up()) is None:
+        return
+    if _uses_django(module):
         raise _refusal(failure)
-    if failure is not None:
-        complain(f"continuing without Django: {_explanation(failure)}")
-    return module
+    complain(f"continuing without Django: {_explanation(failure)}")
 
 
 @contextmanager
@@ -82,35 +86,35 @@ def keep_worker_logging(level: str, line_format: str) -> None:
         ours.addHandler(handler)
 
 
-def _calls_setup(name: str) -> bool:
-    """Return whether a module has the statement `django.setup()` at its top level, without importing any package."""
-    path = sys.path
-    for part in name.split("."):
-        spec = PathFinder.find_spec(part, path)
-        if spec is None:
-            return False
-        path = list(spec.submodule_search_locations or ())
-    if spec is None or not isinstance(spec.loader, SourceFileLoader):
+def _calls_setup(target: object) -> bool:
+    """Return whether the target is a function that has `django.setup()`, or names a function or module that has it."""
+    function = inspect.unwrap(target) if inspect.isfunction(target) else None
+    if not inspect.isfunction(function):
         return False
-    statements = ast.parse(spec.loader.get_source(spec.name) or "", spec.loader.path).body
-    return any(
-        isinstance(one, ast.Expr) and ast.unparse(one).startswith("django.setup(") for one in statements
-    )
+    scope = function.__globals__
+    named = [scope[name] for name in function.__code__.co_names if name in scope]
+    for one in (function, *named):
+        with suppress(TypeError, OSError):  # it has no source
+            if "django.setup(" in inspect.getsource(one):
+                return True
+    return False
+
+
+def _is_setup_due() -> bool:
+    """Return whether the environment asks for a setup, and none has begun."""
+    registry = sys.modules.get("django.apps.registry")
+    has_begun = registry is not None and (registry.apps.ready or registry.apps.loading)
+    return bool(os.environ.get(_VARIABLE)) and not has_begun
 
 
 def _set_up() -> Exception | None:
-    """Call `django.setup()` unless that is done, and return its error."""
-    if _is_set_up():
-        return None
+    """Call `django.setup()`, and return its error."""
     try:
         import django
 
-        django.setup()
+        with _keeping_loggers():
+            django.setup()
     except Exception as error:
-        if (registry := sys.modules.get("django.apps.registry")) is not None:
-            # Django would refuse another setup as a reentrant call.
-            registry.apps.loading = False
-            registry.apps.app_configs.clear()
         return error
     return None
 
@@ -160,6 +164,7 @@ def _loggers() -> list[logging.Logger]:
 
 @contextmanager
 def _keeping_loggers() -> Iterator[None]:
+    """Keep the loggers of the imported modules, which Django's LOGGING disables by default."""
     enabled = [logger for logger in _loggers() if not logger.disabled]
     yield
     for logger in enabled:

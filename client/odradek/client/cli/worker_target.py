@@ -14,7 +14,12 @@ from typing import Any, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.connecting.worker_defaults import WorkerDefaults
-from odradek.client.cli.worker_django import django_hint, import_with_django, keep_worker_logging
+from odradek.client.cli.worker_django import (
+    django_hint,
+    import_with_django,
+    keep_worker_logging,
+    set_up_django,
+)
 from odradek.client.patterns.service import Service
 from odradek.client.patterns.worker.handlers import result_of
 
@@ -59,7 +64,9 @@ def _find(target: str) -> Any:
         others = ", ".join(one for one, value in vars(loaded).items() if _is_service(value)) or "none"
         text = f"module {module} ({loaded.__file__}) has no {name}; its services are: {others}"
         raise exits.CommandError(text, exits.NOT_FOUND)
-    return getattr(loaded, name)
+    found = getattr(loaded, name)
+    set_up_django(loaded, found)
+    return found
 
 
 def _is_service(value: object) -> bool:

@@ -28,8 +28,8 @@ OWN_SETUP = "import django\nif __name__: django.setup()\n"
 
 @pytest.fixture
 def run(tmp_path):
-    def run(program, settings=SETTINGS, variable="conf"):
-        (tmp_path / "tasks.py").write_text(program + SERVICE)
+    def run(program, settings=SETTINGS, variable="conf", ending=""):
+        (tmp_path / "tasks.py").write_text(program + SERVICE + ending)
         (tmp_path / "conf.py").write_text(settings)
         environment = {**os.environ, "DJANGO_SETTINGS_MODULE": variable}
         ended = subprocess.run(
@@ -74,10 +74,21 @@ def test_a_program_may_prepare_its_own_setup(run, tmp_path):
     assert code == 0 and "Django" not in said, said
 
 
-def test_a_setup_at_the_top_level_sees_the_environment_that_the_program_has_prepared(run):
-    program = "import os, django\nos.environ['SHOP'] = 'prepared'\ndjango.setup()\n"
-    code, said = run(program, "import os, sys; sys.stderr.write(os.environ.get('SHOP', 'too early'))")
+@pytest.mark.parametrize(
+    "ending",
+    ["helper.prepare()", "service = worker\ndef worker():\n    helper.prepare()\n    return service"],
+)
+def test_a_setup_in_a_helper_sees_the_environment_that_the_program_has_prepared(run, tmp_path, ending):
+    helper = "import os, django\ndef prepare():\n    os.environ['SHOP'] = 'prepared'\n    django.setup()\n"
+    (tmp_path / "helper.py").write_text(helper)
+    settings = "import os, sys; sys.stderr.write(os.environ.get('SHOP', 'too early'))"
+    code, said = run("import helper\n", settings, ending=ending)
     assert code == 0 and "prepared" in said, said
+
+
+def test_a_function_may_import_the_models(run):
+    code, said = run("", ending=f"service = worker\ndef worker():\n    {MODEL}    return service")
+    assert code == 0, said
 
 
 def test_a_program_without_django_runs_in_spite_of_the_variable(run):
