@@ -40,8 +40,9 @@ class DjangoConnections:
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         _async_calls.remove(self)
-        # A call that has timed out must not wait for the query that holds the thread.
-        if not isinstance(error, asyncio.CancelledError | GeneratorExit):
+        # The last call closes for all. Behind the query of another, a finished call could time out and be repeated.
+        # A call that has timed out must not wait for its own query either.
+        if not _async_calls and not isinstance(error, asyncio.CancelledError | GeneratorExit):
             await sync_to_async(self._close_in_shared_thread)()
 
     def _close_in_shared_thread(self) -> None:
