@@ -1,8 +1,9 @@
 """The built-in middleware that treats a handler's call as Django treats a request. Only programs with Django import it.
 
-Before and after the call, it closes the database connections that are broken or older than CONN_MAX_AGE. It also turns
-on CONN_HEALTH_CHECKS. Without them, each thread and each connection of a pool would fail one attempt after a restart of
-the database, and one message could meet enough of those to become a dead letter.
+Before and after the call, it closes the database connections that are broken or older than CONN_MAX_AGE. It also has
+Django check the others before their next use, as with CONN_HEALTH_CHECKS. Otherwise each thread and each connection of
+a pool would fail one attempt after a restart of the database, and one message could meet enough of those to become a
+dead letter.
 
 Connections belong to threads. Those of all `async def` handlers are in the one thread of asgiref's `sync_to_async`.
 """
@@ -51,7 +52,9 @@ class DjangoConnections:
 
 def _close_old_connections(is_shared: bool) -> None:
     for settings in connections.settings.values():
-        settings["CONN_HEALTH_CHECKS"] = True
+        # Only a pool needs the setting, which also affects the requests of a web server in this process.
+        if settings["OPTIONS"].get("pool"):
+            settings["CONN_HEALTH_CHECKS"] = True
     for connection in connections.all(initialized_only=True):
         if connection.in_atomic_block:  # the caller's, as in a TestCase
             continue
@@ -66,7 +69,7 @@ def _close_if_old(connection: Any, is_shared: bool) -> None:
     """Close a connection that is broken, or old. A shared one may have another call's cursor, as of `aiterator`."""
     if connection.connection is None:
         return
-    connection.health_check_enabled = True  # it may have connected before the first call
+    connection.health_check_enabled = True
     connection.health_check_done = False
     pool = getattr(connection, "pool", None)
     # Django checks a pool's connection only when it takes it, and a shared one may stay out for long.

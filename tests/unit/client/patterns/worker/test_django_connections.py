@@ -8,7 +8,7 @@ from tests.support.places import ROOT
 from tests.support.processes.postgres import running_postgres
 
 PRELUDE = """
-import asyncio, sys
+import asyncio, sys, threading
 import django
 from asgiref.sync import async_to_sync, sync_to_async
 from django.conf import settings
@@ -43,11 +43,28 @@ async def beside_another_call(_):
     second, _ = await query_async("default")
     assert first is second
 
+async def beside_a_long_query():
+    has_begun = asyncio.Event()
+    query_ends = threading.Event()
+    async def long_query(_):
+        has_begun.set()
+        await sync_to_async(query_ends.wait)(10)
+        assert query_ends.is_set(), "a finished call has waited for the query of another"
+    async def finishes_first(_):
+        calls.append(asyncio.create_task(runner.call(long_query, None)))
+        await has_begun.wait()
+    calls = []
+    await runner.call(finishes_first, None)
+    query_ends.set()
+    await calls[0]
+
 async def in_a_test_case():
     await runner.call(query_async, "default")
 
 asyncio.run(ages())
 asyncio.run(runner.call(beside_another_call, None))
+asyncio.run(beside_a_long_query())
+assert not settings.DATABASES["default"]["CONN_HEALTH_CHECKS"]  # a web server may share the process
 with transaction.atomic():
     async_to_sync(in_a_test_case)()
     query("default")
