@@ -24,6 +24,10 @@ class Fit:
     """The path and the message of each value that does not fit."""
     doubt: str = ""
     """Why a union could not choose between members that both fit."""
+    guess: str = ""
+    """Where the order of a union decided between members that the value could both be."""
+    missing: set[str] = field(default_factory=set)
+    """The values that the type needs, and that the JSON lacks or has as null."""
     used: set[str] = field(default_factory=set)
     """The fields that both the JSON and the type have."""
     ignored: set[str] = field(default_factory=set)
@@ -36,6 +40,8 @@ class Fit:
     """The values that a `Literal` or an enum names."""
 
     def refuse(self, at: str, wanted: str, value: Any) -> None:
+        if value is None:
+            self.missing.add(at)
         self.problems.append((at, f"{at} must be {wanted}, not {with_floats(value)!r:.80}"))
 
     def fail(self, at: str, cause: object) -> None:
@@ -45,6 +51,8 @@ class Fit:
         """Take over the notes on a part of the value."""
         self.problems += part.problems
         self.doubt = self.doubt or part.doubt
+        self.guess = self.guess or part.guess
+        self.missing |= part.missing
         self.used |= part.used
         self.ignored |= part.ignored
         self.defaulted |= part.defaulted

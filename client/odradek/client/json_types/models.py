@@ -51,6 +51,8 @@ def _note_failure(kind: Any, given: Any, error: ValueError, at: str, fit: Fit) -
         return
     for one in error.errors():
         path = "".join(f"[{step}]" if isinstance(step, int) else f".{step}" for step in one["loc"])
+        if one["type"] == "missing" or one["input"] is None:
+            fit.missing.add(at + path)
         fit.fail(at + path, one["msg"])
 
 

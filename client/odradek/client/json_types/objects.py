@@ -42,6 +42,7 @@ class ObjectReader:
                 if field.is_argument:
                     arguments[field.name] = made
             elif field.is_required:
+                fit.missing.add(path)
                 fit.problems.append((path, f"{path} is missing"))
             if field.is_tag and len(fit.problems) > earlier_problems:
                 break  # the other fields of another type need not be read

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import logging
 from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
 from decimal import Decimal
 from enum import Enum
-from functools import partial
+from functools import lru_cache, partial
 from types import NoneType
 from typing import Any, Final, Literal, NotRequired, Required, TypeVar, get_args, get_origin, overload
 
@@ -29,6 +30,9 @@ _COLLECTIONS: Final[Mapping[Any, type]] = {
     frozenset: frozenset,
     Set: frozenset,
 }
+_WARNINGS_REMEMBERED: Final = 256
+
+log = logging.getLogger(__name__)
 
 
 @overload
@@ -43,8 +47,8 @@ def json_as(kind: Any) -> Callable[[bytes], Any]:
     raises TypeError for another type, and for a union such as `UUID | str`, whose members JSON cannot tell apart.
 
     The deserializer ignores unknown fields. It raises ValueError, with the path of the field, for a missing field or a
-    value of the wrong type. Of a union it takes the member whose fields fit best, and raises ValueError if several fit
-    equally well: give each of them a `Literal` field then. Inside a model, pydantic's own rules apply.
+    value of the wrong type. Of a union it takes the member whose fields fit best, and raises ValueError if several
+    write the same fields: give each of them a `Literal` field then. Inside a model, pydantic's own rules apply.
     """
     if is_model(kind):
         return kind.model_validate_json  # type: ignore[no-any-return]
@@ -61,9 +65,16 @@ def json_as(kind: Any) -> Callable[[bytes], Any]:
             raise ValueError(message)
         if fit.doubt:
             raise ValueError(fit.doubt)
+        if fit.guess:
+            _warn_once(fit.guess)
         return made
 
     return deserialize
+
+
+@lru_cache(maxsize=_WARNINGS_REMEMBERED)
+def _warn_once(guess: str) -> None:
+    log.warning("%s", guess)
 
 
 def _exact_number(text: str) -> Decimal:

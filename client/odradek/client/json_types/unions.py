@@ -1,17 +1,20 @@
 """Chooses the member of a union that a JSON value was written from, or refuses the value.
 
 Like pydantic's smart mode, it prefers the member that uses the most fields, and then the one that converts the least.
-Where pydantic would take the first of several, it refuses, because the order of a union says nothing about a message.
+It refuses a value that two members would both write. The order of the union decides, with a warning, only about a value
+that no member would write, such as one of a newer or an older program.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from numbers import Number
 from typing import Any, Final, NamedTuple
 
 from odradek.client.json_types.fit import Fit, Reader, with_floats
 
 _CAUSE_CHARACTERS_MAX: Final = 300
+_ADD_TAGS: Final = 'add a Literal field to each class, such as type: Literal["shipped"] = "shipped"'
 
 
 class UnionMember(NamedTuple):
@@ -46,23 +49,49 @@ def candidate_of(member: UnionMember, value: Any, at: str, outer: Fit) -> Candid
 
 def choose(candidates: Sequence[Candidate], value: Any, at: str) -> Candidate:
     """Return the candidate that fits best. Its fit has a problem if none fits, and a doubt if several do."""
-    fitting = [one for one in candidates if not one.fit.problems]
-    if not fitting:
+    best = _best_of(candidates)
+    if not best:
         return _none_fits(candidates, at)
-    best = [one for one in fitting if not any(_is_better(other.fit, one.fit) for other in fitting)]
     chosen = best[0]
+    is_before_chosen = True
     for other in candidates:
-        if other.fit.problems and _may_be_meant(other.fit, chosen.fit):
-            return other
-    if rivals := [one for one in best[1:] if not _are_same(one.made, chosen.made)]:
-        names = " or ".join(one.name for one in (chosen, *rivals))
-        advice = (
-            'add a Literal field to each class, such as type: Literal["shipped"] = "shipped"'
-            if isinstance(value, dict | list)
-            else "declare only one of them"
-        )
-        chosen.fit.doubt = f"{at} may be {names}, and {with_floats(value)!r:.80} does not say which: {advice}"
+        if other is chosen:
+            is_before_chosen = False
+        elif other.fit.problems and _may_be_meant(other.fit, chosen.fit):
+            # `Refunded | Placed` asks for an order where a refund lacks its amount.
+            if not (is_before_chosen and other.fit.missing):
+                return other
+            _note_guess(chosen, other)
+    _note_rivals(chosen, [one for one in best[1:] if not _are_same(one.made, chosen.made)], value, at)
     return chosen
+
+
+def _best_of(candidates: Sequence[Candidate]) -> list[Candidate]:
+    fitting: list[Candidate] = []
+    for one in candidates:
+        # A dict ignores nothing and needs no defaults, but behind a class it is only the fallback.
+        is_fallback = any(earlier.fit.used > one.fit.used for earlier in fitting)
+        if not one.fit.problems and not is_fallback:
+            fitting.append(one)
+    return [one for one in fitting if not any(_is_better(other.fit, one.fit) for other in fitting)]
+
+
+def _note_rivals(chosen: Candidate, rivals: Sequence[Candidate], value: Any, at: str) -> None:
+    if strong := [one for one in rivals if _has_equal_claim(one.fit, chosen.fit)]:
+        names = " or ".join(one.name for one in (chosen, *strong))
+        advice = _ADD_TAGS if isinstance(value, dict | list) else "declare only one of them"
+        chosen.fit.doubt = f"{at} may be {names}, and {with_floats(value)!r:.80} does not say which: {advice}"
+    elif rivals:
+        _note_guess(chosen, rivals[0])
+
+
+def _has_equal_claim(rival: Fit, chosen: Fit) -> bool:
+    """Return whether a later member writes the very fields that the chosen one reads, or reads more fields."""
+    return (rival.used == chosen.used and not rival.defaulted) or len(rival.used) > len(chosen.used)
+
+
+def _note_guess(chosen: Candidate, other: Candidate) -> None:
+    chosen.fit.guess = f"a value is read as {chosen.name}, but also resembles {other.name}: {_ADD_TAGS}"
 
 
 def _is_better(one: Fit, other: Fit) -> bool:
@@ -86,8 +115,10 @@ def _may_be_meant(failed: Fit, chosen: Fit) -> bool:
 
 
 def _are_same(one: Any, other: Any) -> bool:
-    # Named tuples of different classes are equal, but print differently.
-    return bool(one == other) and repr(one) == repr(other)
+    if one != other:
+        return False
+    # 1 serves as well as Decimal(1). Named tuples of different classes are equal too, but print differently.
+    return isinstance(one, str | Number) or repr(one) == repr(other)
 
 
 def _none_fits(candidates: Sequence[Candidate], at: str) -> Candidate:

@@ -16,6 +16,7 @@ import pytest
 from typing_extensions import TypeAliasType
 
 from odradek.client import json_as, json_serializer
+from odradek.client.json_types.reading import _warn_once
 
 T = TypeVar("T")
 
@@ -37,6 +38,8 @@ Refunded = event("Refunded", cents=int)
 Free = event("Free", cents=(int, 0))
 Worded = event("Worded", cents=str)
 Noted = event("Noted", note=(str, ""))
+Repaid = event("Repaid", cents=int, note=str)
+Told = event("Told", note=str, to=str)
 Shipped = event("Shipped", type=(Literal["shipped"], "shipped"))
 Lost = event("Lost", type=(Literal["lost"], field(default="lost", init=False)))
 OfKind = event("OfKind", type=(Literal[Kind.A], Kind.A))
@@ -101,7 +104,6 @@ class Negation:
         [Shipped(7), Lost(7), OfKind(7), Other(7, "new"), Placed(7)],
         [WithPlaced(7, Placed(1)), WithRefunded(7, Refunded(1, 5))],
         [PlacedModel(order=7), RefundedModel(order=7, centsBack=5), Refunded(7, 5)],
-        [Placed(7), {"order": 7, "more": 1}],
         [1, 1.0, True, Decimal(1)],
         [UUID(int=7), date(2026, 1, 31), datetime(2026, 1, 31, tzinfo=UTC), Decimal("1.10")],
         [Kind.A, "other"],
@@ -143,6 +145,27 @@ def test_a_newer_writer_may_add_fields(data, value):
 
 
 @pytest.mark.parametrize(
+    ("kind", "data", "value", "is_guess"),
+    [
+        (Placed | dict, b'{"order":7,"new":1}', Placed(7), False),
+        (Noted | Any, b'{"order":7}', Noted(7), False),
+        (dict | Placed, b'{"order":7,"new":1}', {"order": 7, "new": 1}, False),
+        (float | Decimal, b"1", 1, False),
+        (Repaid | Placed, b'{"order":7,"note":"n"}', Placed(7), True),
+        (Refunded | Placed, b'{"order":7,"cents":null}', Placed(7), True),
+        (RefundedModel | Placed, b'{"order":7,"centsBack":null}', Placed(7), True),
+        (Refunded | Other, b'{"order":7,"cents":5,"type":"t"}', Refunded(7, 5), True),
+        (Shipped | Lost, b'{"order":7}', Shipped(7), True),
+    ],
+)
+def test_the_order_decides_about_a_value_that_no_member_writes(kind, data, value, is_guess, caplog):
+    _warn_once.cache_clear()
+    read = json_as(kind)
+    assert [read(data), read(data)] == [value, value]
+    assert len(caplog.messages) == is_guess
+
+
+@pytest.mark.parametrize(
     ("kind", "data", "cause"),
     [
         (
@@ -151,8 +174,9 @@ def test_a_newer_writer_may_add_fields(data, value):
             r"list\[0\] may be Placed or Cancelled.*add a Literal field",
         ),
         (Placed | PlacedModel, b'{"order":7}', "add a Literal field"),
-        (Free | Noted, b'{"order":7}', "add a Literal field"),
-        (Shipped | Lost, b'{"order":7}', "may be Shipped or Lost"),
+        (Refunded | Placed, b'{"order":7,"cents":"5"}', "cents must be int"),
+        (Placed | Repaid, b'{"order":7,"note":"n"}', "cents is missing"),
+        (Worded | Told, b'{"order":7,"cents":"5","note":"n","to":"t"}', "may be Worded or Told"),
         (Point | Size, b"[1,2]", "may be Point or Size"),
         (dict[int | str, int], b'{"1":1}', "may be text or a number"),
         (Event, b'{"order":7,"cents":"5"}', "Event.cents must be int"),
