@@ -18,6 +18,9 @@ def read_model(kind: Any, value: Any, at: str, fit: Fit) -> Any:
     try:
         model = kind.model_validate_json(json.dumps(given))
     except ValueError as error:
+        if not fit.is_compared:
+            error.add_note(f"while reading {at}")
+            raise  # the program may catch pydantic's ValidationError
         _note_failure(kind, given, error, at, fit)
         return None
     if fit.is_compared:

@@ -50,8 +50,11 @@ class ObjectReader:
             return None
         try:
             return self._make(**arguments)
-        except (TypeError, ValueError, AssertionError) as error:  # the class checks its arguments
-            return fit.fail(at, error)
+        except Exception as error:  # the class checks its arguments
+            if fit.is_compared or isinstance(error, TypeError):
+                return fit.fail(at, error)
+            error.add_note(f"while reading {at}")
+            raise  # the program may catch its own class of error
 
 
 def note_fields(declared: set[str], given: set[str], at: str, fit: Fit) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import inspect
 import json
 import logging
 from collections.abc import Callable, Mapping, Sequence, Set
@@ -169,7 +170,11 @@ class _Readers:
             return partial(read_model, kind)
         if dataclasses.is_dataclass(kind):
             hints = field_hints(hint)
-            fields = [self._dataclass_field(one, hints[one.name]) for one in dataclasses.fields(kind)]
+            needed = _required_arguments(kind)
+            fields = [
+                self._dataclass_field(one, hints[one.name], one.name in needed)
+                for one in dataclasses.fields(kind)
+            ]
             return ObjectReader(get_origin(hint) or hint, fields)
         if hasattr(kind, "__required_keys__"):
             hints = field_hints(hint)
@@ -189,14 +194,17 @@ class _Readers:
     def _field(self, name: str, hint: Any, is_required: bool) -> ObjectField:
         return ObjectField(name, self.of(hint), is_required, is_tag=_is_tag(hint))
 
-    def _dataclass_field(self, field: dataclasses.Field[Any], hint: Any) -> ObjectField:
+    def _dataclass_field(self, field: dataclasses.Field[Any], hint: Any, is_required: bool) -> ObjectField:
         if not field.init:  # the class sets it, so only a tag is checked
             read = self._field(field.name, hint if _is_tag(hint) else Any, is_required=False)
             return read._replace(is_argument=False)
-        has_default = (
-            field.default is not dataclasses.MISSING or field.default_factory is not dataclasses.MISSING
-        )
-        return self._field(field.name, hint, is_required=not has_default)
+        return self._field(field.name, hint, is_required)
+
+
+def _required_arguments(kind: type) -> set[str]:
+    """Ask the constructor instead of the fields, because a dataclass may have its own, with other defaults."""
+    parameters = inspect.signature(kind).parameters
+    return {name for name, one in parameters.items() if one.default is one.empty}
 
 
 def _is_tag(hint: Any) -> bool:

@@ -67,7 +67,7 @@ def test_a_field_of_a_newer_sender_is_ignored():
         (b'{"to": "a", "kind": "x"}', r"Mail.kind must be one of \['plain'\]"),
         (b'{"to": "a", "replies": [{"to": null}]}', r"Mail.replies\[0\].to must be str"),
         (b'{"to": "a", "sizes": {"b": "1"}}', r"Mail.sizes\['b'\] must be int"),
-        (b'{"to": "a", "visit": {"pageId": 1}}', "Mail.visit.at: Field required"),
+        (b'{"to": "a", "visit": {"pageId": 1}}', r"(?s)at\s+Field required.*while reading Mail.visit"),
     ],
 )
 def test_a_wrong_value_is_named(data, cause):

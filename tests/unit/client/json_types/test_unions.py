@@ -201,6 +201,27 @@ def test_text_beside_str_is_refused_before_the_first_record(kind):
         json_as(kind)
 
 
+@dataclass
+class Checked:
+    order: int
+    note: str
+
+    def __init__(self, order, note="none"):
+        if order < 0:
+            raise LookupError(order)
+        self.order = order
+        self.note = note
+
+
+def test_a_class_keeps_its_own_defaults_and_errors():
+    assert json_as(Checked)(b'{"order":7}') == Checked(7)
+    assert json_as(Refunded | Checked)(b'{"order":-1,"cents":5}') == Refunded(-1, 5)
+    with pytest.raises(LookupError):
+        json_as(Checked)(b'{"order":-1}')
+    with pytest.raises(pydantic.ValidationError):
+        json_as(list[PlacedModel])(b"[{}]")
+
+
 def test_a_deep_tree_of_unions_is_not_read_exponentially_often():
     tree = 1
     for _ in range(25):
