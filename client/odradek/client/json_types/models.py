@@ -24,12 +24,20 @@ def read_model(kind: Any, value: Any, at: str, fit: Fit) -> Any:
         _note_failure(kind, given, error, at, fit)
         return None
     if fit.is_compared:
-        written = model.model_dump(mode="json", by_alias=True)
-        if type(given) is dict and type(written) is dict:
-            written = _under_given_names(kind, written, given)
-            fit.named.update(f"{at}.{name}" for name in _tags(kind) & given.keys())
-        _note_differences(written, given, at, fit)
+        _note_differences(_as_written(model, given, at, fit), given, at, fit)
     return model
+
+
+def _as_written(model: Any, given: Any, at: str, fit: Fit) -> Any:
+    """Return what the model's declared fields write, under the names that the JSON has. Note its tags."""
+    kind = type(model)
+    written = model.model_dump(mode="json", by_alias=True, exclude=set(model.model_extra or ()) or None)
+    if type(given) is not dict or type(written) is not dict:
+        return written
+    fit.named.update(f"{at}.{name}" for name in _tags(kind) & given.keys())
+    # A field with `exclude=True` is read, but not written.
+    read = {name: given[name] for name in _declared(kind) & given.keys()}
+    return read | _under_given_names(kind, written, given)
 
 
 def _note_differences(written: Any, given: Any, at: str, fit: Fit) -> None:
@@ -47,8 +55,7 @@ def _note_differences(written: Any, given: Any, at: str, fit: Fit) -> None:
 
 def _note_failure(kind: Any, given: Any, error: ValueError, at: str, fit: Fit) -> None:
     if type(given) is dict:
-        declared = {spelling for name in kind.model_fields for spelling in _spellings(kind, name)}
-        note_fields(declared, set(given), at, fit)
+        note_fields(_declared(kind), set(given), at, fit)
     if not hasattr(error, "errors"):
         fit.fail(at, error)
         return
@@ -57,6 +64,10 @@ def _note_failure(kind: Any, given: Any, error: ValueError, at: str, fit: Fit) -
         if one["type"] == "missing" or one["input"] is None:
             fit.missing.add(at + path)
         fit.fail(at + path, one["msg"])
+
+
+def _declared(kind: Any) -> set[str]:
+    return {spelling for name in kind.model_fields for spelling in _spellings(kind, name)}
 
 
 def _spellings(kind: Any, name: str) -> list[str]:

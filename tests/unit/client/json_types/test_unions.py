@@ -69,6 +69,15 @@ class RefundedModel(pydantic.BaseModel):
     cents: int = pydantic.Field(alias="centsBack")
 
 
+class OpenModel(pydantic.BaseModel, extra="allow"):
+    order: int
+
+
+class HiddenModel(pydantic.BaseModel):
+    order: int
+    pin: str = pydantic.Field(exclude=True)
+
+
 class Point(NamedTuple):
     x: int
     y: int = 0
@@ -220,6 +229,13 @@ def test_a_class_keeps_its_own_defaults_and_errors():
         json_as(Checked)(b'{"order":-1}')
     with pytest.raises(pydantic.ValidationError):
         json_as(list[PlacedModel])(b"[{}]")
+
+
+def test_a_model_counts_the_fields_that_it_declares():
+    read = json_as(OpenModel | HiddenModel | RefundedModel)
+    assert type(read(b'{"order":7,"pin":"1"}')) is HiddenModel
+    assert type(read(b'{"order":7,"centsBack":5,"new":1}')) is RefundedModel
+    assert type(read(b'{"order":7,"new":1}')) is OpenModel
 
 
 def test_a_deep_tree_of_unions_is_not_read_exponentially_often():
