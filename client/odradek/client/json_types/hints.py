@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from inspect import get_annotations
 from types import UnionType
 from typing import (
     Annotated,
@@ -45,20 +46,28 @@ def members_of(hint: Any) -> list[Any]:
 def field_hints(hint: Any) -> dict[str, Any]:
     """Return the types of the fields of a class, or of a generic one such as `Envelope[Order]`."""
     kind = get_origin(hint) or hint
-    variables = _variables_of(hint)
-    return {name: _filled(one, variables) for name, one in get_type_hints(kind, include_extras=True).items()}
+    hints = get_type_hints(kind, include_extras=True)
+    return {name: _filled(one, _variables_for(name, hint)) for name, one in hints.items()}
 
 
 def name_of(hint: Any) -> str:
     return getattr(hint, "__name__", "value")
 
 
-def _variables_of(hint: Any) -> dict[Any, Any]:
+def _variables_for(name: str, hint: Any) -> dict[Any, Any]:
+    """Return the type variables of the class that declares a field. A subclass may give them other types."""
     kind = get_origin(hint) or hint
     variables = dict(zip(getattr(kind, "__parameters__", ()), get_args(hint), strict=False))
-    for base in getattr(kind, "__orig_bases__", ()):
-        variables = _variables_of(_filled(base, variables)) | variables
+    if name in get_annotations(kind) and not issubclass(kind, dict):  # a typed dict copies its bases' fields
+        return variables
+    for base in vars(kind).get("__orig_bases__", kind.__bases__):
+        if _has_field(get_origin(base) or base, name):
+            return _variables_for(name, _filled(base, variables))
     return variables
+
+
+def _has_field(kind: Any, name: str) -> bool:
+    return any(name in get_annotations(one) for one in getattr(kind, "__mro__", ()))
 
 
 def _filled(hint: Any, variables: dict[Any, Any]) -> Any:

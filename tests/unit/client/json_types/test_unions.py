@@ -60,6 +60,11 @@ class Envelope(Generic[T]):
     event: T
 
 
+@dataclass
+class Dated(Envelope[date], Generic[T]):
+    extra: T
+
+
 class PlacedModel(pydantic.BaseModel):
     order: int
 
@@ -134,6 +139,7 @@ def test_each_member_comes_back_in_either_order(values):
         (dict[int, Annotated[Event, "x"] | None], {1: Refunded(7, 5), 2: None}),
         (Envelope[Event], Envelope(Refunded(7, 5))),
         (tuple[Event, Sku, frozenset[Kind]], (Refunded(7, 5), "s", frozenset([Kind.A]))),
+        (Dated[str], Dated(date(2026, 1, 31), "x")),
         (Point | Row, Point(1, 2)),
         (Point | Row, {"day": date(2026, 1, 31)}),
         (list[Placed] | list[Cancelled], []),
