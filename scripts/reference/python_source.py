@@ -96,7 +96,9 @@ def _definitions(module: str, body: list[ast.stmt]) -> Iterator[Definition]:
         if isinstance(node, ast.AnnAssign):
             yield Definition(module, ast.unparse(node.target), node)
         elif isinstance(node, ast.ClassDef | Function):
-            yield Definition(module, node.name, node)
+            found = Definition(module, node.name, node)
+            if f"{node.name}.setter" not in found.decorators:  # the getter describes a property
+                yield found
 
 
 def definition(value: Any) -> Definition:

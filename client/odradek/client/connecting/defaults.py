@@ -29,6 +29,10 @@ class Defaults:
         named = profiles.choose(None, None, os.environ)
         return named._replace(security=credentials.merged(named.security, os.environ, {}))
 
+    def pattern_addresses(self) -> str | None:
+        """Return what `Cluster().addresses` shows. None leaves the addresses to its clients."""
+        return None
+
     def pattern_security(self, servers: str | None) -> Security | None:
         """Return the login for a pattern that has these addresses and no login. None leaves it to its clients."""
         return None

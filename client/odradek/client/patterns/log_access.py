@@ -121,7 +121,7 @@ class Cluster:
     ) -> None:
         if security is None and not any(one and one.get("security") for one in (producer, consumer)):
             security = defaults.current.pattern_security(servers)
-        self.addresses = servers
+        self._servers = servers
         self._security = security
         self._producer: ProducerSettings = {"security": security, **(producer or {})}
         self._consumer: ConsumerSettings = {"security": security, **(consumer or {})}
@@ -135,11 +135,20 @@ class Cluster:
         if consumer:
             Cluster.reader(self, topics=("any",), topic_pattern=None, group_id="any")
 
+    @property
+    def addresses(self) -> str | None:
+        """The addresses that you gave, or else those of `odradek worker`. None if the clients find their own."""
+        return defaults.current.pattern_addresses() if self._servers is None else self._servers
+
+    @addresses.setter
+    def addresses(self, servers: str | None) -> None:
+        self._servers = servers
+
     def writer(self) -> AbstractAsyncContextManager[Writer]:
         """Return a new `Producer` for this cluster. Open it with `async with`."""
         from odradek.client.producer import Producer
 
-        return Producer(self.addresses, **self._producer)
+        return Producer(self._servers, **self._producer)
 
     def reader(self, **settings: Unpack[ConsumerSettings]) -> AbstractAsyncContextManager[Reader]:
         """Return a new `Consumer` for this cluster. Open it with `async with`."""
@@ -161,7 +170,7 @@ class Cluster:
             **self._consumer,
             **settings,
         }
-        return Consumer(self.addresses, **cast("ConsumerSettings", chosen))
+        return Consumer(self._servers, **cast("ConsumerSettings", chosen))
 
     def queue_consumer(self, queue: str, credit: int, auto_renew_ms: int) -> QueueConsumer:
         """Return a new `QueueConsumer` for this cluster. Open it with `async with`."""
@@ -169,7 +178,7 @@ class Cluster:
         from odradek.client.consumer.queue_consumer import QueueConsumer
 
         return QueueConsumer(
-            self.addresses,
+            self._servers,
             queue,
             credit=credit,
             auto_renew_ms=auto_renew_ms,
@@ -181,7 +190,7 @@ class Cluster:
         """Return a new `Admin` for this cluster. Open it with `async with`."""
         from odradek.client.admin import Admin
 
-        return Admin(self.addresses, security=self._security)
+        return Admin(self._servers, security=self._security)
 
     async def create_topic(
         self,

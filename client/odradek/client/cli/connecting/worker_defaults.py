@@ -41,6 +41,12 @@ class WorkerDefaults(defaults.Defaults):
         """Apply the defaults to this process. Call it before the program is imported."""
         defaults.current = self
 
+    def pattern_addresses(self) -> str:
+        try:
+            return ",".join(self.cluster().servers)
+        except (SettingsError, OSError) as error:
+            raise _command_error(error) from None
+
     def pattern_security(self, servers: str | None) -> Security | None:
         try:
             if servers not in self._logins:

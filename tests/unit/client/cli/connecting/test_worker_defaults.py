@@ -40,7 +40,8 @@ def install(monkeypatch):
 
 def chosen(cluster):
     access = cluster.admin()._connection.access()
-    return ",".join(access.servers), access.security and access.security.username
+    assert cluster.addresses == ",".join(access.servers)
+    return cluster.addresses, access.security and access.security.username
 
 
 @pytest.mark.parametrize(
