@@ -48,7 +48,7 @@ from odradek.client.patterns.argument_checks import check_like, check_number, ch
 from odradek.client.patterns.event_fold import Aggregate, Commit, ConflictError, Event, EventFold, Versioned
 from odradek.client.patterns.log_access import KEEP_ALL, Log, Writer, log_of
 from odradek.client.patterns.plain_json import changes_in_json, warn_once
-from odradek.client.patterns.snapshots import Snapshots, SnapshotStore, StateSnapshot
+from odradek.client.patterns.snapshots import Snapshots, SnapshotStore, SnapshotTopic, StateSnapshot
 from odradek.client.patterns.topic_follower import TopicFollower
 from odradek.client.patterns.worker.handlers import is_async
 from odradek.client.records import ConsumerRecord, Position, TopicPartition
@@ -218,7 +218,10 @@ class EventStore(Generic[S]):
         raise ValueError("attempts must be at least 1")
 
     async def snapshot(self) -> int:
-        """Save the states that changed since the last snapshot, and return how many were saved."""
+        """Save the states that changed since the last snapshot, and return how many were saved.
+
+        If a `SnapshotTopic` would return a key such as a number as a string, this logs a warning and saves nothing, so
+        that a restart computes the right states from the events. `Aggregate.from_json` can restore such keys."""
         if self._snapshots is None or self._follower is None:
             raise ValueError("snapshot() needs an open store that was created with snapshots=...")
         # Capture positions and states without an await between them: a position must never be ahead of the states.
@@ -226,27 +229,31 @@ class EventStore(Generic[S]):
         changed = self._fold.take_changed()
         try:
             states = {
-                name: StateSnapshot(self._json_of(one.state), one.version, one.partition, one.offset)
+                name: StateSnapshot(
+                    self._aggregate.to_json(one.state), one.version, one.partition, one.offset
+                )
                 for name, one in changed.items()
             }
+            is_json = isinstance(self._snapshots, SnapshotTopic)  # another store may keep any object
+            if is_json and not all(self._keeps_its_keys(one.state) for one in states.values()):
+                self._fold.put_back_changed(changed)
+                return 0
             await self._snapshots.save(Snapshots(states, positions))
         except BaseException:
             self._fold.put_back_changed(changed)
             raise
         return len(states)
 
-    def _json_of(self, state: S) -> Any:
-        """Convert a state for a snapshot. Raises TypeError if its keys would differ after a restart."""
-        data = self._aggregate.to_json(state)
-        if changes := changes_in_json(data):
+    def _keeps_its_keys(self, data: Any) -> bool:
+        """Return whether a state, as `to_json` gave it, has the same keys after a restart. Warn of any other type."""
+        changes = changes_in_json(data)
+        if changes:
             restored = self._aggregate.from_json(json.loads(json.dumps(data)))
-            for change in changes - changes_in_json(self._aggregate.to_json(restored)):
-                if change.is_key and not issubclass(change.written, str):
-                    raise TypeError(
-                        f"a snapshot would return {change}: give the Aggregate to_json and from_json"
-                    )
-                warn_once("a snapshot", change)
-        return data
+            changes -= changes_in_json(self._aggregate.to_json(restored))
+        of_keys = {one for one in changes if one.is_key and not issubclass(one.written, str)}
+        for change in changes:
+            warn_once("no snapshot is saved, because the state" if of_keys else "a snapshot", change)
+        return not of_keys
 
     async def _restore(self) -> dict[int, Position]:
         """Load the snapshots, and return the position from which to read each partition."""

@@ -40,13 +40,19 @@ def changes_in_json(value: Any) -> set[TypeChange]:
     """Describe the parts of a JSON-serializable value that are read back as another type."""
     if type(value) in _UNCHANGED:
         return set()
-    if type(value) is list:
-        return set().union(*map(changes_in_json, value))
-    if type(value) is dict:
+    if isinstance(value, list | tuple):
+        read: type = list
+        changes = set().union(*map(changes_in_json, value))
+    elif isinstance(value, dict):
+        read = dict
         of_keys = {TypeChange(type(key), str, is_key=True) for key in value if type(key) is not str}
-        return of_keys.union(*map(changes_in_json, value.values()))
-    read = json.loads(json.dumps(value))
-    return {TypeChange(type(value), type(read))}
+        changes = of_keys.union(*map(changes_in_json, value.values()))
+    else:
+        read = type(json.loads(json.dumps(value)))
+        changes = set()
+    if type(value) is not read:
+        changes.add(TypeChange(type(value), read))
+    return changes
 
 
 @lru_cache(maxsize=_WARNINGS_REMEMBERED)

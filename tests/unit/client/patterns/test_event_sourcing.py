@@ -1,4 +1,5 @@
 import asyncio
+from collections import Counter
 
 import pytest
 from tests.unit.client.patterns.memory_log import MemoryLog
@@ -6,7 +7,7 @@ from tests.unit.client.patterns.memory_log import MemoryLog
 from odradek.client.patterns.event_fold import Aggregate, Commit, ConflictError, Event
 from odradek.client.patterns.event_sourcing import EventStore
 from odradek.client.patterns.plain_json import warn_once
-from odradek.client.patterns.snapshots import MemorySnapshots, Snapshots, StateSnapshot
+from odradek.client.patterns.snapshots import MemorySnapshots, Snapshots, SnapshotTopic, StateSnapshot
 
 
 def evolve(balance, event):
@@ -111,21 +112,27 @@ async def test_a_snapshot_saves_reading():
         assert accounts.get("carol").version == 0
 
 
-async def test_a_snapshot_must_not_turn_keys_into_strings():
-    def count(counts, event):
-        return {event.data["amount"]: 1}
-
-    async def snapshot(aggregate):
-        async with EventStore(MemoryLog(), "counts", aggregate, snapshots=MemorySnapshots()) as store:
-            await store.execute("alice", lambda _: [Event("changed", {"amount": 5})])
-            return await store.snapshot()
-
-    with pytest.raises(TypeError, match="a key of type int as str"):
-        await snapshot(Aggregate({}, count))
-    assert (
-        await snapshot(Aggregate({}, count, from_json=lambda data: {int(key): data[key] for key in data}))
-        == 1
-    )
+@pytest.mark.parametrize(
+    ("kind", "from_json", "is_topic", "saved"),
+    [
+        (dict, dict, True, 0),
+        (Counter, Counter, True, 0),
+        (dict, lambda data: {int(key): data[key] for key in data}, True, 1),
+        (dict, dict, False, 1),
+        (set, set, False, 1),
+    ],
+)
+async def test_a_snapshot_must_not_turn_keys_into_strings(kind, from_json, is_topic, saved, caplog):
+    warn_once.cache_clear()
+    log = MemoryLog()
+    snapshots = SnapshotTopic(log, "snapshots") if is_topic else MemorySnapshots()
+    aggregate = Aggregate(kind(), lambda _, event: kind({event.data["amount"]: 1}), from_json=from_json)
+    async with EventStore(log, "counts", aggregate, snapshots=snapshots) as store:
+        await store.execute("alice", lambda _: [Event("changed", {"amount": 5})])
+        assert [await store.snapshot(), await store.snapshot()] == [saved, 0]
+    assert ("no snapshot is saved" in caplog.text) == (not saved)
+    async with EventStore(log, "counts", aggregate, snapshots=snapshots) as store:
+        assert store.get("alice").state == kind({5: 1})
 
 
 def test_event_data_that_returns_as_another_type_is_logged_once(caplog):
