@@ -31,7 +31,10 @@ def read_model(kind: Any, value: Any, at: str, fit: Fit) -> Any:
 def _as_written(model: Any, given: Any, at: str, fit: Fit) -> Any:
     """Return what the model's declared fields write, under the names that the JSON has. Note its tags."""
     kind = type(model)
-    written = model.model_dump(mode="json", by_alias=True, exclude=set(model.model_extra or ()) or None)
+    try:
+        written = model.model_dump(mode="json", by_alias=True, exclude=set(model.model_extra or ()) or None)
+    except ValueError:  # a validator has made an object that has no serializer
+        written = {}
     if type(given) is not dict or type(written) is not dict:
         return written
     fit.named.update(f"{at}.{name}" for name in _tags(kind) & given.keys())

@@ -201,7 +201,7 @@ class _Readers:
         return self._field(field.name, hint, is_required)
 
 
-def _required_arguments(kind: type) -> set[str]:
+def _required_arguments(kind: Any) -> set[str]:
     """Ask the constructor instead of the fields, because a dataclass may have its own, with other defaults."""
     parameters = inspect.signature(kind).parameters
     return {name for name, one in parameters.items() if one.default is one.empty}

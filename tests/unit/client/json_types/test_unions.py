@@ -79,7 +79,7 @@ class OpenModel(pydantic.BaseModel, extra="allow"):
 
 
 class HiddenModel(pydantic.BaseModel):
-    order: int
+    order: Annotated[Any, pydantic.AfterValidator(lambda _: object())]
     pin: str = pydantic.Field(exclude=True)
 
 
