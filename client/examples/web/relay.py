@@ -2,6 +2,7 @@ import asyncio
 import logging
 import os
 import signal
+import time
 
 import psycopg
 from psycopg.rows import namedtuple_row
@@ -22,6 +23,11 @@ WITH due AS (
 UPDATE outbox SET due_at = now() + interval '10 seconds' FROM due WHERE outbox.id = due.id
 RETURNING outbox.id, topic, key, value, headers
 """
+CLAIM_NEXT_OF_KEY = """
+UPDATE outbox SET due_at = now() + interval '10 seconds'
+WHERE due_at <= now() AND id = (SELECT id FROM outbox WHERE topic = %s AND key = %s ORDER BY id LIMIT 1)
+RETURNING id, topic, key, value, headers
+"""
 
 log = logging.getLogger("relay")
 
@@ -37,6 +43,17 @@ async def send(db, producer, row):
         await db.execute("DELETE FROM outbox WHERE id = %s", [row.id])
 
 
+async def send_with_successors(db, producer, row):
+    """Stay with the row's key for a while, because each CLAIM has to read past the key's whole backlog."""
+    deadline = time.monotonic() + 0.5
+    while row is not None:
+        await send(db, producer, row)
+        if row.key is None or time.monotonic() > deadline:
+            return
+        claimed = await db.execute(CLAIM_NEXT_OF_KEY, [row.topic, row.key])
+        row = await claimed.fetchone()
+
+
 async def relay(producer, stopping):
     db = await psycopg.AsyncConnection.connect(
         os.environ["DATABASE_URL"], autocommit=True, prepare_threshold=None, row_factory=namedtuple_row
@@ -46,7 +63,7 @@ async def relay(producer, stopping):
         await db.execute("SET enable_seqscan = off")
         while not stopping.is_set():
             claimed = await db.execute(CLAIM)
-            sending = [tasks.create_task(send(db, producer, row)) async for row in claimed]
+            sending = [tasks.create_task(send_with_successors(db, producer, row)) async for row in claimed]
             if not sending:
                 await asyncio.sleep(0.2)
             elif producer.buffered_bytes < 10_000_000:

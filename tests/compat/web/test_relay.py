@@ -100,6 +100,21 @@ def test_two_relays_keep_the_order_of_each_key(shop: Shop, broker: BrokerThread)
         assert [number for number in numbers if number % 10 == key] == list(range(key, 300, 10))
 
 
+def test_the_backlog_of_a_key_is_not_read_again_for_each_row(shop: Shop, broker: BrokerThread) -> None:
+    """The trigger notes the statement that reserves each row."""
+    broker.create_topic("backlog")
+    shop.sql("""
+        CREATE TABLE claims (statement text);
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN INSERT INTO claims VALUES (current_query()); RETURN NULL; END';
+        CREATE TRIGGER note AFTER UPDATE ON outbox FOR EACH ROW WHEN (new.topic = 'backlog') EXECUTE FUNCTION note();
+        INSERT INTO outbox (topic, key, value, headers)
+            SELECT 'backlog', 'ann', n::text::bytea, '{}' FROM generate_series(0, 19) n
+    """)
+    assert [int(value) for value in sent(shop, broker, "backlog")] == list(range(20))
+    assert shop.count("claims WHERE statement NOT LIKE '%%SKIP LOCKED%%'") > 0
+
+
 def test_sigterm_lets_a_publish_finish(shop: Shop, broker: BrokerThread) -> None:
     broker.create_topic("last")
     fault = broker.faults.delay("LogService/Produce", seconds=1, times=1)
