@@ -72,9 +72,11 @@ class Postgres:
         return self._log.read_text().count("ready to accept connections")
 
     def _spawn(self, program: str, *options: str) -> subprocess.Popen[bytes]:
-        command = [self._programs / program, "-D", self._data, *options]
+        # Popen's `user` would fork, and the child can crash in gRPC's fork handlers if the test has a client open.
+        as_user = [] if _USER is None else ["setpriv", "--reuid", _USER]
+        command = [*as_user, self._programs / program, "-D", self._data, *options]
         with self._log.open("ab") as log:
-            return subprocess.Popen(command, cwd=self._data, stdout=log, stderr=log, user=_USER)
+            return subprocess.Popen(command, cwd=self._data, stdout=log, stderr=log)
 
 
 def _kill_child(pid: int) -> None:
