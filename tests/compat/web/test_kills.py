@@ -106,6 +106,7 @@ class Trial:
         self.see_a_new_invoice()
         self.shop.relay.kill()
         self.shop.sql("DROP RULE keep ON outbox")
+        self.shop.sql("UPDATE outbox SET due_at = due_at - interval '10 seconds'")  # instead of waiting
         self.shop.relay.start()
 
 
