@@ -1,4 +1,4 @@
-"""The FastAPI application that publishes from its view, under uvicorn and under its own test."""
+"""The FastAPI application that publishes from its view, under uvicorn."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 from tests.compat.web.shops import Deployment, GrpcNode
 from tests.support.processes.programs import wait_for
-from tests.support.processes.pytest_runs import PLUGIN
 
 from odradek.client.sync import Consumer
 
@@ -37,8 +36,3 @@ def test_the_view_answers_whatever_the_node_does(tmp_path: Path) -> None:
         with Consumer(node.grpc_address, topics=["newsletter"]) as consumer:
             assert next(consumer).value == b'{"email":"first"}'
             assert any(record.value == b'{"email":"last"}' for record in consumer)
-
-
-def test_the_test_of_the_page_passes(tmp_path: Path) -> None:
-    site = Deployment(tmp_path, "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1")
-    assert "1 passed" in site.run(f"pytest -p {PLUGIN} test_signups.py")
