@@ -90,6 +90,7 @@ class SocketConnection(Connection, asyncio.BufferedProtocol):
         self._is_caller = is_caller
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport
+        self._has_transport = False
         self._timer: asyncio.TimerHandle | None = None
         self._alive_s = self._loop.time()
         """When the caller last heard the callee, or when the callee last said that it is alive."""
@@ -105,6 +106,8 @@ class SocketConnection(Connection, asyncio.BufferedProtocol):
         if self.ended.done():
             return
         super().close(end)
+        if not self._has_transport:
+            return
         if self._is_caller:
             self._transport.abort()
         elif not self._transport.is_closing():
@@ -118,7 +121,10 @@ class SocketConnection(Connection, asyncio.BufferedProtocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
-        if self._is_caller:
+        self._has_transport = True
+        if self.ended.done():  # it was closed between the accept and this call
+            self._transport.abort()
+        elif self._is_caller:
             self._keep_alive(None)
         else:
             self._transport.set_write_buffer_limits(self._limits.queue_bytes_max)
