@@ -11,7 +11,6 @@ from tests.sim.settings.stage import Stage
 
 from odradek.common.slices import Wait
 from odradek.node.api.kafka.handlers import queue_counts
-from odradek.node.controller.features import RULES_LEVEL
 from odradek.node.coordinator.runtime import Shard
 from odradek.node.queues.catalog import bulk_counts, census, publish_rates
 from odradek.node.queues.upkeep import declared
@@ -263,7 +262,7 @@ def test_an_alias_has_the_publish_rate_of_its_topic(stage, client):
 @pytest.mark.parametrize("is_in_bulk", [True, False])
 def test_a_frozen_node_costs_only_the_numbers_of_its_queues(is_in_bulk, requests, monkeypatch):
     if not is_in_bulk:
-        monkeypatch.setattr(census, "RULES_LEVEL", RULES_LEVEL + 1)
+        monkeypatch.setattr(census, "RULES_LEVEL", 1000)  # no cluster has reached it
     monkeypatch.setattr(census, "_QUEUES_AT_ONCE", 1)
     monkeypatch.setattr(bulk_counts, "QUEUES_PER_REQUEST", 2)
     settings = {"default.replication.factor": 3, "odradek.coordinator.shards": 2}

@@ -55,7 +55,7 @@ async def test_each_kind_of_queue_gets_three_replicas_while_a_broker_is_down(clu
         for topic in "mails", "again", "plain":
             await producer.publish(topic, b"hello")
         worker = WorkQueue(address, topic="mails", handler=print, group_id="old")
-        await worker._create_topics()
+        await worker._retries._create_topics()
         topics = "mails", "dlq.mails", "amqp.tasks", "again", worker.retry_topic, worker.dead_letter_topic
         assert {topic: replicas(cluster, topic) for topic in topics} == dict.fromkeys(topics, 3)
         assert await warning_of_one_replica(admin, "mails") == ""
