@@ -7,11 +7,12 @@ leader. So each check also asks that node.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
+from weakref import WeakSet
 
-from odradek.client.consumer.stream import METADATA, ReconnectingStream, watched_streams
+from odradek.client.consumer.stream import METADATA, ReconnectingStream, on_stream_opened
 from odradek.client.errors import OdradekError
 from odradek.client.rpc import Rpc
 from odradek.v1 import cluster_service_pb2 as cluster_pb
@@ -27,48 +28,58 @@ class ConsumerWatch:
     """Knows the open consumers of a program, whichever of its services they belong to."""
 
     def __init__(self) -> None:
-        self._streams: set[ReconnectingStream] = set()
+        self._streams: WeakSet[ReconnectingStream] = WeakSet()
 
     @contextmanager
-    def watching(self) -> Iterator[None]:
-        """Watch the consumers that are opened in the block, or by tasks that it starts."""
-        token = watched_streams.set(self._streams)
+    def watching(self, is_in_handler: Callable[[], bool]) -> Iterator[None]:
+        """Watch the consumers that are opened in the block, or by tasks that it starts, except those of handlers."""
+        loop = asyncio.get_running_loop()
+
+        def on_opened(stream: ReconnectingStream) -> None:
+            # A handler's blocking client inherits the context, but runs in a thread with a loop of its own.
+            if asyncio.get_running_loop() is loop and not is_in_handler():
+                self._streams.add(stream)
+
+        token = on_stream_opened.set(on_opened)
         try:
             yield
         finally:
-            watched_streams.reset(token)
+            on_stream_opened.reset(token)
 
     async def problem(self) -> str | None:
         """Return why one of the consumers cannot receive, or None if all can."""
-        loop = asyncio.get_running_loop()
-        # A handler's blocking client inherits the context, but runs in a thread with a loop of its own.
-        streams = [one for one in self._streams.copy() if one.loop is loop]
-        problems = await asyncio.gather(*map(_problem_of, streams))
+        streams = [one for one in self._streams if not one.is_closing]
+        asked: set[str] = set()
+        problems = await asyncio.gather(*(_problem_of(one, asked) for one in streams))
         return next(filter(None, problems), None)
 
 
-async def _problem_of(stream: ReconnectingStream) -> str | None:
+async def _problem_of(stream: ReconnectingStream, asked: set[str]) -> str | None:
+    """Check one consumer. `asked` has the nodes that others ask for the controller: GetCluster counts all topics."""
     address = stream.answering_address
     if address is None:
         return f"{stream.reader_name} is not connected{stream.connection.explain()}"
+    is_first = address not in asked
+    asked.add(address)
     try:
-        problem = await _ask_node(stream, address)
+        problem = await _controller_problem(stream, address) if is_first else None
+        problem = problem or await _leader_problem(stream, address)
     except OdradekError as error:
         problem = f"the node at {address} does not answer: {error}"
     return problem and f"{stream.reader_name} gets no messages: {problem}"
 
 
-async def _ask_node(stream: ReconnectingStream, address: str) -> str | None:
-    connection = stream.connection
-    cluster = await connection.call_at(
-        address, _GET_CLUSTER, cluster_pb.GetClusterRequest(), timeout_ms=_TIMEOUT_MS
-    )
-    if cluster.controller_id < 0:
-        return f"the node at {address} knows no active controller"
+async def _controller_problem(stream: ReconnectingStream, address: str) -> str | None:
+    request = cluster_pb.GetClusterRequest()
+    cluster = await stream.connection.call_at(address, _GET_CLUSTER, request, timeout_ms=_TIMEOUT_MS)
+    return f"the node at {address} knows no active controller" if cluster.controller_id < 0 else None
+
+
+async def _leader_problem(stream: ReconnectingStream, address: str) -> str | None:
     if not stream.topics:
         return None
     request = log_pb.MetadataRequest(topics=stream.topics)
-    metadata = await connection.call_at(address, METADATA, request, timeout_ms=_TIMEOUT_MS)
+    metadata = await stream.connection.call_at(address, METADATA, request, timeout_ms=_TIMEOUT_MS)
     # A consumer waits for a topic that does not exist yet, and one leader is enough to receive something.
     leaders = [partition.leader_id for topic in metadata.topics for partition in topic.partitions]
     if leaders and max(leaders) < 0:

@@ -48,8 +48,8 @@ _WRITE_FAILED: Final = "Internal error from Core"
 _AGAIN: Final = frozenset({"UNAVAILABLE", "CANCELLED", "DEADLINE_EXCEEDED"})
 _FEW_TIMES: Final = frozenset({"INTERNAL", "UNKNOWN", "RESOURCE_EXHAUSTED", "NOT_FOUND", "DATA_LOSS"})
 
-watched_streams: ContextVar[set[ReconnectingStream] | None] = ContextVar("watched_streams", default=None)
-"""If set, a stream that is opened in this context is in the set until it closes. `health` sets it."""
+on_stream_opened: ContextVar[Callable[[ReconnectingStream], None] | None] = ContextVar("opened", default=None)
+"""If set, gets each stream that is opened in this context. `health` sets it."""
 
 log = logging.getLogger(__name__)
 
@@ -81,10 +81,12 @@ class ReconnectingStream(ABC):
         self.failure: OdradekError | None = None
         self._task = asyncio.get_running_loop().create_task(self._run())
         self._look_up: asyncio.Task[None] | None = None
-        self.loop = asyncio.get_running_loop()
-        self._watched = watched_streams.get()
-        if self._watched is not None:
-            self._watched.add(self)
+        if (tell := on_stream_opened.get()) is not None:
+            tell(self)
+
+    @property
+    def is_closing(self) -> bool:
+        return self._is_closing
 
     @property
     @abstractmethod
@@ -123,8 +125,6 @@ class ReconnectingStream(ABC):
     async def close(self) -> None:
         """Send the last acknowledgements, half-close the stream, and wait until the node ends it."""
         self._is_closing = True
-        if self._watched is not None:
-            self._watched.discard(self)
         self._awake.set()
         if self._timer is not None:
             self._timer.cancel()

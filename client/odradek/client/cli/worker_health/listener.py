@@ -18,6 +18,7 @@ from odradek.client.cli.processes.pool import HandlerPool
 from odradek.client.cli.worker_health.probe import PATH, HealthAddress
 from odradek.client.consumer.health import ConsumerWatch
 from odradek.client.patterns.service import Service
+from odradek.client.patterns.worker.handlers import is_in_async_handler
 
 _REQUEST_S: Final = 10.0
 """How long the listener waits for the request of a connection."""
@@ -51,7 +52,7 @@ class WorkerHealth:
             raise exits.CommandError(f"--health cannot listen on {address}: {why}") from None
         log.info("answering health checks at %s%s", address, PATH)
         # Not `async with server`, which would wait for connections that send nothing.
-        with closing(server), self._consumers.watching():
+        with closing(server), self._consumers.watching(is_in_async_handler):
             yield
 
     async def problem(self) -> str | None:

@@ -271,6 +271,11 @@ async def _completed(returned: Any, timeout_ms: int | None) -> Any:
     return outcome.result()
 
 
+def is_in_async_handler() -> bool:
+    """Return whether the current task is that of a handler, or was started by one."""
+    return _caller.get() is not None
+
+
 def raise_if_cancelled() -> None:
     """Raise CancelledError in the task of a handler that has caught the cancellation of its caller."""
     # The task's own count is not enough: a failed TaskGroup raises it in Python 3.11.

@@ -3,6 +3,7 @@ import asyncio
 import pytest
 from tests.support.processes.servers import free_port
 
+from odradek.client import Consumer, Producer
 from odradek.client.cli import exits
 from odradek.client.cli.worker_health.listener import Stage, WorkerHealth
 from odradek.client.cli.worker_health.probe import HealthAddress, check_health
@@ -52,6 +53,22 @@ async def test_a_service_is_healthy_only_while_it_has_a_node(address, service_of
             assert f"cannot receive: the consumer of {name}" in await complaint_at(address)
         assert await complaint_at(address) == ""  # a closed consumer does not count
     assert "no worker answers" in await complaint_at(address)
+
+
+async def test_a_consumer_of_a_handler_does_not_count(address):
+    health = WorkerHealth()
+    health.stage = Stage.RUNNING
+    verdict = asyncio.Future()
+
+    async def look_up(_):
+        async with Consumer(f"127.0.0.1:{free_port()}", topics=["prices"]):
+            verdict.set_result(await health.problem())
+
+    async with Broker(grpc=True) as broker, health.listening(address):
+        worker = WorkQueue(broker.grpc_servers, queue="mails", handler=look_up)
+        async with running(worker), Producer(broker.grpc_servers) as producer:
+            await producer.publish("mails", b"hello")
+            assert await verdict is None
 
 
 async def test_other_requests_leave_the_listener_working(address):
