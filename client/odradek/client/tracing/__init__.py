@@ -93,3 +93,11 @@ def flush(wait_s: float) -> None:
         from odradek.client.tracing import flushing
 
         flushing.flush(wait_s)
+
+
+def flush_after_job() -> None:
+    """Export the finished spans now, unless that would slow a busy handler process down."""
+    if is_on():
+        from odradek.client.tracing import flushing
+
+        flushing.flush_after_job()

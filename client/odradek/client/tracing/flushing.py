@@ -3,10 +3,30 @@
 from __future__ import annotations
 
 import threading
+import time
+from typing import Final
 
 from opentelemetry import trace
 
+_JOB_WAIT_S: Final = 0.025
+_SHARE: Final = 0.05
+"""The part of its time that a process may spend on waiting for exports between its jobs."""
+_BURST_S: Final = 5.0
+"""It may wait ahead for the share of so many seconds."""
+
 _running = threading.Lock()
+_earned_at = 0.0
+"""When the process will have earned the time that it has waited."""
+
+
+def flush_after_job() -> None:
+    """Export the spans of a job, which the next one could lose by crashing the process, unless the process is busy."""
+    global _earned_at
+    began = time.monotonic()
+    if _earned_at > began + _BURST_S:
+        return
+    flush(_JOB_WAIT_S)
+    _earned_at = max(_earned_at, began) + (time.monotonic() - began) / _SHARE
 
 
 def flush(wait_s: float) -> None:

@@ -8,7 +8,7 @@ import signal
 import socket
 import sys
 from contextlib import AsyncExitStack, suppress
-from typing import Any, Final
+from typing import Any
 
 from odradek.client import tracing
 from odradek.client.cli.processes.channel import (
@@ -23,9 +23,6 @@ from odradek.client.cli.processes.launching import join_parent
 from odradek.client.cli.processes.main_thread import MainThread
 from odradek.client.cli.worker_target import STOP_SIGNALS, services_of
 from odradek.client.patterns.worker.work_queue import SplitWorkQueue, WorkQueue
-
-_FLUSH_S: Final = 0.025
-"""How long a job waits for the export of its spans, which the next job could lose by crashing the process."""
 
 
 def main() -> None:
@@ -64,6 +61,6 @@ async def _serve(setup: ChildSetup, found: Any, channel: socket.socket, thread: 
                     error = None if unreadable is None else PackedError.of(unreadable)
                 except Exception as raised:
                     unreadable, error = None, PackedError.of(raised)
-                tracing.flush(_FLUSH_S)
+                tracing.flush_after_job()
                 stopped = [position for position, one in enumerate(queues) if one.is_stopping]
                 writer.write(framed(HandlerReport(error, unreadable is not None, stopped)))
