@@ -18,6 +18,6 @@ def enqueue(topic, event, key=None):
 def is_new(task, message):
     """Note in the current transaction that `task` has handled `message`. Return False for a duplicate."""
     assert connection.in_atomic_block, "call is_new inside transaction.atomic()"
-    event_id = message.text_headers["event-id"]
+    event_id = message.text_headers.get("event-id", message.message_id)
     _, created = Handled.objects.get_or_create(id=f"{task}:{event_id}")
     return created

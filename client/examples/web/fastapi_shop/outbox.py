@@ -23,6 +23,6 @@ def enqueue(db, topic, event, key=None):
 
 def is_new(db, task, message):
     """Note in the transaction `db` that `task` has handled `message`. Return False for a duplicate."""
-    event_id = message.text_headers["event-id"]
+    event_id = message.text_headers.get("event-id", message.message_id)
     insert = "INSERT INTO handled (id) VALUES (%s) ON CONFLICT DO NOTHING"
     return db.execute(insert, [f"{task}:{event_id}"]).rowcount == 1
