@@ -9,16 +9,18 @@ import os
 import signal
 import sys
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from odradek.client.cli import exits
 from odradek.client.cli.connecting.worker_defaults import WorkerDefaults
-from odradek.client.cli.worker_django import (
-    django_hint,
+from odradek.client.cli.worker_django.loggers import keep_worker_logging
+from odradek.client.cli.worker_django.setup import (
+    call_with_django,
     import_with_django,
-    keep_worker_logging,
-    set_up_django,
+    is_set_up,
+    set_up_if_due,
 )
 from odradek.client.patterns.service import Service
 from odradek.client.patterns.worker.handlers import result_of
@@ -28,17 +30,27 @@ STOP_SIGNALS: Final = [one for one in signal.Signals if one.name in ("SIGTERM", 
 _LOG_FORMAT: Final = "%(asctime)s %(levelname)s %(message)s"
 
 
-def load_target(target: str, defaults: WorkerDefaults, log_level: str) -> Any:
-    """Set up output and the default cluster, import the module, and return what has the name. Raises CommandError."""
+class LoadedTarget(NamedTuple):
+    """MODULE:NAME, what the module has under that name, and the level of the worker's log."""
+
+    name: str
+    found: Any
+    log_level: str
+
+
+def load_target(target: str, defaults: WorkerDefaults, log_level: str) -> LoadedTarget:
+    """Set up output and the default cluster, import the module, and find the name. Raises CommandError."""
     # Unbuffered, a log line can land inside a handler's `print`. Buffered, a container's log would stay empty.
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True, write_through=False)
     defaults.install()
-    with django_hint():
-        found = _find(target)
-    logging.basicConfig(level=log_level.upper(), format=_LOG_FORMAT)
-    keep_worker_logging(log_level.upper(), _LOG_FORMAT)
-    return found
+    loaded = LoadedTarget(target, _find(target), log_level.upper())
+    if not _is_factory(loaded.found):
+        set_up_if_due()
+    logging.basicConfig(level=loaded.log_level, format=_LOG_FORMAT)
+    if is_set_up():
+        keep_worker_logging(loaded.log_level, _LOG_FORMAT)
+    return loaded
 
 
 def _find(target: str) -> Any:
@@ -64,29 +76,44 @@ def _find(target: str) -> Any:
         others = ", ".join(one for one, value in vars(loaded).items() if _is_service(value)) or "none"
         text = f"module {module} ({loaded.__file__}) has no {name}; its services are: {others}"
         raise exits.CommandError(text, exits.NOT_FOUND)
-    found = getattr(loaded, name)
-    set_up_django(loaded, found)
-    return found
+    return getattr(loaded, name)
 
 
 def _is_service(value: object) -> bool:
     return all(hasattr(type(value), method) for method in ("run", "ready", "stop"))
 
 
-async def services_of(target: str, found: Any, stack: AsyncExitStack) -> list[Service]:
+def _is_factory(value: object) -> bool:
+    """Return whether the services exist only after the worker has called or entered the value."""
+    return (callable(value) or isinstance(value, AbstractAsyncContextManager)) and not _is_service(value)
+
+
+async def services_of(target: LoadedTarget, stack: AsyncExitStack) -> list[Service]:
     """Return the services of a target, calling it if it is a function. Raises CommandError."""
-    if callable(found) and not _is_service(found):
-        try:
-            inspect.signature(found).bind()
-        except TypeError:
-            raise exits.usage(f"{target} takes arguments: name the WorkQueue, not its handler") from None
-        with django_hint():
-            found = await result_of(found())
-    if isinstance(found, AbstractAsyncContextManager) and not _is_service(found):
-        found = await stack.enter_async_context(found)
+    found = await _made_by(target, stack) if _is_factory(target.found) else target.found
     services = list(found) if isinstance(found, list | tuple) else [found]
     if not services or not all(map(_is_service, services)):
         raise exits.usage(
-            f"{target} gives {found!r:.80}: expected a service such as a WorkQueue, or a list of them"
+            f"{target.name} gives {found!r:.80}: expected a service such as a WorkQueue, or a list of them"
         )
     return services
+
+
+async def _made_by(target: LoadedTarget, stack: AsyncExitStack) -> Any:
+    if callable(target.found):
+        try:
+            inspect.signature(target.found).bind()
+        except TypeError:
+            raise exits.usage(f"{target.name} takes arguments: name the WorkQueue, not its handler") from None
+    made = await call_with_django(partial(_call_and_enter, target.found, stack))
+    set_up_if_due()
+    if is_set_up():
+        keep_worker_logging(target.log_level, _LOG_FORMAT)
+    return made
+
+
+async def _call_and_enter(factory: Any, stack: AsyncExitStack) -> Any:
+    made = await result_of(factory()) if callable(factory) else factory
+    if isinstance(made, AbstractAsyncContextManager) and not _is_service(made):
+        return await stack.enter_async_context(made)
+    return made

@@ -23,6 +23,7 @@ worker = Service()
 """
 SETTINGS = "INSTALLED_APPS = ['django.contrib.contenttypes']\n"
 MODEL = "from django.contrib.contenttypes.models import ContentType\n"
+QUIET = {"version": 1, "root": {"level": "ERROR"}}
 OWN_SETUP = "import django\nif __name__: django.setup()\n"
 
 
@@ -76,7 +77,10 @@ def test_a_program_may_prepare_its_own_setup(run, tmp_path):
 
 @pytest.mark.parametrize(
     "ending",
-    ["helper.prepare()", "service = worker\ndef worker():\n    helper.prepare()\n    return service"],
+    [
+        "helper.prepare()",
+        "service = worker\ndef worker():\n    import helper as h\n    h.prepare()\n    return service",
+    ],
 )
 def test_a_setup_in_a_helper_sees_the_environment_that_the_program_has_prepared(run, tmp_path, ending):
     helper = "import os, django\ndef prepare():\n    os.environ['SHOP'] = 'prepared'\n    django.setup()\n"
@@ -86,9 +90,41 @@ def test_a_setup_in_a_helper_sees_the_environment_that_the_program_has_prepared(
     assert code == 0 and "prepared" in said, said
 
 
-def test_a_function_may_import_the_models(run):
-    code, said = run("", ending=f"service = worker\ndef worker():\n    {MODEL}    return service")
-    assert code == 0, said
+@pytest.mark.parametrize("statement", [MODEL, "pass\n"])
+def test_a_function_gets_the_setup_when_it_needs_it_or_afterwards(run, tmp_path, statement):
+    (tmp_path / "shop.py").write_text("from django.db import connection; connection.cursor()")
+    database = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
+    settings = f"{SETTINGS}INSTALLED_APPS += ['shop']; DATABASES = {database}; LOGGING = {QUIET}"
+    code, said = run(
+        "", settings, ending=f"service = worker\ndef worker():\n    {statement}    return service"
+    )
+    assert code == 0 and "the worker speaks" in said, said
+
+
+def test_a_failed_first_import_leaves_nothing_half_registered(run, tmp_path):
+    files = {
+        "events.py": "import sys, django.dispatch; sent = django.dispatch.Signal(); sys.stderr.write('once')",
+        "jobs/__init__.py": "ALL = []\nfrom . import mails, bills",
+        "jobs/mails.py": "from jobs import ALL; ALL.append('mails')",
+        "jobs/bills.py": f"{MODEL}from jobs import ALL; ALL.append('bills')",
+        "tools/cycle.py": "import tasks",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+    program = """
+import events, gc
+from tools import cycle
+gc.disable()
+def receive(**_): pass
+events.sent.connect(receive)
+import jobs
+assert jobs.ALL == ["mails", "bills"], jobs.ALL
+assert cycle.tasks.jobs is jobs
+assert len(events.sent.send(None)) == 1
+"""
+    code, said = run(program)
+    assert (code, said.count("once")) == (0, 1), said
 
 
 def test_a_program_without_django_runs_in_spite_of_the_variable(run):

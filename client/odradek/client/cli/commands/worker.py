@@ -15,6 +15,7 @@ from odradek.client.cli.main import CommandParser, add_cluster_options, report
 from odradek.client.cli.worker_health.probe import HealthAddress, check_health, health_address
 
 if TYPE_CHECKING:
+    from odradek.client.cli.worker_target import LoadedTarget
     from odradek.client.patterns.service import Service
 
 _PROCESSES_MAX: Final = 1_000
@@ -113,6 +114,7 @@ def _run_worker(options: argparse.Namespace) -> int:
 
     from odradek.client.errors import OdradekError
     from odradek.client.patterns.worker.handlers import abandoned
+    from odradek.client.patterns.worker.refusal import WrongQueueError
 
     code = exits.OK
     try:
@@ -121,6 +123,8 @@ def _run_worker(options: argparse.Namespace) -> int:
         code = exits.INTERRUPTED
     except (exits.CommandError, OdradekError) as error:
         code = report(error)
+    except WrongQueueError as error:
+        code = report(exits.CommandError(str(error), exits.FAILED))
     except Exception:
         traceback.print_exc()
         code = exits.FAILED
@@ -150,7 +154,7 @@ def _load_and_serve(options: argparse.Namespace) -> None:
 
         place = partial(in_processes, options.target, load, ProcessLauncher(), options.processes)
     disable_grpc_fork_handlers()  # another library of the program may open the first channel
-    _run_to_the_end(_serve(options.target, load(), place, options.health))
+    _run_to_the_end(_serve(load(), place, options.health))
 
 
 def _run_to_the_end(serving: Coroutine[Any, Any, None]) -> None:
@@ -167,7 +171,7 @@ def _run_to_the_end(serving: Coroutine[Any, Any, None]) -> None:
 
 
 async def _serve(
-    target: str, found: Any, place: Callable[[list[Service]], list[Service]], address: HealthAddress | None
+    target: LoadedTarget, place: Callable[[list[Service]], list[Service]], address: HealthAddress | None
 ) -> None:
     import asyncio
     import logging
@@ -209,13 +213,13 @@ async def _serve(
         for service in services:
             await service.ready()
         if not is_stopping and not any(task.done() for task in tasks):
-            log.info("%s is running", target)
+            log.info("%s is running", target.name)
             health.stage = Stage.RUNNING
 
     async with AsyncExitStack() as stack:
         if address is not None:
             await stack.enter_async_context(health.listening(address))
-        services = place(await services_of(target, found, stack))
+        services = place(await services_of(target, stack))
         health.services = services
         for number in STOP_SIGNALS:
             # The loop's own registration wakes it, whichever thread the kernel gives the signal to. Windows' default

@@ -8,7 +8,6 @@ import signal
 import socket
 import sys
 from contextlib import AsyncExitStack, suppress
-from typing import Any
 
 from odradek.client import tracing
 from odradek.client.cli.processes.channel import (
@@ -21,7 +20,7 @@ from odradek.client.cli.processes.channel import (
 )
 from odradek.client.cli.processes.launching import join_parent
 from odradek.client.cli.processes.main_thread import MainThread
-from odradek.client.cli.worker_target import STOP_SIGNALS, services_of
+from odradek.client.cli.worker_target import STOP_SIGNALS, LoadedTarget, services_of
 from odradek.client.patterns.worker.work_queue import SplitWorkQueue, WorkQueue
 
 
@@ -35,15 +34,15 @@ def main() -> None:
             setup: ChildSetup = pickle.loads(file.read(int.from_bytes(file.read(SIZE_BYTES))))
         sys.argv = setup.argv
         asyncio.set_event_loop(asyncio.new_event_loop())  # for the module and its plain handler
-        found = setup.load()
+        loaded = setup.load()
         with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
             thread = MainThread(runner.get_loop())
-            thread.run(_serve(setup, found, channel, thread))
+            thread.run(_serve(setup, loaded, channel, thread))
 
 
-async def _serve(setup: ChildSetup, found: Any, channel: socket.socket, thread: MainThread) -> None:
+async def _serve(setup: ChildSetup, loaded: LoadedTarget, channel: socket.socket, thread: MainThread) -> None:
     async with AsyncExitStack() as stack:
-        services = await services_of(setup.target, found, stack)
+        services = await services_of(loaded, stack)
         queues = [SplitWorkQueue(one) for one in services if isinstance(one, WorkQueue)]
         if (names := [one.name for one in queues]) != setup.queues:
             sys.exit(

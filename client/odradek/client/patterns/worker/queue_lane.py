@@ -25,6 +25,7 @@ from odradek.client.patterns.service import first_of
 from odradek.client.patterns.worker.attempts import Attempts
 from odradek.client.patterns.worker.dead_letters import ATTEMPTS
 from odradek.client.patterns.worker.handlers import error_text
+from odradek.client.patterns.worker.refusal import WrongQueueError
 from odradek.client.patterns.worker.takeover import GroupTakeover
 from odradek.client.queue_descriptions import skipped_text
 from odradek.client.queue_replicas import warning_of_one_replica
@@ -156,7 +157,7 @@ class QueueLane:
         """Refuse a queue on another topic, or one that cannot take over from the old group."""
         plan = self._plan
         if plan.topic is not None and plan.topic not in joined.topics:
-            raise ValueError(
+            raise WrongQueueError(
                 f"queue {plan.queue} reads {', '.join(joined.topics)}, and not topic {plan.topic}"
             )
         if self._takeover is not None:
@@ -170,7 +171,7 @@ class QueueLane:
         async with self._cluster.admin() as admin:
             queue = await admin.describe_queue(name)
         if not queue.ordered:
-            raise ValueError(f"queue {name} is not ordered: run `odradek queue create {name} --ordered`")
+            raise WrongQueueError(f"queue {name} is not ordered: run `odradek queue create {name} --ordered`")
 
     async def _tell_when_drained(self) -> None:
         if self._takeover is not None:

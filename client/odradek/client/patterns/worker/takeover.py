@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from odradek.client.errors import OdradekError, UnknownGroupError
 from odradek.client.patterns.log_access import Cluster
 from odradek.client.patterns.worker.dead_letters import retry_topic
+from odradek.client.patterns.worker.refusal import WrongQueueError
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -59,12 +60,12 @@ class GroupTakeover:
         async with self.cluster.admin() as admin:
             queue = await admin.describe_queue(self.queue)
         if not queue.max_deliveries:
-            raise ValueError(
+            raise WrongQueueError(
                 f"to take over from group {self.group_id}, this user needs DescribeConfigs on group {self.queue}"
             )
         # CreateQueue sets this only for a new queue that begins at the start, or at `start_offsets`.
         if queue.configs.get("share.auto.offset.reset") != "earliest":
-            raise ValueError(
+            raise WrongQueueError(
                 f"queue {self.queue} did not begin at the offsets of group {self.group_id}, and would repeat its "
                 f"work or would skip its backlog: run `odradek queue delete {self.queue}`, "
                 "and this worker creates it there"

@@ -183,7 +183,8 @@ def test_a_worker_takes_no_message_while_it_has_no_process(site):
     ("service", "code", "said"),
     [
         ("open('broken', 'w') and queue()", exits.FAILED, "odradek: tasks:make could not be loaded"),
-        ("queue(topic='other')", exits.FAILED, "and not topic other"),
+        ("queue(topic='other')", exits.FAILED, "odradek: queue "),
+        ("queue(ordered=True)", exits.FAILED, "odradek: queue "),
         ("Subscriber(Cluster(), run, topics=['t'])", exits.USAGE, "--processes needs a WorkQueue"),
     ],
 )
