@@ -49,12 +49,13 @@ async def beside_a_long_query():
     async def long_query(_):
         has_begun.set()
         await sync_to_async(query_ends.wait)(10)
-        assert query_ends.is_set(), "a finished call has waited for the query of another"
+        assert query_ends.is_set(), "a call has waited for the query of another"
     async def finishes_first(_):
         calls.append(asyncio.create_task(runner.call(long_query, None)))
         await has_begun.wait()
     calls = []
     await runner.call(finishes_first, None)
+    await runner.call(asyncio.sleep, 0)
     query_ends.set()
     await calls[0]
 
@@ -70,6 +71,9 @@ with transaction.atomic():
     query("default")
 """
 ON_POSTGRES = """
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from django.db import DataError
 from odradek.client.patterns import IdempotentHandler, WorkQueue, running
 from tests.unit.client.patterns.memory_log import MemoryLog
 
@@ -82,15 +86,53 @@ class Store:
 def end_all_connections():
     with connection.cursor() as cursor:
         others = "pid <> pg_backend_pid() and backend_type = 'client backend'"
-        cursor.execute(f"select pg_terminate_backend(pid, 60000) from pg_stat_activity where {others}")
-        assert cursor.fetchall()
+        terminate = f"select pg_terminate_backend(pid, %s) from pg_stat_activity where {others}"
+        assert cursor.execute(terminate, [0]).fetchall()
+        cursor.execute(terminate, [60000])  # waits for each that is left
+
+other_thread = ThreadPoolExecutor(1)
+
+async def query_in_other_thread(alias):
+    await asyncio.get_running_loop().run_in_executor(other_thread, query, alias)
+
+def fail_in_a_savepoint(has_failed, goes_on):
+    with transaction.atomic():
+        with suppress(DataError), transaction.atomic():
+            try:
+                connection.cursor().execute("select 1 / 0")
+            finally:
+                has_failed.set()
+                goes_on.wait()
+        query("default")
+
+async def a_call_begins_during_a_transaction():
+    has_failed = threading.Event()
+    goes_on = threading.Event()
+    work = other_thread.submit(fail_in_a_savepoint, has_failed, goes_on)
+    has_failed.wait()
+    await runner.call(id, None)
+    goes_on.set()
+    work.result()
+
+async def overlapping(_):
+    for alias in connections:
+        await runner.call(query_async, alias)
+    await asyncio.to_thread(end_all_connections)
+    for alias in connections:
+        await runner.call(query_async, alias)
+
+query("pooled")  # as at import time
+connections["pooled"].close()
+connections["pooled"].pool.wait()
 
 async def main():
-    for handler in HANDLERS:
+    for handler in (*HANDLERS, query_in_other_thread):
         for alias in connections:
             await runner.call(handler, alias)
             await asyncio.to_thread(end_all_connections)
             await runner.call(handler, alias)
+    await runner.call(overlapping, None)
+    await a_call_begins_during_a_transaction()
     await query_async("default")
     await asyncio.to_thread(end_all_connections)
     log = MemoryLog()
@@ -127,5 +169,10 @@ def test_no_call_fails_after_postgres_has_ended_its_connection(tmp_path):
         }
         run(
             ON_POSTGRES,
-            {"default": {**database, "CONN_MAX_AGE": None}, "other": {**database, "CONN_MAX_AGE": 600}},
+            {
+                "default": {**database, "CONN_MAX_AGE": None},
+                "other": {**database, "CONN_MAX_AGE": 600},
+                # Trying so many broken connections one by one would exceed the pool's timeout.
+                "pooled": {**database, "OPTIONS": {"pool": {"min_size": 8}}},
+            },
         )
