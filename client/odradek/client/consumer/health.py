@@ -80,7 +80,10 @@ async def _leader_problem(stream: ReconnectingStream, address: str) -> str | Non
         return None
     request = log_pb.MetadataRequest(topics=stream.topics)
     metadata = await stream.connection.call_at(address, METADATA, request, timeout_ms=_TIMEOUT_MS)
-    # A consumer waits for a topic that does not exist yet, and one leader is enough to receive something.
+    is_missing = all(topic.error.reason == "UNKNOWN_TOPIC_OR_PARTITION" for topic in metadata.topics)
+    if is_missing and not stream.waits_for_topics:
+        return f"there is no topic {' or '.join(stream.topics)}"
+    # One leader is enough to receive something.
     leaders = [partition.leader_id for topic in metadata.topics for partition in topic.partitions]
     if leaders and max(leaders) < 0:
         return f"no partition of {', '.join(stream.topics)} has a leader"

@@ -75,6 +75,7 @@ class JoinedQueue(ExtendedTuple, _JoinedQueueItems):
 class _ReceiveStream(ReconnectingStream):
     """The Receive stream of a `QueueConsumer`."""
 
+    waits_for_topics = False  # a queue is created with its topic
     _state: QueueConsumerState
 
     @property

@@ -57,6 +57,9 @@ log = logging.getLogger(__name__)
 class ReconnectingStream(ABC):
     """Keeps one stream open, and calls `on_change` when records, events or a failure have arrived."""
 
+    waits_for_topics = True
+    """Whether it is normal that the topics do not exist yet."""
+
     def __init__(
         self,
         connection: ClusterConnection,

@@ -3,7 +3,7 @@ import asyncio
 import pytest
 from tests.support.processes.servers import free_port
 
-from odradek.client import Consumer, Producer
+from odradek.client import Admin, Consumer, Producer
 from odradek.client.cli import exits
 from odradek.client.cli.worker_health.listener import Stage, WorkerHealth
 from odradek.client.cli.worker_health.probe import HealthAddress, check_health
@@ -53,6 +53,19 @@ async def test_a_service_is_healthy_only_while_it_has_a_node(address, service_of
             assert f"cannot receive: the consumer of {name}" in await complaint_at(address)
         assert await complaint_at(address) == ""  # a closed consumer does not count
     assert "no worker answers" in await complaint_at(address)
+
+
+async def test_a_queue_needs_its_topic_and_a_subscriber_may_wait_for_one(address):
+    health = WorkerHealth()
+    health.stage = Stage.RUNNING
+    async with Broker(grpc=True) as broker, health.listening(address), Admin(broker.grpc_servers) as admin:
+        worker = WorkQueue(broker.grpc_servers, queue="mails", handler=print)
+        async with running(worker), running(Subscriber(broker.grpc_servers, print, topics=["later"])):
+            assert await health.problem() is None
+            await admin.delete_topic("mails")
+            assert "there is no topic mails" in await health.problem()
+            await admin.create_topic("mails")
+            assert await health.problem() is None
 
 
 async def test_a_consumer_of_a_handler_does_not_count(address):
