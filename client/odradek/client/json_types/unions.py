@@ -8,6 +8,7 @@ that no member would write, such as one of a newer or an older program.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from enum import Enum
 from numbers import Number
 from typing import Any, Final, NamedTuple
 
@@ -117,8 +118,9 @@ def _may_be_meant(failed: Fit, chosen: Fit) -> bool:
 def _are_same(one: Any, other: Any) -> bool:
     if one != other:
         return False
-    # 1 serves as well as Decimal(1). Named tuples of different classes are equal too, but print differently.
-    return isinstance(one, str | Number) or repr(one) == repr(other)
+    # 1 serves as well as Decimal(1). Named tuples or enums of different classes are equal too, but print differently.
+    are_enums = isinstance(one, Enum) and isinstance(other, Enum)
+    return (isinstance(one, str | Number) and not are_enums) or repr(one) == repr(other)
 
 
 def _none_fits(candidates: Sequence[Candidate], at: str) -> Candidate:

@@ -192,6 +192,7 @@ def test_the_order_decides_about_a_value_that_no_member_writes(kind, data, value
         (Refunded | Placed, b'{"order":7,"cents":"5"}', "cents must be int"),
         (Placed | Repaid, b'{"order":7,"note":"n"}', "cents is missing"),
         (Worded | Told, b'{"order":7,"cents":"5","note":"n","to":"t"}', "may be Worded or Told"),
+        (enum.StrEnum("Paid", "open") | enum.StrEnum("Door", "open"), b'"open"', "may be Paid or Door"),
         (Point | Size, b"[1,2]", "may be Point or Size"),
         (dict[int | str, int], b'{"1":1}', "may be text or a number"),
         (Event, b'{"order":7,"cents":"5"}', "Event.cents must be int"),
