@@ -17,6 +17,7 @@ def test_the_code_of_the_page_is_that_of_the_examples() -> None:
             heading, _, code = block.text.partition("\n")
             shown[heading.removeprefix(COMMENT_MARKS[block.language])] = code
     files = [*EXAMPLES.rglob("*.py"), *EXAMPLES.rglob("*.sql")]
+    files.remove(EXAMPLES / "django_shop" / "nightly.py")  # the page links it
     assert shown == {
         path.relative_to(EXAMPLES).as_posix(): path.read_text(encoding="utf-8") for path in files
     }

@@ -146,3 +146,5 @@ def test_the_line_of_cron_runs_a_task_once_a_day(shop: Shop, broker: BrokerThrea
             wait_for(lambda: not any(admin.describe_queue("nightly").counts[:3]), "the task", worker)
     ids = shop.sql("SELECT id FROM django_shop_handled ORDER BY id")
     assert ids == [("left by the second",), ("tidy:2030-01-31",)]
+    shop.run("echo without an event-id | odradek produce nightly")
+    wait_for(lambda: not shop.count("django_shop_handled WHERE id LIKE 'left%%'"), "the task", worker)
