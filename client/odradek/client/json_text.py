@@ -30,7 +30,7 @@ _UNIT_S: Final = {
 }
 
 
-class TextForm(NamedTuple):
+class StringForm(NamedTuple):
     """How the values of one type, and of its subclasses, are written as text."""
 
     kind: type
@@ -87,36 +87,36 @@ def _write_decimal(number: Decimal) -> str:
 
 
 _FORMS: Final = (
-    TextForm(  # before date, of which it is a subclass
+    StringForm(  # before date, of which it is a subclass
         kind=datetime,
         example="2026-01-31T08:00:00Z",
         pattern=f"{_DATE}[Tt ]{_TIME}{_ZONE_NAME}",
         write=lambda moment: _with_z(datetime.isoformat(moment)),
         parse=_parse_iso,
     ),
-    TextForm(kind=date, example="2026-01-31", pattern=_DATE, write=date.isoformat, parse=_parse_iso),
-    TextForm(
+    StringForm(kind=date, example="2026-01-31", pattern=_DATE, write=date.isoformat, parse=_parse_iso),
+    StringForm(
         kind=time,
         example="08:00:00",
         pattern=_TIME,
         write=lambda moment: _with_z(time.isoformat(moment)),
         parse=_parse_iso,
     ),
-    TextForm(
+    StringForm(
         kind=timedelta,
         example="P1DT2H30M",
         pattern=_DURATION.pattern,
         write=_write_duration,
         parse=_parse_duration,
     ),
-    TextForm(
+    StringForm(
         kind=UUID,
         example="123e4567-e89b-12d3-a456-426614174000",
         pattern=r"(?i)[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}",
         write=UUID.__str__,
         parse=lambda kind, text: kind(text),
     ),
-    TextForm(
+    StringForm(
         kind=Decimal,
         example="12.10",
         pattern=r"[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?",
@@ -126,6 +126,6 @@ _FORMS: Final = (
 )
 
 
-def text_form_of(kind: type) -> TextForm | None:
+def string_form_of(kind: type) -> StringForm | None:
     """Return how JSON holds the values of a class, or None if that is not as text."""
     return next((form for form in _FORMS if issubclass(kind, form.kind)), None)

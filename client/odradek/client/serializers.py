@@ -45,9 +45,9 @@ def _plain(value: Any) -> Any:
         return sorted(value, key=json_serializer)  # equal keys must be equal bytes in every process
     if (django := sys.modules.get("django.utils.functional")) and isinstance(value, django.Promise):
         return str(value)
-    from odradek.client.json_text import text_form_of  # its imports would slow the start of every program
+    from odradek.client.json_text import string_form_of  # its imports would slow the start of every program
 
-    if form := text_form_of(type(value)):
+    if form := string_form_of(type(value)):
         return form.write(value)
     raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
 

@@ -14,7 +14,7 @@ from functools import lru_cache, partial
 from types import NoneType
 from typing import Any, Final, Literal, NotRequired, Required, TypeVar, get_args, get_origin, overload
 
-from odradek.client.json_text import text_form_of
+from odradek.client.json_text import string_form_of
 from odradek.client.json_types import values
 from odradek.client.json_types.fit import Fit, Reader, with_floats
 from odradek.client.json_types.hints import field_hints, members_of, name_of, unwrapped
@@ -109,7 +109,7 @@ class _Readers:
         return self._built[index]
 
     def _of_union(self, members: list[Any]) -> Reader:
-        texts = [one for one in members if isinstance(one, type) and text_form_of(one)]
+        texts = [one for one in members if isinstance(one, type) and string_form_of(one)]
         if texts and str in members:
             raise TypeError(
                 f"json_as cannot tell {name_of(texts[0])} from str, because JSON has a string for both: "
@@ -160,7 +160,7 @@ class _Readers:
             return values.read_float
         if issubclass(kind, Enum):
             return _choice_reader(list(kind))
-        if form := text_form_of(kind):
+        if form := string_form_of(kind):
             self.has_decimals |= form.kind is Decimal
             return partial(values.read_text, kind, form)
         return None

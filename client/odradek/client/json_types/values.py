@@ -9,7 +9,7 @@ from decimal import Decimal
 from types import NoneType
 from typing import Any, Final, NamedTuple
 
-from odradek.client.json_text import TextForm
+from odradek.client.json_text import StringForm
 from odradek.client.json_types.fit import Fit, Reader, with_floats
 from odradek.client.json_types.unions import UnionMember, candidate_of, choose
 
@@ -49,7 +49,7 @@ def read_choice(choices: Sequence[NamedValue], value: Any, at: str, fit: Fit) ->
     return equal[0].meant
 
 
-def read_text(kind: type, form: TextForm, value: Any, at: str, fit: Fit) -> Any:
+def read_text(kind: type, form: StringForm, value: Any, at: str, fit: Fit) -> Any:
     text = value
     if form.kind is Decimal and type(value) in (int, Decimal):
         fit.converted.add(at)
