@@ -74,6 +74,9 @@ messages from the middle of a log. An earlier release knows neither those reques
 RULES_LEVEL: Final = 19
 """From this level of `odradek.data.version` on, the metadata may hold policies and consistent-hash exchanges, and a
 queue may have a length limit, a single active consumer or order by key. An earlier release would ignore them."""
+VALIDATION_LEVEL: Final = 20
+"""From this level of `odradek.data.version` on, a topic may require its records to have the id of a registered schema.
+An earlier release would accept any record."""
 _DATA_LEVELS: Final = {GROUP_VERSION: GROUPS_LEVEL, STREAMS_VERSION: GROUPS_LEVEL, SHARE_VERSION: SHARE_LEVEL}
 
 
@@ -93,7 +96,7 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
         GROUP_VERSION: FeatureRange(0, 1),
         STREAMS_VERSION: FeatureRange(0, 1),
         SHARE_VERSION: FeatureRange(0, 2),
-        DATA_VERSION: FeatureRange(0, RULES_LEVEL),
+        DATA_VERSION: FeatureRange(0, VALIDATION_LEVEL),
     }
 )
 """Every feature that this release knows. Level 0 is 'switched off'."""
@@ -106,7 +109,7 @@ BOOTSTRAP_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
         GROUP_VERSION: 1,
         STREAMS_VERSION: 1,
         SHARE_VERSION: 2,
-        DATA_VERSION: RULES_LEVEL,
+        DATA_VERSION: VALIDATION_LEVEL,
     }
 )
 
