@@ -381,7 +381,7 @@ class Node:
 
     @property
     def schemas(self) -> SchemaRegistry:
-        """The schema registry, which is loaded with its first request."""
+        """The schema registry, which is loaded with its topic or its first request."""
         if self._schemas is None:
             from odradek.node.schemas.registry import SchemaRegistry
             from odradek.node.schemas.topic import SchemaTopic
@@ -433,6 +433,7 @@ class Node:
         if self.loaded_amqp is not None:
             self.loaded_amqp.stop()
         if self._schemas is not None:
+            self._schemas.topic.stop()
             self._schemas.worker.close()
         self._letter_limits.stop()
         self.history.stop()
@@ -566,8 +567,13 @@ class Node:
         if image.amqp_queues or self.loaded_amqp is not None:
             self.amqp.on_image(delta, image)
         self.queues.on_image(delta, image)
+        if self._schemas is not None or self._needs_schemas(image):
+            self.schemas.topic.on_image(image)
         if delta.deleted_topics:
             slices.spawn(self._forget_described(delta.deleted_topics))
+
+    def _needs_schemas(self, image: MetadataImage) -> bool:
+        return image.has_schemas and (self.config.is_broker or self.registry_access.is_served)
 
     def _apply_settings(self, config: NodeConfig, image: MetadataImage) -> None:
         for log_dir in self.log_dirs.dirs:

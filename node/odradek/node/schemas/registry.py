@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from typing import Any, Final, TypeVar, cast
 from uuid import NAMESPACE_OID, uuid5
 
-from odradek.node.requests.router import after
 from odradek.node.schemas.errors import RegistryCode as Code
 from odradek.node.schemas.errors import RegistryError
 from odradek.node.schemas.state import ID_GAP, Change, RegistryState, SchemaContent, SubjectVersion
@@ -19,8 +16,6 @@ from odradek.proto.schemas.worker import SchemaWorker
 
 TEXT_LENGTH_MAX: Final = 256 * 1024 * 1024
 """For all schemas together, which each node keeps in memory."""
-_FRESH_S: Final = 1.0
-_REFRESH_S: Final = 0.25
 
 T = TypeVar("T")
 
@@ -31,17 +26,11 @@ class SchemaRegistry:
     def __init__(self, topic: SchemaTopic) -> None:
         self.topic = topic
         self.worker = SchemaWorker()
-        self._fresh_until_s = 0.0
 
     async def state_with(self, schema_id: int) -> RegistryState:
-        """Return a state that has this id if it exists. A known id is answered also while the topic is unavailable."""
+        """Return a state that has this id if it exists. A known id needs no request to the topic's leader."""
         if schema_id not in self.topic.state.schemas:
             return await self.topic.read()
-        if after(0) > self._fresh_until_s:  # another node may have deleted it for good
-            with suppress(TimeoutError, RegistryError):
-                async with asyncio.timeout(_REFRESH_S):
-                    await self.topic.read()
-            self._fresh_until_s = after(_FRESH_S)
         return self.topic.state
 
     async def schema(self, schema_id: int) -> Schema | None:

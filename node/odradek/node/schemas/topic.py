@@ -2,6 +2,8 @@
 
 To write, a node reads to the end, decides, produces and reads on. If another change came first, it decides again.
 Only that reading tells the outcome, so a Produce may fail, be repeated or arrive late.
+
+Between requests a node follows the topic with a Fetch that waits at the leader, so its memory outlasts an outage.
 """
 
 from __future__ import annotations
@@ -9,9 +11,10 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 from random import Random
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from odradek.common.slices import Steps, run
 from odradek.node.cluster.data_format import DataFormatUpgrade
@@ -19,6 +22,7 @@ from odradek.node.controller.default_replicas import safe_replica_count
 from odradek.node.controller.features import SCHEMAS_LEVEL
 from odradek.node.controller.operations import ControllerError
 from odradek.node.gateway.call import CallError, CallPorts, check
+from odradek.node.metadata.image import NO_LEADER, MetadataImage
 from odradek.node.metadata.topic_names import SCHEMAS_CONFIGS
 from odradek.node.requests import one_partition
 from odradek.node.requests.context import REGISTRY_CLIENT_ID
@@ -35,7 +39,12 @@ from odradek.proto.schemas import SCHEMAS_TOPIC
 
 TIMEOUT_S: Final = 20.0
 _ATTEMPT_MS: Final = 5_000
+_PATIENCE_S: Final = 2.0
+"""How long a request that memory can answer waits for the leader. A leader that is only busy answers sooner."""
+_BRIEF_PATIENCE_S: Final = 0.2
+_FOLLOW_WAIT_MS: Final = 30_000
 _PAUSE_S: Final = 0.05
+_PAUSE_S_MAX: Final = 2.0
 _FETCH_BYTES: Final = 1024 * 1024
 
 T = TypeVar("T")
@@ -43,8 +52,26 @@ Decide = Callable[[RegistryState], Awaitable[tuple[Change, T]]]
 """Returns a change, which is empty if there is nothing to do, and the result for the client."""
 
 
+class _Source(NamedTuple):
+    """A leader's log. After an unclean election by an operator, the next may have other records at the same offsets."""
+
+    topic_id: bytes
+    leader: int
+    leader_epoch: int
+
+
+class _End(NamedTuple):
+    """The offset below which a leader's log has every acknowledged change."""
+
+    source: _Source
+    offset: int
+
+
 class SchemaTopic:
-    """This node's copy of the registry, which it brings up to date on demand. The methods raise RegistryError."""
+    """This node's copy of the registry. The methods raise RegistryError.
+
+    `state` lags by the time of one Fetch while the topic has a leader, and is empty until it has been read once.
+    So what it has can be used at once, but only `read` tells that something does not exist."""
 
     def __init__(self, ports: CallPorts, data_format: DataFormatUpgrade, random: Random) -> None:
         self._ports = ports
@@ -53,13 +80,47 @@ class SchemaTopic:
         self._context = replace(ports.router.own, client_id=REGISTRY_CLIENT_ID)
         self.state = self._replayed = RegistryState()
         """They differ while the topic is read again from its start."""
-        self._source: tuple[bytes, int] | None = None
+        self._source: _Source | None = None
         self._offset = self._invalid_changes = 0
         self._reading, self._writing = asyncio.Lock(), asyncio.Lock()
+        self._is_in_outage = False
+        """Whether the leader or the controller failed to answer the last time."""
+        self._followed: _Source | None = None
+        self._following: asyncio.Task[None] | None = None
+        self._is_stopped = False
+
+    def on_image(self, image: MetadataImage) -> None:
+        """Follow the topic's leader, whenever there is one."""
+        source = _source_in(image)
+        if source == self._followed or self._is_stopped:
+            return
+        self._stop_following()
+        self._followed = source
+        if source is not None:
+            self._following = asyncio.create_task(self._follow(source))
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        self._stop_following()
 
     async def read(self) -> RegistryState:
         """Return the state with every change that any node has acknowledged before the call."""
         return await _retried(self._read)
+
+    async def try_to_read(self, is_urgent: bool = False) -> bool:
+        """Bring `state` up to date like `read`, but return False soon if the leader does not answer."""
+        if not self.state.topic_id:  # there is no memory to fall back on
+            await self.read()
+            return True
+        try:
+            async with asyncio.timeout(_BRIEF_PATIENCE_S if is_urgent or self._is_in_outage else _PATIENCE_S):
+                end = await self._find_end()
+            await self._read_to(end)
+        except (TimeoutError, CallError):
+            if not is_urgent:
+                self._is_in_outage = True
+            return False
+        return True
 
     async def change(self, subject: str, decide: Decide[T]) -> T:
         """Store what `decide` makes of the current state, and return its result."""
@@ -91,35 +152,77 @@ class SchemaTopic:
 
         return await _retried(write_in_turn) if change else result
 
-    async def _read(self) -> RegistryState:
-        is_current, image = await self._ports.router.catch_up(), self._ports.image()
-        if (topic := image.topic(SCHEMAS_TOPIC)) is None:
-            if not is_current:
-                raise CallError(ErrorCode.NOT_CONTROLLER, "the cluster has no active controller")
-            return self.state
-        if not image.has_schemas:
-            why = (
-                "is being restored"
-                if image.is_being_restored(topic.name)
-                else "is not the registry's: delete it"
-            )
-            raise RegistryError(Code.STORE_FAILED, f"The topic {topic.name} {why}")
-        # Unlike Fetch, ListOffsets waits until a new leader knows the high watermark.
-        asked = one_partition.list_offset(topic.name, 0, one_partition.LATEST)
-        end = (await self._send(asked)).topics[0].partitions[0]
-        check(end.error_code)
+    def _stop_following(self) -> None:
+        if self._following is not None:
+            self._following.cancel()
+            self._following = None
+
+    async def _follow(self, source: _Source) -> None:
+        pause_s = _PAUSE_S
+        with suppress(RegistryError):  # it lasts, and each request reports it
+            while True:
+                with suppress(CallError):
+                    await self._read()
+                    while self._source == source:
+                        await self._await_changes(source)
+                        pause_s = _PAUSE_S
+                await asyncio.sleep(pause_s)
+                pause_s = min(2 * pause_s, _PAUSE_S_MAX)
+
+    async def _await_changes(self, source: _Source) -> None:
+        offset = self._offset
+        batches = await self._fetch(source, _FOLLOW_WAIT_MS)
         async with self._reading:
-            if (source := (topic.topic_id, topic.partitions[0].leader_epoch)) != self._source:
-                # After an unclean election by an operator, the log may have other records at the same offsets.
-                self._source, self._offset, self._replayed = source, 0, RegistryState()
-            while self._offset < end.offset:
-                await run(self._replay(await self._fetch()))
-            self.state = self._replayed
-            self.state.continue_in(topic.topic_id.hex())
+            if self._source == source and self._offset == offset:  # else a request has read them meanwhile
+                await run(self._replay(batches))
+
+    async def _read(self) -> RegistryState:
+        await self._read_to(await self._find_end())
         return self.state
 
-    async def _fetch(self) -> Buffer:
-        response = await self._send(one_partition.fetch(SCHEMAS_TOPIC, 0, self._offset, _FETCH_BYTES))
+    async def _find_end(self) -> _End | None:
+        """Ask the leader for the end of the topic. Returns None if there is no topic. Raises CallError."""
+        is_current = await self._ports.router.catch_up()
+        image = self._ports.image()
+        if image.topic(SCHEMAS_TOPIC) is None:
+            if not is_current:
+                raise CallError(ErrorCode.NOT_CONTROLLER, "the cluster has no active controller")
+            return None
+        if not image.has_schemas:
+            is_restored = image.is_being_restored(SCHEMAS_TOPIC)
+            why = "is being restored" if is_restored else "is not the registry's: delete it"
+            raise RegistryError(Code.STORE_FAILED, f"The topic {SCHEMAS_TOPIC} {why}")
+        source = _source_in(image)
+        if source is None:
+            raise CallError(ErrorCode.LEADER_NOT_AVAILABLE, "it has no leader")
+        # Unlike Fetch, ListOffsets waits until a new leader knows the high watermark.
+        asked = one_partition.list_offset(SCHEMAS_TOPIC, 0, one_partition.LATEST)
+        end = (await self._send(asked)).topics[0].partitions[0]
+        self._is_in_outage = bool(end.error_code) or not is_current
+        check(end.error_code)
+        if source != _source_in(self._ports.image()):  # either leader may have answered
+            return await self._find_end()
+        return _End(source, end.offset)
+
+    async def _read_to(self, end: _End | None) -> None:
+        if end is None:
+            return
+        async with self._reading:
+            if end.source != self._source:
+                if end.source != _source_in(self._ports.image()):
+                    raise CallError(ErrorCode.NOT_LEADER_OR_FOLLOWER, "its leader has changed")
+                self._source = end.source
+                self._offset = 0
+                self._replayed = RegistryState()
+            while self._offset < end.offset:
+                await run(self._replay(await self._fetch(end.source)))
+            self.state = self._replayed
+            self.state.continue_in(end.source.topic_id.hex())
+
+    async def _fetch(self, source: _Source, wait_ms: int = 500) -> Buffer:
+        asked = one_partition.fetch(SCHEMAS_TOPIC, 0, self._offset, _FETCH_BYTES, wait_ms)
+        deadline = after((wait_ms + _ATTEMPT_MS) / 1000)
+        response = await self._ports.router.send(self._context, asked, deadline, to=source.leader)
         check(response.error_code or response.responses[0].partitions[0].error_code)
         return response.responses[0].partitions[0].records or b""
 
@@ -152,6 +255,17 @@ class SchemaTopic:
 
     async def _send(self, request: Message) -> Any:
         return await self._ports.router.send(self._context, request, after(_ATTEMPT_MS / 1000))
+
+
+def _source_in(image: MetadataImage) -> _Source | None:
+    """Return None unless the topic is in service and has a leader."""
+    topic = image.topic(SCHEMAS_TOPIC)
+    if topic is None or not image.has_schemas:
+        return None
+    partition = topic.partitions[0]
+    if partition.leader == NO_LEADER:
+        return None
+    return _Source(topic.topic_id, partition.leader, partition.leader_epoch)
 
 
 async def _retried(attempt: Callable[[], Awaitable[T]]) -> T:
