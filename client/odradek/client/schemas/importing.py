@@ -216,6 +216,8 @@ async def _copy_settings(
         name, path = subject or "the registry", subject and path_of(subject)
         theirs, ours = await source.get(f"/config{path}", {}), await target.get(f"/config{path}", {})
         known = {"compatibilityLevel": "compatibility", "normalize": "normalize"}
+        if theirs.get("compatibilityPolicy") in ("STRICT", "LENIENT"):  # Confluent has a third
+            known["compatibilityPolicy"] = "compatibilityPolicy"
         wanted = {key: theirs[key] for key in known if theirs.get(key) is not None}
         if wanted.items() - {(key, ours.get(key)) for key in known}:
             await put(f"/config{path}", {known[key]: value for key, value in wanted.items()})

@@ -11,7 +11,7 @@ from odradek.node.schemas.errors import RegistryError
 from odradek.node.schemas.state import ID_GAP, Change, RegistryState, SchemaContent, SubjectVersion
 from odradek.node.schemas.topic import SchemaTopic
 from odradek.proto.schemas import formats
-from odradek.proto.schemas.schema import MissingExtraError, Schema, SchemaError
+from odradek.proto.schemas.schema import MissingExtraError, Policy, Schema, SchemaError
 from odradek.proto.schemas.worker import SchemaWorker
 
 TEXT_LENGTH_MAX: Final = 256 * 1024 * 1024
@@ -83,7 +83,9 @@ class SchemaCandidate:
 
     async def conflicts(self, state: RegistryState, versions: Sequence[SubjectVersion]) -> list[str]:
         """Return why the subject's level does not let the schema follow these versions, for the newest that objects."""
-        level = state.effective("config", self._subject)["compatibilityLevel"]
+        config = state.effective("config", self._subject)
+        level = config["compatibilityLevel"]
+        policy = Policy(config.get("compatibilityPolicy", Policy.STRICT))
         versions = versions if level.endswith("TRANSITIVE") else versions[-1:]
         earlier = [
             (one.version, state.schemas[its]) for one in versions[::-1] for its in (one.id, *one.other_ids)
@@ -98,7 +100,7 @@ class SchemaCandidate:
             ):
                 if level.startswith((direction, "FULL")):
                     try:
-                        reasons = await self._run(formats.incompatibilities, reader, writer)
+                        reasons = await self._run(formats.incompatibilities, reader, writer, policy)
                     except SchemaError as error:
                         reasons = [f"they cannot be compared: {error}"]
                     found += [f"{who} ({level}): {why}" for why in reasons]

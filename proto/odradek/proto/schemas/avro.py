@@ -7,6 +7,7 @@ defaults, `doc` and custom properties. Beyond the specification, a reader may no
 ambiguous, change a decimal's scale, or lower its precision.
 """
 
+import json
 import re
 import warnings
 from collections import Counter
@@ -30,6 +31,7 @@ _PROMOTIONS = {
     "string": ("bytes",),
     "bytes": ("string",),
 }
+_NUMBER = r"[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?"
 _NOT_PRINTED: Any = (("doc", None), ("doc", ""), ("aliases", []), ("order", "ascending"))
 _KEYS_OF = {  # Java drops these from other types.
     **dict.fromkeys(("name", "namespace", "aliases", "doc"), _NAMED),
@@ -133,13 +135,39 @@ class AvroTypes:
         return [self.named.get(each, {"type": each}) if isinstance(each, str) else each for each in types]
 
     def flaws(self) -> Iterator[str]:
-        """What the specification forbids, although data can be written and read."""
+        """What the specification forbids and some clients refuse, in the types that the schema itself defines."""
         for name in sorted(self._own):
             type_ = self.named[name]
             fields = (field["name"] for field in type_.get("fields", ()))
             for word in (type_["name"], *type_.get("symbols", ()), *fields):
                 if not word.isidentifier():
                     yield f"{word!r} in the type {name!r} is not a valid name"
+            if "symbols" in type_ and "default" in type_ and type_["default"] not in type_["symbols"]:
+                yield f"The default {_quoted(type_['default'])} of the enum {name!r} is none of its symbols"
+        for path, record, field in self._fields():
+            if record in self._own and not self._has_valid_default(field):
+                yield _wrong_default(path, record, field)
+
+    def _fields(self) -> Iterator[tuple[str, str, Any]]:
+        """Each field once, after the shortest path to it and the name of its record."""
+        waiting = [("", self.root)]
+        seen = set()
+        for path, type_ in waiting:
+            for branch in self.branches(type_):
+                if key := _ELEMENTS.get(branch["type"]):
+                    waiting.append((f"{path}[]", branch[key]))
+                elif "fields" in branch and (record := _label(branch)) not in seen:
+                    seen.add(record)
+                    for field in branch["fields"]:
+                        inner = f"{path}.{field['name']}".removeprefix(".")
+                        waiting.append((inner, field["type"]))
+                        yield inner, record, field
+
+    def _has_valid_default(self, field: Any) -> bool:
+        """A union's default may be of any branch. Java and fastavro read a plain float's default from a string."""
+        if "default" not in field or self.allows(field["type"], field["default"]):
+            return True
+        return field["type"] in ("float", "double") and bool(re.fullmatch(_NUMBER, str(field["default"])))
 
     def allows(self, type_: Any, default: Any) -> bool:
         return any(self._branch_allows(branch, default) for branch in self.branches(type_))
@@ -164,6 +192,20 @@ class AvroTypes:
                     for f in type_["fields"]
                 )
         return False
+
+
+def _wrong_default(path: str, record: str, field: Any) -> str:
+    advice = "Correct or remove the default"
+    if field["default"] is None:
+        advice = 'To allow null, make the type a union with "null"'
+    return (
+        f"The field {path!r} (in the type {record!r}) has the default {_quoted(field['default'])}, "
+        f"which is not a value of its type, {_label(field['type'])}. {advice}"
+    )
+
+
+def _quoted(value: Any) -> str:
+    return json.dumps(value, ensure_ascii=False)[:80]
 
 
 def _attribute(given: Any, key: str, expected: type, where: str) -> Any:

@@ -7,14 +7,14 @@ import hashlib
 import json
 from itertools import islice
 
-from odradek.proto.schemas.schema import MAX_PROBLEMS, Schema, SchemaError, canonical_json, read_json
+from odradek.proto.schemas.schema import MAX_PROBLEMS, Policy, Schema, SchemaError, canonical_json, read_json
 
 
 def identity(schema: Schema, strict: bool = True) -> str:
     """A digest that is the same however a client prints the schema. It covers the references, except in JSON.
 
     Registries store it, so it must never change. Without `strict`, flaws pass that other registries accept,
-    such as a hyphen in a name."""
+    such as a hyphen in an Avro name or a default of the wrong type."""
     schema.check_limits()
     if schema.format == "AVRO":
         from odradek.proto.schemas import avro
@@ -51,25 +51,35 @@ def render(schema: Schema, style: str = "text") -> str:
         return schema.text
     if schema.format == "JSON":
         return json.dumps(read_json(schema.text), separators=(",", ":"), ensure_ascii=False, sort_keys=True)
-    from odradek.proto.schemas.protobuf import normal_form, numbering, parsing, printing
+    return _render_protobuf(schema, style)
+
+
+def _render_protobuf(schema: Schema, style: str) -> str:
+    from odradek.proto.schemas.protobuf import normal_form, numbering, parsing, printing, stand_ins
 
     if style == "serialized":
-        return base64.b64encode(parsing.parse(schema)[-1].SerializeToString()).decode()
+        file = stand_ins.file_as_written(parsing.parse(schema)[-1])
+        return base64.b64encode(file.SerializeToString()).decode()
+    normalize = style == "normalized"
     file = normal_form.normalized(schema) if normalize else parsing.with_options(schema)
+    if parsing.lacks_imports(schema):  # Printing would lose the import and its options.
+        return schema.text
     spell_out = not normalize and any(place.is_disputed for place in numbering.places(file))
-    return printing.ProtoPrinter(file, spell_out).text()
+    return stand_ins.as_written(printing.ProtoPrinter(file, spell_out).text())
 
 
-def incompatibilities(reader: Schema, writer: Schema) -> list[str]:
+def incompatibilities(reader: Schema, writer: Schema, policy: Policy = Policy.STRICT) -> list[str]:
     """Why `reader` cannot read all that was written with `writer`. Each sentence names its field."""
     reader.check_limits()
     writer.check_limits()
     if reader.format != writer.format:
         return [f"The reader's schema type is {reader.format}, and the writer's is {writer.format}"]
+    if reader.format == "JSON":
+        from odradek.proto.schemas.json_schema import compatibility
+
+        return list(islice(compatibility.compare(reader, writer, policy), MAX_PROBLEMS))
     if reader.format == "AVRO":
         from odradek.proto.schemas.avro import compare
-    elif reader.format == "JSON":
-        from odradek.proto.schemas.json_schema.compatibility import compare
     else:
         from odradek.proto.schemas.protobuf.compatibility import compare
     return list(islice(compare(reader, writer), MAX_PROBLEMS))

@@ -3,6 +3,7 @@
 import json
 import re
 from dataclasses import dataclass
+from enum import StrEnum
 from typing import Any
 
 FORMATS = ("AVRO", "PROTOBUF", "JSON")
@@ -20,6 +21,13 @@ class SchemaError(ValueError):
 
 class MissingExtraError(SchemaError):
     """The library of a format is not installed."""
+
+
+class Policy(StrEnum):
+    """The setting `compatibilityPolicy`, which only JSON Schema obeys."""
+
+    STRICT = "STRICT"
+    LENIENT = "LENIENT"
 
 
 @dataclass(frozen=True)

@@ -79,9 +79,9 @@ def test_an_invalid_schema_is_refused_with_its_cause(document, cause):
 @pytest.mark.parametrize(
     ("type_", "default"), [("int", None), ("int", 2**31), (enum("S"), "M"), (record("I", field("b")), {})]
 )
-def test_a_wrong_default_is_accepted_but_excuses_nothing(type_, default):
+def test_a_stored_wrong_default_excuses_nothing(type_, default):
     flawed = avro(record("R", field("a", type_, default=default)))
-    assert identity(flawed)
+    assert identity(flawed, strict=False)
     assert "no default of its type" in incompatibilities(flawed, avro(record("R")))[0]
 
 

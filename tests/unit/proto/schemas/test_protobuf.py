@@ -120,7 +120,7 @@ def test_no_import_or_reference_reaches_a_file(tmp_path, monkeypatch):
     outside = str(file), f"../../../../../../..{file}"
     for name in (*outside, "own.proto"):
         with pytest.raises(SchemaError, match="not found"):
-            identity(proto(f'import "{name}";'))
+            identity(proto(f'import "{name}"; message A {{ optional Own own = 1; }}'))
     for name in outside:
         with pytest.raises(SchemaError, match="relative path"):
             identity(proto("message A {}", (name, "message B {}")))

@@ -10,12 +10,14 @@ from odradek.node.requests.api import Operation
 from odradek.node.schemas.errors import RegistryCode as Code
 from odradek.node.schemas.errors import RegistryError
 from odradek.node.schemas.state import GLOBAL, Change, RegistryState
+from odradek.proto.schemas.schema import Policy
 
 LEVELS: Final = (
     "NONE",
     *(one + end for one in ("BACKWARD", "FORWARD", "FULL") for end in ("", "_TRANSITIVE")),
 )
 MODES: Final = ("READWRITE", "READONLY", "IMPORT")
+_SETTINGS: Final = ("compatibility", "compatibilityPolicy", "normalize")
 
 
 async def get(kind: str, call: RegistryCall) -> object:
@@ -35,11 +37,15 @@ async def delete(kind: str, call: RegistryCall) -> object:
 
 async def put_config(call: RegistryCall) -> object:
     fields, values = parse_object(call.body), {}
-    if other := [name for name in fields if fields[name] and name not in ("compatibility", "normalize")]:
-        message = f"The setting {other[0][:100]!r} is not supported, only compatibility and normalize"
+    if other := [name for name in fields if fields[name] and name not in _SETTINGS]:
+        message = f"The setting {other[0][:100]!r} is not supported, only {', '.join(_SETTINGS)}"
         raise RegistryError(Code.INVALID_CONFIG, message)
     if fields.get("normalize") is not None:
         values["normalize"] = field(fields, "normalize", bool)
+    if fields.get("compatibilityPolicy") is not None:
+        values["compatibilityPolicy"] = _one_of(
+            tuple(Policy), fields, "compatibilityPolicy", Code.INVALID_CONFIG
+        )
     if fields.get("compatibility") or not values:
         values["compatibilityLevel"] = _one_of(LEVELS, fields, "compatibility", Code.INVALID_CONFIG)
 
@@ -80,6 +86,6 @@ def _check_set(kind: str, subject: str, state: RegistryState, code: Code) -> Non
 
 def _one_of(allowed: tuple[str, ...], fields: dict[str, Any], name: str, code: Code) -> str:
     if (value := str(fields.get(name, "")).upper()) not in allowed:
-        what = name.replace("compatibility", "compatibility level")
+        what = "compatibility level" if name == "compatibility" else name
         raise RegistryError(code, f"Invalid {what} {value[:100]!r}: give one of {', '.join(allowed)}")
     return value

@@ -5,6 +5,9 @@ The writer is split into cases without alternatives. In each, every keyword of t
 There are three exceptions. A property with a `default` may become required, and `format` is not compared. When a
 `oneOf` gains a kind of object, old records are assumed to have only their declared properties.
 
+The policy LENIENT adds Confluent's exceptions. The reader may declare a property that the writer's open object does
+not, omit one from its own closed object, and close or restrict an open object. The parts of a `oneOf` may overlap.
+
 The libraries `jsonsubschema` and `jsoncompat` are not used, because they often disagree with Confluent's registry.
 """
 
@@ -12,18 +15,32 @@ import json
 from collections.abc import Iterator
 from functools import lru_cache
 from itertools import islice, product
+from typing import Any
 
 from odradek.proto.schemas.json_schema import constraints
 from odradek.proto.schemas.json_schema.constraints import AllOf, names, of_property, same, types, values
 from odradek.proto.schemas.json_schema.parsing import ANYTHING, NOTHING, Subschema, conjuncts, parse
-from odradek.proto.schemas.schema import MAX_PROBLEMS, Schema, canonical_json
+from odradek.proto.schemas.schema import MAX_PROBLEMS, Policy, Schema, canonical_json
 
 _ONLY_UNCHANGED = ("contains", "unevaluatedProperties", "unevaluatedItems", "$ref")
 _FEW_VALUES = {"null": ["null"], "boolean": ["false", "true"]}
 
 
-def compare(reader: Schema, writer: Schema) -> Iterator[str]:
-    return iter(_Inclusion().problems(parse(reader).root, conjuncts(parse(writer).root), ""))
+def compare(reader: Schema, writer: Schema, policy: Policy) -> Iterator[str]:
+    reads = parse(reader).root
+    writes = conjuncts(parse(writer).root)
+    strict = _Inclusion()
+    problems = strict.problems(reads, writes, "")
+    if not problems:
+        return
+    remaining = _LenientInclusion(strict).problems(reads, writes, "")
+    if policy is Policy.LENIENT:
+        yield from remaining
+    elif remaining:
+        yield from problems
+    else:
+        yield f"{problems[0]}. Set the subject's compatibilityPolicy to LENIENT to allow this"
+        yield from problems[1:]
 
 
 class _Inclusion:
@@ -93,7 +110,7 @@ class _Inclusion:
         for key in constraints.unmet(reader, writer, kind):
             yield f"{where} has {key} {canonical_json(reader[key])} for the reader, and the writer allows more"
         for key in _ONLY_UNCHANGED:
-            if key in reader and not any(same(reader, each) for each in writer):
+            if self._differs_in(key, reader, writer):
                 yield f"{where} has {key} for the reader, and must therefore be the same for the writer"
         if "not" in reader and not self._excludes((reader["not"],), writer, path):
             yield f"{where} has a 'not' for the reader, which forbids values that the writer allows"
@@ -113,6 +130,9 @@ class _Inclusion:
             for index in range(int(min([last + 1, *values(writer, "maxItems")]))):
                 read, *written = (constraints.of_item(each, index) for each in (reader, *writer))
                 yield from self.problems(read, conjuncts(*written), f"{path}[{index if last else ''}]")
+
+    def _differs_in(self, key: str, reader: Subschema, writer: AllOf) -> bool:
+        return key in reader and not any(same(reader, each) for each in writer)
 
     def _choice(self, reader: Subschema, writer: AllOf, path: str) -> Iterator[str]:
         ((key, listed),) = reader.items()
@@ -152,7 +172,7 @@ class _Inclusion:
                 yield f"{_place(f'{path}.{name}')} is required for the reader, and the writer may leave it out"
         for name in sorted(names((reader, *writer), "properties")):
             inner, written = f"{path}.{name}", conjuncts(*of_property(writer, name))
-            for read in of_property((reader,), name):
+            for read in self._of_property(reader, writer, name):
                 problems = self.problems(read, written, inner)
                 if problems and read is NOTHING:
                     yield (
@@ -173,8 +193,16 @@ class _Inclusion:
                     f"{text} (a dependency of {name!r})" for text in self.problems(needed, known, path)
                 )
 
+    def _of_property(self, reader: Subschema, writer: AllOf, name: str) -> AllOf:
+        """The reader's schemas that the writer's property must meet."""
+        return of_property((reader,), name)
+
+    def _of_additional(self, reader: Subschema, writer: AllOf) -> Any:
+        """The reader's schema that the writer's additional properties must meet."""
+        return reader.get("additionalProperties", ANYTHING)
+
     def _other_properties(self, reader: Subschema, writer: AllOf, path: str) -> Iterator[str]:
-        others = {**reader.get("patternProperties", {}), None: reader.get("additionalProperties", ANYTHING)}
+        others = {**reader.get("patternProperties", {}), None: self._of_additional(reader, writer)}
         for pattern, read in others.items():
             inner, attempts = f"{path}.<{pattern or 'additionalProperties'}>", []
             for schema in writer:
@@ -216,6 +244,36 @@ class _Inclusion:
             if all(self.problems(each, case, path) for each in forbidden):
                 return False
         return True
+
+
+class _LenientInclusion(_Inclusion):
+    """A comparison under the policy LENIENT."""
+
+    def __init__(self, strict: _Inclusion) -> None:
+        super().__init__()
+        self._strict = strict
+
+    def _differs_in(self, key: str, reader: Subschema, writer: AllOf) -> bool:
+        if key == "unevaluatedProperties" and (reader.get(key) is NOTHING or not any(values(writer, key))):
+            return False
+        return super()._differs_in(key, reader, writer)
+
+    def _of_property(self, reader: Subschema, writer: AllOf, name: str) -> AllOf:
+        schemas = of_property((reader,), name)
+        is_added = name not in names(writer, "properties") and not any(of_property(writer, name))
+        is_removed = name not in reader.get("properties", ()) and schemas == (NOTHING,)
+        return () if is_added or is_removed else schemas
+
+    def _of_additional(self, reader: Subschema, writer: AllOf) -> Any:
+        schema = super()._of_additional(reader, writer)
+        was_open = not any(values(writer, "additionalProperties"))
+        return ANYTHING if schema is NOTHING or was_open else schema
+
+    def _excludes(
+        self, other: AllOf, writer: AllOf, path: str, typical: bool = False, depth: int = 3
+    ) -> bool:
+        """Only the parts of a oneOf are asked about as `typical`. What a `not` or an `if` matches is no policy."""
+        return typical or self._strict._excludes(other, writer, path, typical, depth)
 
 
 @lru_cache(64)

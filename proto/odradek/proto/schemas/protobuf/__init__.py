@@ -1,1 +1,4 @@
-"""Protobuf schemas, which are .proto text or descriptors. Start with `parsing`."""
+"""Protobuf schemas, which are .proto text or descriptors. Start with `parsing`.
+
+`mending` and `stand_ins` let protoc compile what only Confluent's parser accepts.
+"""

@@ -10,6 +10,7 @@ from typing import Any
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto
 
 from odradek.proto.schemas.protobuf.parsing import load
+from odradek.proto.schemas.protobuf.stand_ins import as_written
 from odradek.proto.schemas.schema import Schema
 
 _SAME_ENCODING = (
@@ -22,6 +23,10 @@ _SAME_ENCODING = (
 
 
 def compare(reader: Schema, writer: Schema) -> Iterator[str]:
+    return map(as_written, _problems(reader, writer))
+
+
+def _problems(reader: Schema, writer: Schema) -> Iterator[str]:
     reads, writes = load(reader), load(writer)
     if reads.package != writes.package:
         yield f"The reader's package is {reads.package!r}, and the writer's is {writes.package!r}"

@@ -10,6 +10,7 @@ from google.protobuf.message import Message
 
 from odradek.proto.schemas.protobuf.numbering import places
 from odradek.proto.schemas.protobuf.parsing import built_in_files, has_entries, messages, parse, with_options
+from odradek.proto.schemas.protobuf.stand_ins import as_written
 from odradek.proto.schemas.schema import Schema
 
 _NAME, _NUMBER = attrgetter("name"), attrgetter("number")
@@ -47,7 +48,7 @@ def content(schema: Schema) -> Any:
     own = {
         f.name: _file(normalized(schema, i)) for i, f in enumerate(files) if f.name not in built_in_files()
     }
-    disputed = {place.name: place.indexes for place in places(files[-1]) if place.is_disputed}
+    disputed = {as_written(place.name): place.indexes for place in places(files[-1]) if place.is_disputed}
     return own, disputed, bool(disputed) and has_entries(schema)
 
 

@@ -4,7 +4,7 @@ import base64
 import os
 import re
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from functools import cache, lru_cache
 from importlib import import_module
 from pathlib import Path
@@ -16,13 +16,16 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import DecodeError
 from google.protobuf.message_factory import GetMessageClass
 
+from odradek.proto.schemas.protobuf.mending import COMMENT, STRING, Sources, imports_of
+from odradek.proto.schemas.protobuf.mending import messages as messages
+from odradek.proto.schemas.protobuf.stand_ins import as_written, file_as_written, json_name
 from odradek.proto.schemas.schema import CACHED_SCHEMAS, MissingExtraError, Schema, SchemaError
 
 MAX_BRACES = 31  # inside each other; protoc has this limit for messages
 _ROOT = "default"  # the file name that clients give to a schema
 _MAP_MARK = 19_876  # a number that no field may have
 _TOKENS = re.compile(
-    r"""//.*|/\*(?s:.*?)(?:\*/|\Z)|"(?:\\.|[^"\\\n])*+"?|'(?:\\.|[^'\\\n])*+'?|[{}<>]"""
+    rf"{COMMENT}|{STRING}|[{{}}<>]"
     r"|(?P<map>\boption\s+map_entry\s*=\s*true\b)|\((?P<meta>confluent\.\w+_meta)\)"
 )
 # What Confluent's clients import without registering it.
@@ -45,7 +48,7 @@ _CONFLUENT = {
 
 @lru_cache(CACHED_SCHEMAS)
 def parse(schema: Schema) -> tuple[FileDescriptorProto, ...]:
-    """The descriptors of the schema's imports, and last its own. They must not be changed."""
+    """The descriptors of the schema's imports, and last its own, with `stand_ins`. They must not be changed."""
     texts, compiled, built_in = {}, {}, built_in_files()
     for name, text in (dict(schema.references) | {_ROOT: schema.text}).items():
         has_drive = bool(Path(name).drive)  # only on Windows
@@ -61,16 +64,7 @@ def parse(schema: Schema) -> tuple[FileDescriptorProto, ...]:
         except (ValueError, DecodeError):
             raise SchemaError("The schema is neither .proto text nor a descriptor in base64") from None
         compiled[name].name = name
-    files: tuple[FileDescriptorProto, ...] = ()
-    while not files:
-        try:
-            files = _compile([_ROOT], texts, compiled.values(), built_in.values())
-        except SchemaError as error:
-            unknown = re.search(r'Option "(\([\w.]+\))" unknown', str(error))
-            fewer = unknown and {name: _without_option(unknown[1], text) for name, text in texts.items()}
-            if not fewer or fewer == texts:
-                raise
-            texts = fewer
+    files = _compile_mended(Sources(built_in, texts, compiled))
     every = (message for file in files for message in messages(file.message_type))
     entries = [each for each in every if [span.start for span in each.reserved_range] == [_MAP_MARK]]
     for entry in entries:
@@ -82,6 +76,20 @@ def parse(schema: Schema) -> tuple[FileDescriptorProto, ...]:
     return _compile([_ROOT], {}, files) if entries else files
 
 
+def _compile_mended(sources: Sources) -> tuple[FileDescriptorProto, ...]:
+    while True:
+        try:
+            return _compile([_ROOT], sources.texts, sources.compiled.values(), built_in_files().values())
+        except SchemaError as error:
+            if sources.mend(str(error)):
+                continue
+            why = as_written(str(error))
+        if "not defined" in why:
+            for name in sources.dropped_imports[:5]:
+                why += f' Import "{name}" was not found: no reference has this name.'
+        raise SchemaError(why)
+
+
 @lru_cache(CACHED_SCHEMAS)
 def load(schema: Schema) -> FileDescriptor:
     """The schema in a pool of its own, which can decode records."""
@@ -90,45 +98,34 @@ def load(schema: Schema) -> FileDescriptor:
         for file in parse(schema):
             pool.Add(file)
     except TypeError as error:
-        raise SchemaError(str(error)) from None
+        raise SchemaError(as_written(str(error))) from None
     return cast(FileDescriptor, pool.FindFileByName(_ROOT))
 
 
 def with_options(schema: Schema, which: int = -1) -> Any:
-    """A copy of a descriptor from `parse`, in which custom options are known fields, and without implied JSON names."""
+    """A copy of a descriptor from `parse`, with custom options as known fields, and no stand-ins or implied names."""
     try:
         type_ = GetMessageClass(
             load(schema).pool.FindMessageTypeByName("google.protobuf.FileDescriptorProto")
         )
     except KeyError:
         type_ = FileDescriptorProto
-    file: Any = type_.FromString(parse(schema)[which].SerializeToString())
+    file: Any = type_.FromString(file_as_written(parse(schema)[which]).SerializeToString())
     inner = (field for each in messages(file.message_type) for field in (*each.field, *each.extension))
     for field in (*file.extension, *inner):
-        if field.json_name == re.sub("_+(.?)", lambda found: found[1].upper(), field.name):
+        if field.json_name == json_name(field.name):
             field.ClearField("json_name")
     return file
 
 
-def messages(outermost: Iterable[Any]) -> Iterator[Any]:
-    for message in outermost:
-        yield message
-        yield from messages(message.nested_type)
+def lacks_imports(schema: Schema) -> bool:
+    """Whether the schema's text imports a file that no reference has, and that `parse` therefore leaves out."""
+    return bool(imports_of(schema.text) - dict(schema.references).keys() - built_in_files().keys())
 
 
 def has_entries(schema: Schema) -> bool:
     """Whether the schema has its maps as messages, as descriptors and Java's generated classes do."""
     return schema.is_serialized or any(token["map"] for token in _TOKENS.finditer(schema.text))
-
-
-def _without_option(name: str, text: str) -> str:
-    """Other registries accept an option that is not declared. It has no effect on records."""
-    part = plain = r""""(?:\\.|[^"\\])*+"|'[^']*+'|[^{}]"""
-    for _ in range(5):
-        part = rf"{plain}|\{{(?:{part})*+\}}"
-    option = rf"{re.escape(name)}[\w.]*\s*=(?:(?![,;\]])(?:{part}))++"
-    text = re.sub(rf"\boption\s*{option};|{option},", "", text)
-    return re.sub(rf"\[\s*{option}\]|,\s*{option}", "", text)
 
 
 def _for_protoc(text: str) -> str:

@@ -97,7 +97,7 @@ def source():
         ]
         server.settings = {
             "/config": {"compatibilityLevel": "FULL"},
-            "/config/a": {"compatibilityLevel": "NONE"},
+            "/config/a": {"compatibilityLevel": "NONE", "compatibilityPolicy": "LENIENT"},
             "/mode/a": {"mode": "READONLY"},
         }
         server.deleted, server.logins, server.listing = {7}, set(), "pages"

@@ -1,0 +1,193 @@
+"""Rewrites what Confluent's registry accepts and protoc refuses, without changing how records are encoded.
+
+Kafka Connect writes much of it. Only sources that protoc has refused are mended, so the identity of others holds.
+"""
+
+import re
+from collections.abc import Callable, Collection, Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from odradek.proto.schemas.protobuf.stand_ins import rename, rename_field, stand_in, valid_name
+
+STRING = r""""(?:\\.|[^"\\\n])*+"?|'(?:\\.|[^'\\\n])*+'?"""
+COMMENT = r"//.*|/\*(?s:.*?)(?:\*/|\Z)"
+_NUMBER = re.compile(r"(?i)0x[0-9a-f]+|(\d+\.?\d*|\.\d+)(e-?\d*)?f?")
+_WORD = r"(?P<package>\bpackage\s+)?(?P<word>[\w.][\w.-]*)"
+_IMPORT = r"""\bimport\s*(?:(?:weak|option)\s*)?["'](?P<path>[^"'\n]*)["']\s*;"""
+_DEFAULT = rf"default\s*=\s*(?:{STRING}|[\w.+-]+)\s*"
+_DECLARATION = (
+    r"\benum\s+(?P<enum>\w+)(?=\s*\{)|(?P<brace>[{}])|>\s*\w+|(?P<name>\w++)(?=\s*=\s*-?\d)|\w+"
+    rf"|\[(?:{STRING}|[^\[\]])*+\]"
+)
+_UNKNOWN_OPTION = r'Option "(\([\w.]+\))" (?:unknown|is resolved to)'
+_SAME_JSON_NAME = r'JSON name of field "(\w+)" \S+ conflicts with the default JSON name of field "(\w+)"'
+_SAME_VALUE_NAME = r'(\w+)" is already defined|Enum name (\w+) has the same name as'
+
+
+@dataclass
+class Sources:
+    """The files of a schema by their names: some as text, and some as descriptors."""
+
+    built_in: Collection[str]
+    texts: dict[str, str] = field(default_factory=dict)
+    compiled: dict[str, Any] = field(default_factory=dict)
+    dropped_imports: list[str] = field(default_factory=list)
+
+    def mend(self, error: str) -> bool:
+        """Mends one kind of cause of protoc's error. Returns False if it knows none."""
+        before = self._snapshot()
+        for mend in (
+            self._replace_invalid_names,
+            self._drop_missing_imports,
+            self._drop_unknown_option,
+            self._drop_defaults,
+            self._replace_clashing_names,
+        ):
+            mend(error)
+            if self._snapshot() != before:
+                return True
+        return False
+
+    def _snapshot(self) -> list[object]:
+        return [*self.texts.values(), *(file.SerializeToString() for file in self.compiled.values())]
+
+    def _rewrite(self, change: Callable[[str], str]) -> None:
+        self.texts = {name: change(text) for name, text in self.texts.items()}
+
+    def _replace_invalid_names(self, _: str) -> None:
+        self._rewrite(lambda text: _replaced(_WORD, _valid_word, text))
+        for file in self.compiled.values():
+            rename(file, valid_name)
+
+    def _drop_missing_imports(self, _: str) -> None:
+        """A file may be imported only for its options. If a field needs it, protoc then misses the type."""
+        known = {*self.built_in, *self.texts, *self.compiled}
+
+        def unless_missing(statement: re.Match[str]) -> str:
+            if statement["path"] in known:
+                return statement[0]
+            self.dropped_imports.append(statement["path"])
+            return re.sub(".", " ", statement[0])
+
+        self._rewrite(lambda text: _replaced(_IMPORT, unless_missing, text))
+        for file in self.compiled.values():
+            self.dropped_imports += _drop_dependencies(file, known)
+
+    def _drop_unknown_option(self, error: str) -> None:
+        if unknown := re.search(_UNKNOWN_OPTION, error):
+            self._rewrite(lambda text: _without_option(unknown[1], text))
+
+    def _drop_defaults(self, error: str) -> None:
+        """Connect gives a field its column's default, which has no effect in proto3."""
+        if "default values are not allowed in proto3" not in error:
+            return
+        self._rewrite(_without_defaults)
+        for message in messages(_outermost(f for f in self.compiled.values() if f.syntax == "proto3")):
+            for each in message.field:
+                each.ClearField("default_value")
+
+    def _replace_clashing_names(self, error: str) -> None:
+        """Java lets fields share a JSON name, and gives each enum a scope of its own."""
+        clashes = _Clashes(_names_in(_SAME_JSON_NAME, error), _names_in(_SAME_VALUE_NAME, error))
+        self._rewrite(clashes.replace_in_text)
+        for file in self.compiled.values():
+            clashes.replace_in_descriptor(file)
+
+
+@dataclass(frozen=True)
+class _Clashes:
+    """The names of fields and of enum values that need a stand-in. A map keeps its name, which its entry repeats."""
+
+    fields: set[str]
+    values: set[str]
+
+    def replace_in_text(self, text: str) -> str:
+        enum = ""
+        depth = 0  # of braces in that enum
+
+        def replace(token: re.Match[str]) -> str:
+            nonlocal enum, depth
+            if token["enum"]:
+                enum = token["enum"]
+            elif token["brace"] and enum:
+                depth += 1 if token["brace"] == "{" else -1
+                enum = enum if depth else ""
+            elif token["name"] in (self.values if enum else self.fields):
+                return stand_in(token["name"], enum)
+            return token[0]
+
+        return _replaced(_DECLARATION, replace, text)
+
+    def replace_in_descriptor(self, file: Any) -> None:
+        for message in messages(file.message_type):
+            entries = {inner.name for inner in message.nested_type if inner.options.map_entry}
+            for each in message.field:
+                if each.name in self.fields and each.type_name.rpartition(".")[2] not in entries:
+                    rename_field(each, stand_in(each.name))
+        for scope in file, *messages(file.message_type):
+            for enum in scope.enum_type:
+                for value in enum.value:
+                    if value.name in self.values:
+                        value.name = stand_in(value.name, enum.name)
+
+
+def imports_of(text: str) -> set[str]:
+    """The paths that a text imports, except publicly."""
+    return {found["path"] for found in re.finditer(f"{COMMENT}|{STRING}|{_IMPORT}", text) if found["path"]}
+
+
+def messages(outermost: Iterable[Any]) -> Iterator[Any]:
+    for message in outermost:
+        yield message
+        yield from messages(message.nested_type)
+
+
+def _outermost(files: Iterable[Any]) -> list[Any]:
+    return [message for file in files for message in file.message_type]
+
+
+def _replaced(pattern: str, replace: Callable[[re.Match[str]], str], text: str) -> str:
+    """Replaces a pattern outside of comments and strings."""
+    tokens = f"(?a)(?P<kept>{COMMENT}|{STRING})|{pattern}"
+    return re.sub(tokens, lambda token: token["kept"] or replace(token), text)
+
+
+def _names_in(pattern: str, error: str) -> set[str]:
+    return {name for names in re.findall(pattern, error) for name in names if name}
+
+
+def _valid_word(token: re.Match[str]) -> str:
+    if not token["package"] and _NUMBER.fullmatch(token["word"]):
+        return token[0]
+    return (token["package"] or "") + valid_name(token["word"])
+
+
+def _drop_dependencies(file: Any, known: set[str]) -> list[str]:
+    """Removes the unknown imports of a descriptor that are not public, and returns them."""
+    before = list(file.dependency)
+    public = {name for index, name in enumerate(before) if index in file.public_dependency}
+    kept = [name for name in before if name in known or name in public]
+    if kept != before:
+        file.dependency[:] = kept
+        file.public_dependency[:] = [index for index, name in enumerate(kept) if name in public]
+        del file.weak_dependency[:]
+    return [name for name in before if name not in kept]
+
+
+def _without_defaults(text: str) -> str:
+    if not re.search(r"""\bsyntax\s*=\s*["']proto3""", text):
+        return text
+    option = rf"\[\s*{_DEFAULT}\]|(?<=\[)\s*{_DEFAULT},|,\s*{_DEFAULT}"
+    return _replaced(option, lambda found: re.sub(".", " ", found[0]), text)
+
+
+def _without_option(name: str, text: str) -> str:
+    """Other registries accept an option that is not declared. It has no effect on records."""
+    plain = r""""(?:\\.|[^"\\])*+"|'[^']*+'|[^{}]"""
+    part = plain
+    for _ in range(5):
+        part = rf"{plain}|\{{(?:{part})*+\}}"
+    option = rf"{re.escape(name)}[\w.]*\s*=(?:(?![,;\]])(?:{part}))++"
+    text = re.sub(rf"\boption\s*{option};|{option},", "", text)
+    return re.sub(rf"\[\s*{option}\]|,\s*{option}", "", text)

@@ -1,0 +1,53 @@
+"""The compatibility policy, and Avro defaults of the wrong type, through the REST API."""
+
+import json
+
+import pytest
+from tests.support.clients.schema_registry import Rest
+
+from odradek.testing import BrokerThread
+
+
+@pytest.fixture(scope="module")
+def rest():
+    with BrokerThread() as broker:
+        yield Rest(broker.schema_registry_url)
+
+
+def opened(*names):
+    properties = {name: {"type": "string"} for name in names}
+    return {"schemaType": "JSON", "schema": json.dumps({"type": "object", "properties": properties})}
+
+
+def user(email_type):
+    fields = [{"name": "email", "type": email_type, "default": None}]
+    return {"schema": json.dumps({"type": "record", "name": "User", "fields": fields})}
+
+
+def test_the_policy_is_inherited_kept_and_obeyed(rest):
+    rest.add("s", opened("a"))
+    assert rest.add("s", opened("a", "b")) == 409
+    assert "compatibilityPolicy" in rest.message
+    assert rest("PUT /config", {"compatibilityPolicy": "LENIANT"}) == 42203
+    assert "STRICT, LENIENT" in rest.message
+    assert rest("PUT /config", {"compatibilityPolicy": "lenient"}) == {"compatibilityPolicy": "LENIENT"}
+    rest("PUT /config/s", {"compatibility": "FULL_TRANSITIVE"})
+    rest.add("s", opened("a", "b"))
+    rest.add("s", opened("b"))
+    assert rest("GET /subjects/s/versions") == [1, 2, 3]
+    rest("PUT /config/s", {"compatibilityPolicy": "STRICT"})
+    rest("PUT /config/s", {"compatibility": "BACKWARD"})
+    assert rest("GET /config/s") == {"compatibilityLevel": "BACKWARD", "compatibilityPolicy": "STRICT"}
+    assert rest.add("s", opened("b", "c")) == 409
+
+
+@pytest.mark.ci
+def test_a_wrong_default_is_refused_unless_its_schema_is_stored(rest):
+    assert rest.add("users", user("string")) == 42201
+    assert "'email'" in rest.message
+    assert rest.add("users", user("string"), "?import=true", id=70, version=1) == 70
+    assert rest("POST /subjects/users", user("string"))["id"] == 70
+    assert rest.add("users", user("string")) == 70
+    assert rest.add("others", user("string"), "?normalize=true") == 70
+    rest.add("users", user(["null", "string"]))
+    assert rest("GET /subjects/users/versions") == [1, 2]

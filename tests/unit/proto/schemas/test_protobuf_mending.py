@@ -1,0 +1,104 @@
+"""Protobuf that Confluent's parser accepts and protoc refuses, as Kafka Connect writes it."""
+
+import base64
+
+import pytest
+from google.protobuf.descriptor_pb2 import FileDescriptorProto
+
+from odradek.proto.schemas.formats import identity, incompatibilities, render
+from odradek.proto.schemas.schema import Schema, SchemaError
+
+CONNECT = """package my-db.2024.orders; // my-db
+import "confluent/meta.proto";
+message Value {
+  string address1 = 1;
+  optional string address_1 = 2 [(confluent.field_meta) = { params: [{ key: "a-b", value: "1x" }] }];
+  .my-db.2024.orders.Value.State state = 3;
+  Size size = 4;
+  oneof paid-by { int32 2fa = 5; 3d-secure card = 6; }
+  message 3d-secure { map<string, int32> address1 = 1; }
+  enum State { UNKNOWN = 0; open = 1; OPEN = 2; }
+  enum Size { UNKNOWN = 0; state = -1; }
+}"""
+VALIDATED = """import "validate/validate.proto"; import "google/api/annotations.proto";
+import "google/type/date.proto"; package google.shop;
+message Order { int32 count = 1 [(validate.rules).int32.gt = 0]; google.type.Date day = 2; }
+service Shop { rpc Get(Order) returns (Order) { option (google.api.http) = { get: "/v1/{id}" }; } }"""
+
+
+def proto(text, *references):
+    return Schema("PROTOBUF", f'syntax = "proto3"; {text}', references)
+
+
+def descriptor(schema):
+    return FileDescriptorProto.FromString(base64.b64decode(render(schema, "serialized")))
+
+
+def serialized(file):
+    return Schema("PROTOBUF", base64.b64encode(file.SerializeToString()).decode())
+
+
+def test_every_printing_has_the_written_names_and_one_identity():
+    file = descriptor(proto(CONNECT))
+    assert file.package == "my-db.2024.orders"
+    assert [each.json_name for each in file.message_type[0].field[:2]] == ["address1", "address1"]
+    texts = [render(proto(CONNECT), "normalized"), render(serialized(file))]
+    for text in texts:
+        for part in (
+            "package my-db.2024.orders;",
+            "string address_1 = 2",
+            "oneof paid-by",
+            "  OPEN = 2;",
+            '"a-b"',
+        ):
+            assert part in text
+    assert "standin" not in f"{file}{texts}"
+    schemas = [proto(CONNECT), serialized(file), *(Schema("PROTOBUF", text) for text in texts)]
+    assert len({identity(each) for each in schemas}) == 1
+
+
+def test_it_evolves_and_refusals_have_the_written_names():
+    def problems(old, new):
+        return incompatibilities(proto(CONNECT.replace(old, new)), proto(CONNECT))
+
+    assert problems("Size size = 4;", "Size size = 4; string address_2 = 7; string address2 = 8;") == []
+    assert problems("string address1 = 1;", "") == []
+    assert "'my-db.2024.orders.Value.address_1'" in problems("string address_1", "int32 address_1")[0]
+    assert "'my_db.2024.orders', and the writer's is 'my-db.2024.orders'" in problems("my-db", "my_db")[0]
+    assert identity(proto(CONNECT.replace("my-db", "my_db"))) != identity(proto(CONNECT))
+
+
+@pytest.mark.parametrize("style", ["text", "serialized"])
+def test_another_file_imports_it_and_names_its_types(style):
+    text = 'package my-db.2024; import "o.proto"; message M { orders.Value a = 1; my-db.2024.orders.Value b = 2; }'
+    file = descriptor(proto(text, ("o.proto", render(proto(CONNECT), style))))
+    assert {each.type_name for each in file.message_type[0].field} == {".my-db.2024.orders.Value"}
+
+
+def test_an_import_that_only_options_use_needs_no_reference():
+    assert render(proto(VALIDATED), "normalized") == proto(VALIDATED).text
+    file = descriptor(proto(VALIDATED))
+    assert file.dependency == ["google/type/date.proto"]
+    file.dependency.insert(0, "validate/validate.proto")
+    assert identity(serialized(file)) == identity(proto(VALIDATED))
+
+
+def test_a_default_in_proto3_is_ignored():
+    text = 'message M { string a = 1 [default = "],"]; int32 default = 2 [default = -1, deprecated = true]; }'
+    plain = "message M { string a = 1; int32 default = 2 [deprecated = true]; }"
+    assert identity(proto(text)) == identity(proto(plain))
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ('import "money.proto"; message M { Money m = 1; }', '"Money" is not defined.*"money.proto"'),
+        ('import public "money.proto";', "money.proto"),
+        ("package my-db; message M { my_db.M m = 1; }", '"my_db.M" is not defined'),
+        ("package my-db; message M { int32 a = 1; int32 a = 2; }", '"a" is already defined in "my-db.M"'),
+        ("enum E { A = 0; A = 1; }", '"A" is already defined'),
+    ],
+)
+def test_what_no_parser_accepts_is_still_refused(text, cause):
+    with pytest.raises(SchemaError, match=cause):
+        identity(proto(text))
