@@ -55,6 +55,17 @@ def test_a_subject_shows_its_versions_and_references(page, faults):
     expect(page.get_by_role("alert")).to_contain_text("nothing")
 
 
+def test_a_search_finds_numbers_and_keys_as_they_are_shown(page, admin, producer):
+    admin.create_topic("refunds", partition_count=1)
+    for number in 48213, 7:
+        key = encoded(page, "refunds-key", "long", number + 1)
+        producer.publish("refunds", encoded(page, "refunds-value", MONEY, {"cents": number}), key)
+    for query, shown in ("q=48213", '48214 {"cents":48213}'), ("q=8&in=key", '8 {"cents":7}'):
+        page.goto(f"#/topics/refunds?{query}")
+        expect(page.locator("tr.record")).to_have_count(1)
+        expect(page.locator("tr.record")).to_contain_text(shown)
+
+
 def test_records_are_shown_as_json_or_else_with_the_reason(page, admin, producer):
     admin.create_topic("invoices", partition_count=1)
     key = encoded(page, "invoices-key", "string", "anna")

@@ -443,16 +443,18 @@ class ReadRecordsRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., start: _Optional[_Union[_record_pb2.Position, _Mapping]] = ..., backward: _Optional[bool] = ..., limit: _Optional[int] = ..., filter: _Optional[_Union[RecordFilter, _Mapping]] = ..., page_token: _Optional[str] = ..., wait_ms: _Optional[int] = ..., max_field_bytes: _Optional[int] = ..., isolation_level: _Optional[_Union[_record_pb2.IsolationLevel, str]] = ..., include_markers: _Optional[bool] = ...) -> None: ...
 
 class RecordFilter(_message.Message):
-    __slots__ = ("key", "text", "header_key", "header_value")
+    __slots__ = ("key", "text", "header_key", "header_value", "key_may_be_json")
     KEY_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
     HEADER_KEY_FIELD_NUMBER: _ClassVar[int]
     HEADER_VALUE_FIELD_NUMBER: _ClassVar[int]
+    KEY_MAY_BE_JSON_FIELD_NUMBER: _ClassVar[int]
     key: bytes
     text: str
     header_key: str
     header_value: bytes
-    def __init__(self, key: _Optional[bytes] = ..., text: _Optional[str] = ..., header_key: _Optional[str] = ..., header_value: _Optional[bytes] = ...) -> None: ...
+    key_may_be_json: bool
+    def __init__(self, key: _Optional[bytes] = ..., text: _Optional[str] = ..., header_key: _Optional[str] = ..., header_value: _Optional[bytes] = ..., key_may_be_json: _Optional[bool] = ...) -> None: ...
 
 class ReadRecordsResponse(_message.Message):
     __slots__ = ("records", "next_page_token", "remaining_offsets", "scanned_offsets", "scanned_bytes", "unread", "reverse_page_token")

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Iterable
-from re import Pattern
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from odradek.common.slices import Steps
 from odradek.node.runtime.regex import compile_pattern
@@ -25,25 +26,53 @@ _THIRD_CASES: Final = (
 )
 """Forms of letters that neither `upper` nor `lower` of the usual form gives, such as the final sigma."""
 
+_JSON_KEY_LENGTH_MAX: Final = 16 * 1024
+
 RawHeader = tuple[Buffer, Buffer | None]
+
+
+class Shown(NamedTuple):
+    """The JSON of a record's key and value, each empty unless it has a schema."""
+
+    key: str
+    value: str
 
 
 class Matcher:
     """A filter for records, with at least one condition. All that is given must hold.
 
     Whatever a condition asks for is also in the bytes of the record, a text perhaps with JSON's escapes. So one quick
-    search for that *needle* rules out whole batches, and only the records around a hit are decoded."""
+    search for that *needle* rules out whole batches, and only the records around a hit are decoded.
 
-    def __init__(self, key: bytes | None, text: str, header_key: bytes, header_value: bytes | None) -> None:
+    That does not hold for what is `Shown` of a record with a schema, which `BatchScan` therefore treats apart."""
+
+    def __init__(
+        self,
+        key: bytes | None,
+        text: str,
+        header_key: bytes,
+        header_value: bytes | None,
+        *,
+        key_may_be_json: bool = False,
+    ) -> None:
         self._key = key
+        self._json_keys = _json_spellings(key) if key_may_be_json else set()
         self._header_key = header_key
         self._header_value = header_value
         self._text_length = len(text)
-        self._text: Pattern[Any] | None = None
+        self._text: re.Pattern[Any] | None = None
         if text:
             self._text = compile_pattern("".join(map(_spellings, text)), _PATTERN_BYTES_MAX)
         longest = max(key or b"", header_key, header_value or b"", key=len)[:_NEEDLE_BYTES_MAX]
         self._needle = longest if len(longest) >= len(text) else None  # None: the text
+
+    @property
+    def reads_json_keys(self) -> bool:
+        return bool(self._json_keys) or self.reads_json_values
+
+    @property
+    def reads_json_values(self) -> bool:
+        return self._text is not None
 
     def find(self, data: Buffer, start: int, end: int) -> Steps[int]:
         """Return the first position from `start` on at which the needle begins, or `end` if it is not there."""
@@ -68,12 +97,20 @@ class Matcher:
             yield
         return end
 
-    def matches(self, key: Buffer | None, value: Buffer | None, headers: Iterable[RawHeader]) -> Steps[bool]:
-        if self._key is not None and key != self._key:
+    def matches(
+        self,
+        key: Buffer | None,
+        value: Buffer | None,
+        headers: Iterable[RawHeader],
+        shown: Shown | None = None,
+    ) -> Steps[bool]:
+        if self._key is not None and key != self._key and not self._has_json_key(shown):
             return False
         has_text = (
             self._text is None or (yield from self._has_text(key)) or (yield from self._has_text(value))
         )
+        for text in shown or ():
+            has_text = has_text or (yield from self._has_text(text.encode(errors="replace")))
         has_header = not self._header_key and self._header_value is None
         for name, content in headers:
             if has_text and has_header:
@@ -86,10 +123,27 @@ class Matcher:
             yield
         return has_text and has_header
 
+    def _has_json_key(self, shown: Shown | None) -> bool:
+        if shown is None or not 0 < len(shown.key) <= _JSON_KEY_LENGTH_MAX:
+            return False
+        return _compact(shown.key) in self._json_keys
+
     def _has_text(self, field: Buffer | None) -> Steps[bool]:
         if field is None or len(field) < self._text_length:
             return False
         return (yield from self._find(None, field, 0, len(field))) < len(field)
+
+
+def _json_spellings(key: bytes | None) -> set[str]:
+    """Return the JSON that a user may mean by a key: that with any spacing, or a string without its quotes."""
+    if key is None or len(key) > _JSON_KEY_LENGTH_MAX:
+        return set()
+    text = key.decode(errors="surrogateescape")
+    return {_compact(text), json.dumps(text), json.dumps(text, ensure_ascii=False)}
+
+
+def _compact(text: str) -> str:
+    return re.sub(r"""("(?:\\.|[^"\\])*+"?)|\s*([][{}:,])\s*|(\s+)""", r"\1\2\3", text.strip())
 
 
 def _spellings(character: str) -> str:

@@ -339,6 +339,9 @@ class PageReader:
             if scan.position == cursor.position:  # else the records before the damage come first
                 cursor.error = ErrorCode.CORRUPT_MESSAGE
                 return
+        except TimeoutError:  # of the decoder; the next call tries these records again
+            cursor.error = ErrorCode.REQUEST_TIMED_OUT
+            return
         cursor.take(scan, len(answer.records or b"") / self._partition_bytes)
         self._count(cursor.pending_bytes)
 
@@ -346,7 +349,7 @@ class PageReader:
         claim = MemoryClaim(self._memory)
         try:
             claim.hold(INFLATED_BYTES_MAX)
-            await run(scan.search(effort, INFLATED_BYTES_MAX))
+            await self._search_in_rounds(scan, scan.search(effort, INFLATED_BYTES_MAX))
             return
         except DecompressionLimitError:
             pass
@@ -355,9 +358,27 @@ class PageReader:
         async with _large_batch_locks.setdefault(asyncio.get_running_loop(), asyncio.Lock()):
             try:
                 await claim.reserved(DEFAULT_DECOMPRESSION_LIMIT, "large batch")
-                await run(scan.search(effort, DEFAULT_DECOMPRESSION_LIMIT))
+                await self._search_in_rounds(scan, scan.search(effort, DEFAULT_DECOMPRESSION_LIMIT))
             finally:
                 claim.release()
+
+    async def _search_in_rounds(self, scan: BatchScan, search: Steps[None]) -> None:
+        if self._selection.decoder is None:
+            await run(search)
+            return
+        try:
+            while await run(scan.until_round_is_full(search)):
+                await self._decide(scan)
+        except InvalidBatchError:  # the scan's position is past the records before the damage
+            await self._decide(scan)
+            raise
+        await self._decide(scan)
+
+    async def _decide(self, scan: BatchScan) -> None:
+        """Decode the records that the scan could not judge by their bytes. Raises TimeoutError."""
+        decoder = self._selection.decoder
+        if decoder is not None and (fields := scan.undecided_fields()):
+            await run(scan.decide(await decoder.decode(fields)))
 
 
 def _by_leader(cursors: Iterable[PageCursor]) -> list[list[PageCursor]]:

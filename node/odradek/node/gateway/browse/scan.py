@@ -6,11 +6,11 @@ from bisect import bisect_left, bisect_right
 from enum import Enum, auto
 from functools import partial
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from odradek.common.slices import Steps
 from odradek.node.gateway.browse import runs
-from odradek.node.gateway.browse.matching import Matcher
+from odradek.node.gateway.browse.matching import Matcher, Shown
 from odradek.node.gateway.consume.reading import marked_batches
 from odradek.proto.kafka.compression import CompressionError, DecompressionLimitError, decompress_steps
 from odradek.proto.kafka.messages.fetch import FetchResponse
@@ -26,6 +26,9 @@ from odradek.proto.kafka.record_batch import (
 from odradek.proto.kafka.records import RecordError
 from odradek.proto.kafka.schema import Buffer
 
+if TYPE_CHECKING:
+    from odradek.node.gateway.browse.decoding import FieldDecoder
+
 PAGE_BYTES_MAX: Final = 3 * 1024 * 1024
 CUT_HEADERS_MAX: Final = 1000
 INFLATED_BYTES_IN_ALL: Final = 16 * 1024 * 1024
@@ -34,6 +37,10 @@ DECODED_RECORDS_MAX: Final = 20_000
 _RECORD_BYTES, _HEADER_BYTES = 64, 64
 """What a record and a header count in the size of a page, besides their fields."""
 _BATCHES_PER_STEP: Final = 256
+_DECODING_RECORDS: Final = 5
+_DECODING_BYTES: Final = 64
+"""Decoding a record with a schema costs as much `Effort` as so many records, and one more for so many bytes."""
+_FIRST_ROUND_RECORDS: Final = 64
 
 
 class TransactionFate(Enum):
@@ -53,6 +60,8 @@ class Selection(NamedTuple):
     has_markers: bool = False
     field_bytes_max: int = 0
     matcher: Matcher | None = None
+    decoder: FieldDecoder | None = None
+    """Set if the matcher reads keys or values, and they may have a schema."""
 
 
 class PageRecord(NamedTuple):
@@ -92,10 +101,21 @@ class _Batch(NamedTuple):
     is_aborted: bool
 
 
+class _Undecided(NamedTuple):
+    """A record that matches only if its JSON does. `key` and `value` are empty unless they need decoding."""
+
+    record: runs.RawRecord
+    producer_id: int
+    outcome: TransactionFate | None
+    key: bytes
+    value: bytes
+
+
 class BatchScan:
     """Collects up to `most` records of one partition's fetched batches. Call `survey`, and then `search`.
 
-    It takes only the offsets from `low` to below `high`. Whenever it stops, it has dealt with all up to `position`."""
+    It takes only the offsets from `low` to below `high`. Whenever it stops, it has dealt with all up to `position`,
+    except that the caller must decode the `undecided_fields`, and `decide`."""
 
     def __init__(
         self, selection: Selection, fetched: FetchResponse.PartitionData, low: int, high: int, most: int
@@ -105,6 +125,9 @@ class BatchScan:
         self._data = fetched.records or b""
         self._open = {one.producer_id: one.first_offset for one in fetched.open_transactions or ()}
         self._batches: list[_Batch] = []
+        self._hit = -1  # where the needle is next in the fetched bytes
+        self._undecided: list[_Undecided] = []
+        self._round_records = _FIRST_ROUND_RECORDS
         self._most = most
         self._room = PAGE_BYTES_MAX
         self._last_ms: int | None = None
@@ -120,7 +143,8 @@ class BatchScan:
 
     def survey(self, log_start: int) -> Steps[None]:
         """Read the headers, and note the batches that may have records for the page. Raises InvalidBatchError."""
-        selection, data, hit = self._selection, self._data, -1
+        selection = self._selection
+        data = self._data
         aborted = [(one.first_offset, one.producer_id) for one in self._fetched.aborted_transactions or ()]
         matcher, is_backward = selection.matcher, selection.is_backward
         for number, (at, header, is_aborted) in enumerate(marked_batches(data, aborted)):
@@ -140,14 +164,29 @@ class BatchScan:
                 self._last_ms = header.max_timestamp
             if is_aborted and selection.is_committed:
                 continue
-            if matcher is not None and not header.codec:
-                if hit < at + HEADER_SIZE:
-                    hit = yield from matcher.find(data, at + HEADER_SIZE, len(data))
-                if hit >= at + header.size:
-                    continue
-            self._batches.append(_Batch(at, header, is_aborted))
+            if matcher is None or header.codec or (yield from self._batch_may_match(matcher, at, header)):
+                self._batches.append(_Batch(at, header, is_aborted))
         if not is_backward:
             self._batches.reverse()
+
+    def _batch_may_match(self, matcher: Matcher, at: int, header: BatchHeader) -> Steps[bool]:
+        """Like `_may_match` for an uncompressed batch. One search for the needle serves all batches before its hit."""
+        start = at + HEADER_SIZE
+        end = at + header.size
+        if self._hit < start:
+            self._hit = yield from matcher.find(self._data, start, len(self._data))
+        if self._hit < end:
+            return True
+        decoder = self._selection.decoder
+        return decoder is not None and (yield from decoder.may_be_in(self._data, start, end))
+
+    def _may_match(self, data: Buffer, start: int, end: int) -> Steps[bool]:
+        """Return whether these encoded records may hold one that the filter wants."""
+        matcher = self._selection.matcher
+        if matcher is None or (yield from matcher.find(data, start, end)) < end:
+            return True
+        decoder = self._selection.decoder
+        return decoder is not None and (yield from decoder.may_be_in(data, start, end))
 
     def search(self, effort: Effort, inflated_max: int) -> Steps[None]:
         """Search the batches until the page has enough or `effort` is spent. Raises InvalidBatchError.
@@ -180,6 +219,44 @@ class BatchScan:
         if self._last_ms is not None and not self.found:
             self.time_ms = self._last_ms
 
+    def until_round_is_full(self, search: Steps[None]) -> Steps[bool]:
+        """Go on with a `search`. Returns True if it is paused, to `decide` before it collects more than it needs."""
+        for wait in search:
+            if len(self._undecided) >= self._round_records:
+                self._round_records *= 4
+                return True
+            yield wait
+        return False
+
+    def undecided_fields(self) -> list[bytes]:
+        return [field for one in self._undecided for field in (one.key, one.value) if field]
+
+    def decide(self, json_of: dict[bytes, str]) -> Steps[None]:
+        """Take the undecided records that match with the JSON of their fields."""
+        matcher = self._selection.matcher
+        assert matcher is not None
+        for one in self._undecided:
+            shown = Shown(json_of.get(one.key, ""), json_of.get(one.value, ""))
+            if (yield from matcher.matches(*one.record[2:], shown)):
+                yield from self._take(one.record, one.producer_id, one.outcome)
+            yield
+        self._undecided.clear()
+        self.found.sort(key=lambda record: record.offset, reverse=self._selection.is_backward)
+
+    def _defer(
+        self, record: runs.RawRecord, producer_id: int, outcome: TransactionFate | None, effort: Effort
+    ) -> None:
+        """Keep a record whose bytes do not match, if its JSON may."""
+        matcher = self._selection.matcher
+        decoder = self._selection.decoder
+        if matcher is None or decoder is None:
+            return
+        key = decoder.decodable(record[2])
+        value = decoder.decodable(record[3]) if matcher.reads_json_values else b""
+        if key or value:
+            self._undecided.append(_Undecided(record, producer_id, outcome, key, value))
+            effort.records -= _DECODING_RECORDS + (len(key) + len(value)) // _DECODING_BYTES
+
     @property
     def _is_full(self) -> bool:
         return len(self.found) >= self._most or self._room <= 0
@@ -201,7 +278,7 @@ class BatchScan:
         if header.codec:
             data = yield from decompress_steps(header.codec, data, inflated_max)
             effort.inflated_bytes -= len(data)
-            if matcher is not None and (yield from matcher.find(data, 0, len(data))) == len(data):
+            if not (yield from self._may_match(data, 0, len(data))):
                 return True
         divided = yield from runs.divide(data, header.record_count)
         first_offset = partial(runs.first_offset, data, header)
@@ -209,7 +286,7 @@ class BatchScan:
         divided = divided[first : bisect_left(divided, self.high, key=first_offset)]
         outcome, is_begun = self._outcome_of(batch), False
         for run in reversed(divided) if is_backward else divided:
-            if matcher is not None and (yield from matcher.find(data, run.start, run.end)) == run.end:
+            if not (yield from self._may_match(data, run.start, run.end)):
                 continue
             if is_begun and effort.records <= 0:
                 return False
@@ -221,6 +298,8 @@ class BatchScan:
                         return False
                     if matcher is None or (yield from matcher.matches(*record[2:])):
                         yield from self._take(record, header.producer_id, outcome)
+                    else:
+                        self._defer(record, header.producer_id, outcome, effort)
                     self.position, self.time_ms = record[0] + (not is_backward), record[1]
                     effort.records, is_begun = effort.records - 1 - len(record[4]), True
                     yield

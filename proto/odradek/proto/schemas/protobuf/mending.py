@@ -26,7 +26,7 @@ _SAME_VALUE_NAME = r'(\w+)" is already defined|Enum name (\w+) has the same name
 
 
 @dataclass
-class Sources:
+class ProtoSources:
     """The files of a schema by their names: some as text, and some as descriptors."""
 
     built_in: Collection[str]

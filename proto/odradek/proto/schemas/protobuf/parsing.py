@@ -16,7 +16,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import DecodeError
 from google.protobuf.message_factory import GetMessageClass
 
-from odradek.proto.schemas.protobuf.mending import COMMENT, STRING, Sources, imports_of
+from odradek.proto.schemas.protobuf.mending import COMMENT, STRING, ProtoSources, imports_of
 from odradek.proto.schemas.protobuf.mending import messages as messages
 from odradek.proto.schemas.protobuf.stand_ins import as_written, file_as_written, json_name
 from odradek.proto.schemas.schema import CACHED_SCHEMAS, MissingExtraError, Schema, SchemaError
@@ -64,7 +64,7 @@ def parse(schema: Schema) -> tuple[FileDescriptorProto, ...]:
         except (ValueError, DecodeError):
             raise SchemaError("The schema is neither .proto text nor a descriptor in base64") from None
         compiled[name].name = name
-    files = _compile_mended(Sources(built_in, texts, compiled))
+    files = _compile_mended(ProtoSources(built_in, texts, compiled))
     every = (message for file in files for message in messages(file.message_type))
     entries = [each for each in every if [span.start for span in each.reserved_range] == [_MAP_MARK]]
     for entry in entries:
@@ -76,7 +76,7 @@ def parse(schema: Schema) -> tuple[FileDescriptorProto, ...]:
     return _compile([_ROOT], {}, files) if entries else files
 
 
-def _compile_mended(sources: Sources) -> tuple[FileDescriptorProto, ...]:
+def _compile_mended(sources: ProtoSources) -> tuple[FileDescriptorProto, ...]:
     while True:
         try:
             return _compile([_ROOT], sources.texts, sources.compiled.values(), built_in_files().values())

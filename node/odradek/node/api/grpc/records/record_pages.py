@@ -39,6 +39,7 @@ _OUTCOMES: Final = {
 }
 _WHY_UNREAD: Final = {
     ErrorCode.NETWORK_EXCEPTION: "the leader of the partition does not answer",
+    ErrorCode.REQUEST_TIMED_OUT: "the records were not read and decoded in time",
     ErrorCode.CORRUPT_MESSAGE: "the next batch is damaged: begin at an offset beyond it",
     **dict.fromkeys(
         (
@@ -69,6 +70,7 @@ async def serve(call: GrpcCall, request: pb.ReadRecordsRequest) -> pb.ReadRecord
     leaders = Leaders(
         node.router, node.node_id, call.context, topic, current, selection.is_committed, call.give_up_s
     )
+    selection = _with_decoder(call, selection)
     limit = min(request.limit or PAGE_SIZE, PAGE_SIZE_MAX)
 
     async def read(wait_ms: int) -> tuple[RecordPage, int]:
@@ -120,11 +122,25 @@ def _selection_of(request: pb.ReadRecordsRequest) -> Selection:
     if asked.ListFields():
         key = asked.key if asked.HasField("key") else None
         header_value = asked.header_value if asked.HasField("header_value") else None
-        matcher = Matcher(key, asked.text, asked.header_key.encode(), header_value)
+        matcher = Matcher(
+            key, asked.text, asked.header_key.encode(), header_value, key_may_be_json=asked.key_may_be_json
+        )
     is_committed = bool(isolation_of(request.isolation_level))
     return Selection(
         request.backward, is_committed, request.include_markers, request.max_field_bytes, matcher
     )
+
+
+def _with_decoder(call: GrpcCall, selection: Selection) -> Selection:
+    """Let a search see what the console shows. That needs only a login, as reading a schema by its id does."""
+    node = call.node
+    if selection.matcher is None or not selection.matcher.reads_json_keys:
+        return selection
+    if not node.image.has_schemas or not node.registry_access.is_served:
+        return selection
+    from odradek.node.gateway.browse.decoding import FieldDecoder  # only a cluster with schemas loads this
+
+    return selection._replace(decoder=FieldDecoder(node.schemas, call.give_up_s))
 
 
 def _start_of(request: pb.ReadRecordsRequest, topic: TopicImage | None) -> Steps[tuple[TopicImage, Bookmark]]:

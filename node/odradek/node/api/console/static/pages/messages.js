@@ -107,7 +107,8 @@ function requestOf(topic, { from, at, partition, q, in: place }) {
   const start = { oldest: { edge: "EDGE_EARLIEST" }, offset: { offset: at }, time: { timestampMs: at } }[from];
   const [, headerKey, headerValue] = /^([^=]*)(?:=(.*))?$/s.exec(q ?? "");
   const header = { headerKey, headerValue: headerValue && toBase64(headerValue) };
-  const filter = q ? (place === "key" ? { key: toBase64(q) } : place === "header" ? header : { text: q }) : undefined;
+  const key = q && { key: toBase64(q), keyMayBeJson: true };
+  const filter = q ? (place === "key" ? key : place === "header" ? header : { text: q }) : undefined;
   return { topic, partitions: partition ? [partition] : [], start, backward: !start, filter, includeMarkers: !filter };
 }
 
