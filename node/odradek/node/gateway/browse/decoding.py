@@ -25,7 +25,9 @@ FIELD_BYTES_MAX: Final = 1024 * 1024
 """The console decodes no larger key or value."""
 _JSON_LENGTH_MAX: Final = 16 * 1024 * 1024
 _REFRESH_S: Final = 0.5
-_STEP_BYTES: Final = 128 * 1024
+_STEP_BYTES: Final = 32 * 1024
+_BRIEF_BYTES: Final = 2048
+"""A step of `BatchScan.survey` has hundreds of batches."""
 _PREFIX_BYTES: Final = 5
 """A zero, and the id of the schema."""
 _HEAD_BYTES_MIN: Final = 5
@@ -52,9 +54,14 @@ class FieldDecoder:
         for at in range(start + _HEAD_BYTES_MIN, end, _STEP_BYTES):
             if self._prefix_in_record.search(data, at, min(at + _STEP_BYTES + _PREFIX_BYTES, end)):
                 return True
-            if at + _STEP_BYTES < end:
-                yield
+            yield
         return False
+
+    def rules_out(self, data: Buffer, start: int, end: int) -> bool:
+        """Return whether the records are short, and have no key or value with a schema. Quicker than `may_be_in`."""
+        return end - start <= _BRIEF_BYTES and not self._prefix_in_record.search(
+            data, start + _HEAD_BYTES_MIN, end
+        )
 
     def decodable(self, field: Buffer | None) -> bytes:
         """Return a copy of a key or value that may have a schema, and else nothing."""

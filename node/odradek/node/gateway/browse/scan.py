@@ -125,7 +125,6 @@ class BatchScan:
         self._data = fetched.records or b""
         self._open = {one.producer_id: one.first_offset for one in fetched.open_transactions or ()}
         self._batches: list[_Batch] = []
-        self._hit = -1  # where the needle is next in the fetched bytes
         self._undecided: list[_Undecided] = []
         self._round_records = _FIRST_ROUND_RECORDS
         self._most = most
@@ -145,13 +144,13 @@ class BatchScan:
         """Read the headers, and note the batches that may have records for the page. Raises InvalidBatchError."""
         selection = self._selection
         data = self._data
-        aborted = [(one.first_offset, one.producer_id) for one in self._fetched.aborted_transactions or ()]
+        decoder = selection.decoder
+        hit = -1
         matcher, is_backward = selection.matcher, selection.is_backward
-        for number, (at, header, is_aborted) in enumerate(marked_batches(data, aborted)):
+        for number, (at, header, is_aborted) in enumerate(marked_batches(data, self._aborted())):
             if not number % _BATCHES_PER_STEP:
                 yield
-                if is_backward and not number:  # all of the first batch is here, so it need not come again
-                    self.low = max(log_start, min(self.low, header.base_offset))
+                self._include(header, log_start)
             self.fetched_end = header.last_offset + 1
             if header.base_offset >= self.high or not header.record_count:
                 continue
@@ -164,21 +163,28 @@ class BatchScan:
                 self._last_ms = header.max_timestamp
             if is_aborted and selection.is_committed:
                 continue
-            if matcher is None or header.codec or (yield from self._batch_may_match(matcher, at, header)):
-                self._batches.append(_Batch(at, header, is_aborted))
+            if matcher is not None and not header.codec:
+                start = at + HEADER_SIZE
+                end = at + header.size
+                if hit < start:
+                    hit = yield from matcher.find(data, start, len(data))
+                if hit >= end and (
+                    decoder is None
+                    or decoder.rules_out(data, start, end)
+                    or not (yield from decoder.may_be_in(data, start, end))
+                ):
+                    continue
+            self._batches.append(_Batch(at, header, is_aborted))
         if not is_backward:
             self._batches.reverse()
 
-    def _batch_may_match(self, matcher: Matcher, at: int, header: BatchHeader) -> Steps[bool]:
-        """Like `_may_match` for an uncompressed batch. One search for the needle serves all batches before its hit."""
-        start = at + HEADER_SIZE
-        end = at + header.size
-        if self._hit < start:
-            self._hit = yield from matcher.find(self._data, start, len(self._data))
-        if self._hit < end:
-            return True
-        decoder = self._selection.decoder
-        return decoder is not None and (yield from decoder.may_be_in(self._data, start, end))
+    def _include(self, header: BatchHeader, log_start: int) -> None:
+        """Let a backward scan go on to the start of a batch: all of it is here, so it need not come again."""
+        if self._selection.is_backward:
+            self.low = max(log_start, min(self.low, header.base_offset))
+
+    def _aborted(self) -> list[tuple[int, int]]:
+        return [(one.first_offset, one.producer_id) for one in self._fetched.aborted_transactions or ()]
 
     def _may_match(self, data: Buffer, start: int, end: int) -> Steps[bool]:
         """Return whether these encoded records may hold one that the filter wants."""

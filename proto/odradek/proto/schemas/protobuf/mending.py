@@ -188,6 +188,6 @@ def _without_option(name: str, text: str) -> str:
     part = plain
     for _ in range(5):
         part = rf"{plain}|\{{(?:{part})*+\}}"
-    option = rf"{re.escape(name)}[\w.]*\s*=(?:(?![,;\]])(?:{part}))++"
+    option = rf"{re.escape(name)}[\w.()]*\s*=(?:(?![,;\]])(?:{part}))++"
     text = re.sub(rf"\boption\s*{option};|{option},", "", text)
     return re.sub(rf"\[\s*{option}\]|,\s*{option}", "", text)
