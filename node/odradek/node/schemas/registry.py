@@ -3,19 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeVar, cast
+from typing import Any, TypeVar, cast
 from uuid import NAMESPACE_OID, uuid5
 
+from odradek.node.schemas import metadata
+from odradek.node.schemas.counts import RegistryCounts
 from odradek.node.schemas.errors import RegistryCode as Code
 from odradek.node.schemas.errors import RegistryError
-from odradek.node.schemas.state import ID_GAP, Change, RegistryState, SchemaContent, SubjectVersion
+from odradek.node.schemas.permissions import ReferencePermissions
+from odradek.node.schemas.state import (
+    ID_GAP,
+    LATEST,
+    TEXT_LENGTH_MAX,
+    Change,
+    RegistryState,
+    SchemaContent,
+    SubjectVersion,
+)
 from odradek.node.schemas.topic import SchemaTopic
 from odradek.proto.schemas import formats
 from odradek.proto.schemas.schema import MissingExtraError, Policy, Schema, SchemaError
 from odradek.proto.schemas.worker import SchemaWorker
-
-TEXT_LENGTH_MAX: Final = 256 * 1024 * 1024
-"""For all schemas together, which each node keeps in memory."""
 
 T = TypeVar("T")
 
@@ -26,6 +34,8 @@ class SchemaRegistry:
     def __init__(self, topic: SchemaTopic) -> None:
         self.topic = topic
         self.worker = SchemaWorker()
+        self.permissions = ReferencePermissions(topic.ports.access)
+        self.counts = RegistryCounts()
 
     async def state_with(self, schema_id: int) -> RegistryState:
         """Return a state that has this id if it exists. A known id needs no request to the topic's leader."""
@@ -108,11 +118,19 @@ class SchemaCandidate:
                 break
         return found
 
-    async def registration(self, version: int, state: RegistryState) -> tuple[Change, SubjectVersion]:
-        """Decide on the schema as the subject's next version. `version` is the number that the client expects, or 0."""
-        subject = self._subject
+    async def known(self, version: int, state: RegistryState) -> SubjectVersion | None:
+        """Return the version that makes a registration needless. `version` is as for `registration`."""
         found = await self.look_up(state)
         if found and version in (0, found.version) and not state.is_shadowed(found):
+            return found
+        return None
+
+    async def registration(
+        self, version: int, inherits_metadata: bool, state: RegistryState
+    ) -> tuple[Change, SubjectVersion]:
+        """Decide on the schema as the subject's next version. `version` is the number that the client expects, or 0."""
+        subject = self._subject
+        if found := await self.known(version, state):
             return {}, found
         state.check_writable(subject)
         if state.mode(subject) == "IMPORT":
@@ -129,6 +147,10 @@ class SchemaCandidate:
             raise RegistryError(Code.INCOMPATIBLE, f"{message}. {'; '.join(conflicts)}")
         if content.format == "AVRO":  # only Java's clients can parse Avro with comments
             content = content._replace(text=await self._run(formats.render, state.resolved(content), "text"))
+        kept = content.metadata
+        if inherits_metadata and state.is_live(subject):
+            kept = state.content(state.version(subject, LATEST).id).metadata
+        content = content._replace(metadata=metadata.numbered(kept, following, is_asked_for=bool(version)))
         new = SubjectVersion(subject, following, next(iter(state.ids_of(content)), state.next_id()))
         return _addition(state, new, content), new
 

@@ -10,6 +10,7 @@ from collections.abc import Collection
 from itertools import count
 from typing import Any, Final, NamedTuple
 
+from odradek.node.schemas import metadata
 from odradek.node.schemas.errors import RegistryCode as Code
 from odradek.node.schemas.errors import RegistryError
 from odradek.proto.schemas.schema import MAX_REFERENCES, MAX_TOTAL_SIZE, Schema, SchemaError
@@ -19,6 +20,8 @@ FORMAT: Final = 1
 GLOBAL: Final = ""
 """In place of a subject, it names the settings of the whole registry."""
 LATEST: Final = -1
+TEXT_LENGTH_MAX: Final = 256 * 1024 * 1024
+"""For all schemas together, which each node keeps in memory."""
 ID_GAP: Final = 100_000
 """So many ids are left to another registry that has gone on counting: the source of an import or of a backup."""
 _HIGH_ID: Final = 2_000_000_000
@@ -147,6 +150,10 @@ class RegistryState:
             what = f"Subject '{subject}'" if subject else "The registry"
             raise RegistryError(Code.NOT_PERMITTED, f"{what} is in read-only mode")
 
+    def is_live(self, subject: str) -> bool:
+        """Whether the subject has a version that is not deleted."""
+        return any(not one.is_deleted for one in reversed(self.subjects.get(subject, {}).values()))
+
     def versions(self, subject: str, deleted: bool = False) -> list[SubjectVersion]:
         """Return the live versions in order, and with `deleted` also the others. There may be none."""
         return sorted(one for one in self.subjects.get(subject, {}).values() if deleted or not one.is_deleted)
@@ -188,7 +195,9 @@ class RegistryState:
         matches: list[SubjectVersion] = []
         for key in *content.identities(), *inlined:
             ids = {
-                one for one in self._ids.get(key, ()) if content.metadata in ("", self.schemas[one].metadata)
+                one
+                for one in self._ids.get(key, ())
+                if metadata.matches(content.metadata, self.schemas[one].metadata)
             }
             for one in reversed(self.versions(subject, deleted)):
                 matches += [one._replace(id=its) for its in (one.id, *one.other_ids) if its in ids]
@@ -255,7 +264,8 @@ class RegistryState:
             self._check_unreferenced(set(live or chosen), permanent)
         numbers = [one.version for one in live or chosen]
         change: Change = {"removed" if permanent else "deleted": numbers}
-        if live == self.versions(subject) and not is_import and self.mode(subject) != "IMPORT":
+        is_last = permanent and len(chosen) == len(self.subjects[subject])
+        if is_last and not is_import and self.mode(subject) != "IMPORT":
             change |= {"config": {}, "mode": {}}
         return change, numbers
 

@@ -74,7 +74,7 @@ class SchemaTopic:
     So what it has can be used at once, but only `read` tells that something does not exist."""
 
     def __init__(self, ports: CallPorts, data_format: DataFormatUpgrade, random: Random) -> None:
-        self._ports = ports
+        self.ports = ports
         self._data_format = data_format
         self._random = random
         self._context = replace(ports.router.own, client_id=REGISTRY_CLIENT_ID)
@@ -88,6 +88,10 @@ class SchemaTopic:
         self._followed: _Source | None = None
         self._following: asyncio.Task[None] | None = None
         self._is_stopped = False
+
+    @property
+    def has_been_read(self) -> bool:
+        return bool(self.state.topic_id)
 
     def on_image(self, image: MetadataImage) -> None:
         """Follow the topic's leader, whenever there is one."""
@@ -109,7 +113,7 @@ class SchemaTopic:
 
     async def try_to_read(self, is_urgent: bool = False) -> bool:
         """Bring `state` up to date like `read`, but return False soon if the leader does not answer."""
-        if not self.state.topic_id:  # there is no memory to fall back on
+        if not self.has_been_read:  # there is no memory to fall back on
             await self.read()
             return True
         try:
@@ -182,8 +186,8 @@ class SchemaTopic:
 
     async def _find_end(self) -> _End | None:
         """Ask the leader for the end of the topic. Returns None if there is no topic. Raises CallError."""
-        is_current = await self._ports.router.catch_up()
-        image = self._ports.image()
+        is_current = await self.ports.router.catch_up()
+        image = self.ports.image()
         if image.topic(SCHEMAS_TOPIC) is None:
             if not is_current:
                 raise CallError(ErrorCode.NOT_CONTROLLER, "the cluster has no active controller")
@@ -200,7 +204,7 @@ class SchemaTopic:
         end = (await self._send(asked)).topics[0].partitions[0]
         self._is_in_outage = bool(end.error_code) or not is_current
         check(end.error_code)
-        if source != _source_in(self._ports.image()):  # either leader may have answered
+        if source != _source_in(self.ports.image()):  # either leader may have answered
             return await self._find_end()
         return _End(source, end.offset)
 
@@ -209,7 +213,7 @@ class SchemaTopic:
             return
         async with self._reading:
             if end.source != self._source:
-                if end.source != _source_in(self._ports.image()):
+                if end.source != _source_in(self.ports.image()):
                     raise CallError(ErrorCode.NOT_LEADER_OR_FOLLOWER, "its leader has changed")
                 self._source = end.source
                 self._offset = 0
@@ -222,7 +226,7 @@ class SchemaTopic:
     async def _fetch(self, source: _Source, wait_ms: int = 500) -> Buffer:
         asked = one_partition.fetch(SCHEMAS_TOPIC, 0, self._offset, _FETCH_BYTES, wait_ms)
         deadline = after((wait_ms + _ATTEMPT_MS) / 1000)
-        response = await self._ports.router.send(self._context, asked, deadline, to=source.leader)
+        response = await self.ports.router.send(self._context, asked, deadline, to=source.leader)
         check(response.error_code or response.responses[0].partitions[0].error_code)
         return response.responses[0].partitions[0].records or b""
 
@@ -234,7 +238,7 @@ class SchemaTopic:
             yield
 
     async def _append(self, value: bytes) -> None:
-        batch = build_batch([Record(0, self._ports.wall_ms(), None, value)])
+        batch = build_batch([Record(0, self.ports.wall_ms(), None, value)])
         asked = one_partition.produce(SCHEMAS_TOPIC, 0, batch, _ATTEMPT_MS)
         answer = (await self._send(asked)).responses[0].partition_responses[0]
         check(answer.error_code, answer.error_message)
@@ -244,8 +248,8 @@ class SchemaTopic:
             await self._data_format.require_level(SCHEMAS_LEVEL)
         except ControllerError as failure:
             raise CallError(failure.error, str(failure)) from None
-        image, asked = self._ports.image(), CreateTopicsRequest(timeout_ms=_ATTEMPT_MS)
-        replicas = max(safe_replica_count(image), self._ports.config().default_replication_factor)
+        image, asked = self.ports.image(), CreateTopicsRequest(timeout_ms=_ATTEMPT_MS)
+        replicas = max(safe_replica_count(image), self.ports.config().default_replication_factor)
         topic = asked.CreatableTopic(name=SCHEMAS_TOPIC, num_partitions=1, replication_factor=replicas)
         topic.configs = [asked.CreatableTopicConfig(name=k, value=v) for k, v in SCHEMAS_CONFIGS.items()]
         asked.topics = [topic]
@@ -254,7 +258,7 @@ class SchemaTopic:
             check(answer.error_code, answer.error_message)
 
     async def _send(self, request: Message) -> Any:
-        return await self._ports.router.send(self._context, request, after(_ATTEMPT_MS / 1000))
+        return await self.ports.router.send(self._context, request, after(_ATTEMPT_MS / 1000))
 
 
 def _source_in(image: MetadataImage) -> _Source | None:

@@ -53,20 +53,6 @@ def test_a_write_that_is_repeated_and_loses_its_response_happens_once(monkeypatc
 
 
 @pytest.mark.ci
-def test_without_its_topic_a_node_answers_only_for_known_ids(monkeypatch):
-    async def unavailable(*_):
-        raise CallError(ErrorCode.LEADER_NOT_AVAILABLE)
-
-    with BrokerThread() as broker:
-        rest = Rest(broker.schema_registry_url)
-        rest.add("s", record())
-        monkeypatch.setattr(SchemaTopic, "_send", unavailable)
-        assert rest("GET /schemas/ids/1") == record()
-        monkeypatch.setattr("odradek.node.schemas.topic.TIMEOUT_S", 0.1)
-        assert rest("GET /schemas/ids/2") == rest("GET /subjects") == 50002
-
-
-@pytest.mark.ci
 @pytest.mark.filterwarnings("ignore:alter_configs")
 def test_no_client_changes_the_topic():
     def assert_refused(futures):

@@ -198,7 +198,7 @@ class ConsoleApp:
         elif is_for_person and refusal.status is StatusCode.PERMISSION_DENIED:
             return files.refusal_page(refusal.message)
         elif is_for_registry(request.scope):
-            response = registry.error_response(request, refusal)
+            response = registry.error_response(self._node, request, refusal)
         else:
             response = protocol.error_response(refusal)
         if refusal.status is StatusCode.UNAUTHENTICATED:

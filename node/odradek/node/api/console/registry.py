@@ -16,10 +16,11 @@ from odradek.node.api.console.logins import HttpLogins
 from odradek.node.api.grpc.methods import LATE_REQUEST_S, GrpcCall
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.api.registry.call import RegistryCall
-from odradek.node.api.registry.routes import find_route
+from odradek.node.api.registry.routes import Route, find_route
 from odradek.node.api.registry.subjects import SMALL_BODY_BYTES
 from odradek.node.node import Node
 from odradek.node.requests.api import Operation
+from odradek.node.schemas.counts import REFUSALS, Answered
 from odradek.node.schemas.errors import RegistryCode as Code
 from odradek.node.schemas.errors import RegistryError
 from odradek.proto.call_metadata import CLUSTER_ID_KEY
@@ -35,25 +36,25 @@ _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 async def serve(node: Node, logins: HttpLogins, request: Request, until_sent: ExitStack) -> Response:
     """Answer a request for one of the registry's paths. Raises StatusError and ClientDisconnect."""
     if request.headers.get(CLUSTER_ID_KEY, node.image.cluster_id) != node.image.cluster_id:
-        return _error(request, _MISDIRECTED, "This node belongs to another cluster")
+        return _error(node, request, _MISDIRECTED, "This node belongs to another cluster")
     transfer = GrpcCall(node, await logins.admit(request, node.registry_access))
     until_sent.callback(transfer.claim.release)
     try:
-        handler, operation, named = find_route(request.method, request.scope["raw_path"].decode())
-        if operation is not Operation.DESCRIBE and node.registry_access.is_read_only:
+        route, named = find_route(request.method, request.scope["raw_path"].decode())
+        if not route.only_reads and node.registry_access.is_read_only:
             message = "The schema registry of this node is read-only: set odradek.schema.registry=read-write"
             raise RegistryError(Code.DENIED, message)
-        call, admitted_s = RegistryCall(node, transfer.context, request, named), transfer.now_s()
+        call = RegistryCall(node, transfer.context, request, named)
+        admitted_s = transfer.now_s()
         call.body = await _body(request, transfer)
         if transfer.now_s() - admitted_s > LATE_REQUEST_S:
             await logins.admit(request, node.registry_access)
-        if operation is not Operation.WRITE:  # the body tells a registration from an import
-            call.require(operation, call.subject)
-        result = await handler(call)
+        result = await call.answer(route.serve)
     except RegistryError as error:
-        return _error(request, error.code, str(error))
+        return _error(node, request, error.code, str(error))
     except SchemaError as error:
-        return _error(request, Code.INVALID_SCHEMA, f"Invalid schema: {error}")
+        return _error(node, request, Code.INVALID_SCHEMA, f"Invalid schema: {error}")
+    _count(node, route, HTTPStatus.OK)
     if isinstance(result, list):  # it may have all schemas
         items = ("," * bool(at) + _encode(one) for at, one in enumerate(result))
         streamed = protocol.MessageResponse(transfer, chain("[", items, "]"))
@@ -64,11 +65,13 @@ async def serve(node: Node, logins: HttpLogins, request: Request, until_sent: Ex
     return response
 
 
-def error_response(request: Request, refusal: StatusError) -> Response:
+def error_response(node: Node, request: Request, refusal: StatusError) -> Response:
     if refusal.reason == ErrorCode.MESSAGE_TOO_LARGE.name:  # clients would retry after a 429
-        return _error(request, Code.INVALID_SCHEMA, f"{refusal.message}, and a schema at most {MAX_SIZE}")
+        return _error(
+            node, request, Code.INVALID_SCHEMA, f"{refusal.message}, and a schema at most {MAX_SIZE}"
+        )
     status = protocol.HTTP_STATUS.get(refusal.status, HTTPStatus.INTERNAL_SERVER_ERROR)
-    return _error(request, status * 100 + 1, refusal.message)
+    return _error(node, request, status * 100 + 1, refusal.message)
 
 
 async def _body(request: Request, transfer: GrpcCall) -> bytes:
@@ -81,8 +84,21 @@ async def _body(request: Request, transfer: GrpcCall) -> bytes:
     return bytes(body)
 
 
-def _error(request: Request, code: int, message: str) -> Response:
-    return _response(request, _encode({"error_code": code, "message": message}), int(str(code)[:3]))
+def _error(node: Node, request: Request, code: int, message: str) -> Response:
+    try:
+        route, _ = find_route(request.method, request.scope["raw_path"].decode(errors="replace"))
+    except RegistryError:
+        route = None
+    if route is not None and route.operation is Operation.WRITE and code in REFUSALS:
+        node.schemas.counts.refused_registrations[REFUSALS[code]] += 1
+    status = int(str(code)[:3])
+    _count(node, route, status)
+    return _response(request, _encode({"error_code": code, "message": message}), status)
+
+
+def _count(node: Node, route: Route | None, status: int) -> None:
+    name = "unknown" if route is None else f"{route.method} /{route.path.rstrip('?')}"
+    node.schemas.counts.requests[Answered(name, int(status))] += 1
 
 
 def _response(request: Request, text: str, status: int) -> Response:

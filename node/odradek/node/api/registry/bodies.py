@@ -4,14 +4,26 @@ from __future__ import annotations
 
 import json
 import re
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
+from odradek.node.schemas.metadata import as_text
 from odradek.node.schemas.state import SchemaContent, SchemaReference
 from odradek.proto.schemas.schema import MAX_REFERENCES, Schema, SchemaError
 
 NAME_LENGTH_MAX: Final = 1024
 METADATA_BYTES_MAX: Final = 32 * 1024
 _KINDS: Final = {str: "a string", int: "a number", list: "a list", dict: "an object", bool: "true or false"}
+
+
+class SchemaRequest(NamedTuple):
+    """The body of a request that sends a schema. `id`, `version` and `guid` may be 0 or empty."""
+
+    content: SchemaContent
+    id: int
+    version: int
+    guid: str
+    inherits_metadata: bool
+    """Whether the request has no metadata, not even an empty object."""
 
 
 def parse_object(body: bytes) -> dict[str, Any]:
@@ -24,8 +36,8 @@ def parse_object(body: bytes) -> dict[str, Any]:
     return fields
 
 
-def parse_schema(body: bytes) -> tuple[SchemaContent, int, int, str]:
-    """Return a request's schema, and its id, version and GUID, which may be 0 or empty. Raises SchemaError."""
+def parse_schema(body: bytes) -> SchemaRequest:
+    """Raises SchemaError."""
     fields = parse_object(body)
     if any(field(fields, "ruleSet", dict).values()) or fields.get("schemaTagsToAdd"):
         raise SchemaError("this registry supports neither a ruleSet nor schemaTagsToAdd")
@@ -41,7 +53,13 @@ def parse_schema(body: bytes) -> tuple[SchemaContent, int, int, str]:
     )
     if not re.fullmatch("([0-9a-f-]{36})?", guid := field(fields, "guid", str).lower()):
         raise SchemaError('the field "guid" must be a UUID')
-    return content, max(field(fields, "id", int), 0), max(field(fields, "version", int), 0), guid
+    return SchemaRequest(
+        content,
+        id=max(field(fields, "id", int), 0),
+        version=max(field(fields, "version", int), 0),
+        guid=guid,
+        inherits_metadata=fields.get("metadata") is None,
+    )
 
 
 def field(fields: dict[str, Any], name: str, kind: type) -> Any:
@@ -73,7 +91,7 @@ def _metadata(fields: dict[str, Any]) -> str:
         "properties": {name: field(properties, name, str) for name in properties},
         "sensitive": sorted(map(str, field(fields, "sensitive", list))),
     }
-    text = json.dumps({name: part for name, part in parts.items() if part}, sort_keys=True)
+    text = as_text(parts)
     if len(text) > METADATA_BYTES_MAX:
         raise SchemaError(f"the metadata is too large: the limit is {METADATA_BYTES_MAX} bytes")
-    return "" if text == "{}" else text
+    return text

@@ -3,6 +3,7 @@
 Query parameters:
 
 * Lists take `offset` and `limit`. `/subjects` and `/schemas` also take `subjectPrefix`, `deletedOnly` and `latestOnly`.
+* `/schemas/summaries`, which is for the console, takes `search`.
 * `deleted=true` includes soft-deleted versions. `others=true` adds to `/schemas` the extra ids from an import.
 * `normalize=true` stores a schema's normal form instead of its text.
 * `format=serialized` returns Protobuf as a descriptor in base64, and `format=resolved` inlines Avro's references.
@@ -19,7 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 from urllib.parse import unquote
 
 from odradek.node.api.registry import settings, subjects
@@ -32,6 +33,29 @@ from odradek.proto.schemas.schema import FORMATS
 Handler = Callable[[RegistryCall], Awaitable[object]]
 
 
+class Route(NamedTuple):
+    """A part of `path` in capitals is variable, and with a question mark it may be missing.
+
+    `operation` is needed on the subject's topic. READ stands for Describe, or else a reference to one of the subject's
+    versions: the handler then shows only those. The handler checks WRITE itself, as the body may make it an import."""
+
+    method: str
+    path: str
+    handler: Handler
+    operation: Op
+
+    @property
+    def only_reads(self) -> bool:
+        return self.operation in (Op.DESCRIBE, Op.READ)
+
+    async def serve(self, call: RegistryCall) -> object:
+        if self.operation is Op.READ:
+            await call.require_any_version()
+        elif self.operation is not Op.WRITE:
+            call.require(self.operation, call.subject)
+        return await self.handler(call)
+
+
 async def _constant(value: object, call: RegistryCall) -> object:
     return value
 
@@ -41,49 +65,51 @@ async def _identify(call: RegistryCall) -> object:
     return {"scope": {"path": [], "clusters": clusters}}
 
 
-# A part in capitals is variable, and with a question mark it may be missing.
-ROUTES: Final[tuple[tuple[str, str, Handler, Op], ...]] = (
-    ("GET", "schemas/ids/ID", subjects.get_by_id, Op.DESCRIBE),
-    ("GET", "schemas/ids/ID/schema", subjects.get_text, Op.DESCRIBE),
-    ("GET", "schemas/ids/ID/subjects", subjects.list_subjects_of_id, Op.DESCRIBE),
-    ("GET", "schemas/ids/ID/versions", subjects.list_versions_of_id, Op.DESCRIBE),
-    ("GET", "schemas/guids/GUID", subjects.get_by_guid, Op.DESCRIBE),
-    ("GET", "schemas", subjects.list_schemas, Op.DESCRIBE),
-    ("GET", "schemas/types", partial(_constant, FORMATS), Op.DESCRIBE),
-    ("GET", "", partial(_constant, {}), Op.DESCRIBE),
-    ("GET", "contexts", partial(_constant, ["."]), Op.DESCRIBE),
-    ("GET", "v1/metadata/id", _identify, Op.DESCRIBE),
-    ("GET", "subjects", subjects.list_subjects, Op.DESCRIBE),
-    ("POST", "subjects/SUBJECT", subjects.look_up, Op.DESCRIBE),
-    ("DELETE", "subjects/SUBJECT", subjects.delete, Op.DELETE),
-    ("GET", "subjects/SUBJECT/metadata", subjects.get_by_metadata, Op.DESCRIBE),
-    ("GET", "subjects/SUBJECT/versions", subjects.list_versions, Op.DESCRIBE),
-    ("POST", "subjects/SUBJECT/versions", subjects.register, Op.WRITE),
-    ("GET", "subjects/SUBJECT/versions/VERSION", subjects.get_version, Op.DESCRIBE),
-    ("DELETE", "subjects/SUBJECT/versions/VERSION", subjects.delete, Op.DELETE),
-    ("GET", "subjects/SUBJECT/versions/VERSION/schema", subjects.get_text, Op.DESCRIBE),
-    ("GET", "subjects/SUBJECT/versions/VERSION/referencedby", subjects.list_referrers, Op.DESCRIBE),
-    ("POST", "compatibility/subjects/SUBJECT/versions/VERSION?", subjects.check_compatibility, Op.DESCRIBE),
-    ("GET", "config/SUBJECT?", partial(settings.get, "config"), Op.DESCRIBE),
-    ("PUT", "config/SUBJECT?", settings.put_config, Op.ALTER_CONFIGS),
-    ("DELETE", "config/SUBJECT?", partial(settings.delete, "config"), Op.ALTER_CONFIGS),
-    ("GET", "mode/SUBJECT?", partial(settings.get, "mode"), Op.DESCRIBE),
-    ("PUT", "mode/SUBJECT?", settings.put_mode, Op.ALTER_CONFIGS),
-    ("DELETE", "mode/SUBJECT?", partial(settings.delete, "mode"), Op.ALTER_CONFIGS),
+ROUTES: Final = (
+    Route("GET", "schemas/ids/ID", subjects.get_by_id, Op.DESCRIBE),
+    Route("GET", "schemas/ids/ID/schema", subjects.get_text, Op.DESCRIBE),
+    Route("GET", "schemas/ids/ID/subjects", subjects.list_subjects_of_id, Op.DESCRIBE),
+    Route("GET", "schemas/ids/ID/versions", subjects.list_versions_of_id, Op.DESCRIBE),
+    Route("GET", "schemas/guids/GUID", subjects.get_by_guid, Op.DESCRIBE),
+    Route("GET", "schemas", subjects.list_schemas, Op.DESCRIBE),
+    Route("GET", "schemas/summaries", subjects.list_summaries, Op.DESCRIBE),
+    Route("GET", "schemas/types", partial(_constant, FORMATS), Op.DESCRIBE),
+    Route("GET", "", partial(_constant, {}), Op.DESCRIBE),
+    Route("GET", "contexts", partial(_constant, ["."]), Op.DESCRIBE),
+    Route("GET", "v1/metadata/id", _identify, Op.DESCRIBE),
+    Route("GET", "subjects", subjects.list_subjects, Op.DESCRIBE),
+    Route("POST", "subjects/SUBJECT", subjects.look_up, Op.READ),
+    Route("DELETE", "subjects/SUBJECT", subjects.delete, Op.DELETE),
+    Route("GET", "subjects/SUBJECT/metadata", subjects.get_by_metadata, Op.DESCRIBE),
+    Route("GET", "subjects/SUBJECT/versions", subjects.list_versions, Op.READ),
+    Route("POST", "subjects/SUBJECT/versions", subjects.register, Op.WRITE),
+    Route("GET", "subjects/SUBJECT/versions/VERSION", subjects.get_version, Op.READ),
+    Route("DELETE", "subjects/SUBJECT/versions/VERSION", subjects.delete, Op.DELETE),
+    Route("GET", "subjects/SUBJECT/versions/VERSION/schema", subjects.get_text, Op.READ),
+    Route("GET", "subjects/SUBJECT/versions/VERSION/referencedby", subjects.list_referrers, Op.DESCRIBE),
+    Route(
+        "POST", "compatibility/subjects/SUBJECT/versions/VERSION?", subjects.check_compatibility, Op.DESCRIBE
+    ),
+    Route("GET", "config/SUBJECT?", partial(settings.get, "config"), Op.READ),
+    Route("PUT", "config/SUBJECT?", settings.put_config, Op.ALTER_CONFIGS),
+    Route("DELETE", "config/SUBJECT?", partial(settings.delete, "config"), Op.ALTER_CONFIGS),
+    Route("GET", "mode/SUBJECT?", partial(settings.get, "mode"), Op.DESCRIBE),
+    Route("PUT", "mode/SUBJECT?", settings.put_mode, Op.ALTER_CONFIGS),
+    Route("DELETE", "mode/SUBJECT?", partial(settings.delete, "mode"), Op.ALTER_CONFIGS),
 )
 
 
-def find_route(method: str, raw_path: str) -> tuple[Handler, Op, dict[str, str]]:
+def find_route(method: str, raw_path: str) -> tuple[Route, dict[str, str]]:
     """Return a route with the path's variable parts. The path is still encoded, as a subject may have slashes."""
     parts, others = [unquote(part) for part in raw_path.strip("/").split("/")], []
-    for its_method, path, handler, operation in ROUTES:
-        names = path.rstrip("?").split("/")
-        if len(parts) in (len(names), len(names) - path.endswith("?")) and all(
+    for route in ROUTES:
+        names = route.path.rstrip("?").split("/")
+        if len(parts) in (len(names), len(names) - route.path.endswith("?")) and all(
             part if name.isupper() else name == part for name, part in zip(names, parts)
         ):
-            if its_method == method.replace("HEAD", "GET"):
-                return handler, operation, dict(zip(names, parts))
-            others.append(its_method)
+            if route.method == method.replace("HEAD", "GET"):
+                return route, dict(zip(names, parts))
+            others.append(route.method)
     if others:
         raise RegistryError(Code.WRONG_METHOD, f"This path takes {' and '.join(others)}")
     raise RegistryError(Code.NO_ROUTE, "The schema registry has no such path")

@@ -21,7 +21,7 @@ _SETTINGS: Final = ("compatibility", "compatibilityPolicy", "normalize")
 
 
 async def get(kind: str, call: RegistryCall) -> object:
-    state = await call.registry.topic.read()
+    state = await call.state()
     if not call.flag("defaultToGlobal"):
         _check_set(kind, call.subject, state, Code.NO_MODE if kind == "mode" else Code.NO_CONFIG)
     return state.effective(kind, call.subject)

@@ -10,17 +10,19 @@ from functools import partial
 from itertools import chain
 from typing import Any, Final
 
-from odradek.common.slices import collect, run
-from odradek.node.api.registry.bodies import parse_schema
+from odradek.common.slices import Steps, collect, in_order, run
+from odradek.node.api.registry.bodies import SchemaRequest, parse_schema
 from odradek.node.api.registry.call import RegistryCall
 from odradek.node.requests.api import Operation
 from odradek.node.schemas.errors import RegistryCode as Code
 from odradek.node.schemas.errors import RegistryError
+from odradek.node.schemas.permissions import topic_of
 from odradek.node.schemas.registry import SchemaCandidate
 from odradek.node.schemas.state import GLOBAL, LATEST, Change, RegistryState, SubjectVersion
 
 SMALL_BODY_BYTES: Final = 128 * 1024
 """JSON up to this size is parsed on the event loop."""
+_SUMMARIES_MAX: Final = 1000
 
 
 def _takes_more(call: RegistryCall) -> bool:
@@ -52,14 +54,21 @@ async def _described(call: RegistryCall, state: RegistryState, one: SubjectVersi
     return fields | await _content(call, state, one.id) | ({"deleted": True} if one.is_deleted else {})
 
 
-async def _candidate(call: RegistryCall) -> tuple[SchemaCandidate, int, int, str]:
-    worker, is_small = call.registry.worker, len(call.body) <= SMALL_BODY_BYTES
-    content, schema_id, version, guid = (
-        parse_schema(call.body) if is_small else await worker.run(parse_schema, call.body)
-    )
-    for one in content.references:
-        call.require(Operation.DESCRIBE, one.subject)
-    return SchemaCandidate(worker, call.subject, content, call.flag("normalize")), schema_id, version, guid
+async def _sent(call: RegistryCall) -> SchemaRequest:
+    """Parse the request's body, and check that its author may read what the schema refers to."""
+    if len(call.body) <= SMALL_BODY_BYTES:
+        sent = parse_schema(call.body)
+    else:
+        sent = await call.registry.worker.run(parse_schema, call.body)
+    references = [
+        one._replace(version=await call.require_version(one.subject, one.version))
+        for one in sent.content.references
+    ]
+    return sent._replace(content=sent.content._replace(references=tuple(references)))
+
+
+def _candidate(call: RegistryCall, sent: SchemaRequest) -> SchemaCandidate:
+    return SchemaCandidate(call.registry.worker, call.subject, sent.content, call.flag("normalize"))
 
 
 def _only_deleted(call: RegistryCall) -> bool:
@@ -78,7 +87,7 @@ def _listed(call: RegistryCall, state: RegistryState) -> Iterator[list[SubjectVe
 
 
 async def list_subjects(call: RegistryCall) -> object:
-    listed = await run(collect(_listed(call, await call.registry.topic.read())))
+    listed = await run(collect(_listed(call, await call.state())))
     return call.page(versions[0].subject for versions in listed if versions)
 
 
@@ -93,7 +102,10 @@ async def _with_others(call: RegistryCall, state: RegistryState, one: SubjectVer
 
 
 async def list_schemas(call: RegistryCall) -> object:
-    state, found = await call.registry.topic.read(), []
+    state = await (
+        call.current_state() if call.flag("others") else call.state()
+    )  # an import must miss nothing
+    found = []
     describe = _with_others if call.flag("others") else _described
     for one in call.page(chain.from_iterable(await run(collect(_listed(call, state))))):
         if one.id in state.schemas:
@@ -102,21 +114,54 @@ async def list_schemas(call: RegistryCall) -> object:
     return found
 
 
+async def list_summaries(call: RegistryCall) -> object:
+    """Return a page of the subjects whose names contain `search`, without their schemas, and the number of all."""
+    state = await call.state()
+    names = await run(_matching(call, state))
+    rows = await run(collect(_summaries(state, call.page(names)[:_SUMMARIES_MAX])))
+    return {"total": len(names), "subjects": rows}
+
+
+def _matching(call: RegistryCall, state: RegistryState) -> Steps[list[str]]:
+    wanted = call.query.get("search", "").lower()
+    names = []
+    for name in list(state.subjects):
+        if wanted in name.lower() and state.is_live(name) and call.may_see(name):
+            names.append(name)
+        yield
+    return (yield from in_order(names))
+
+
+def _summaries(state: RegistryState, names: list[str]) -> Iterator[dict[str, Any]]:
+    for name in filter(state.is_live, names):  # one may have been deleted meanwhile
+        latest = state.version(name, LATEST)
+        kind = state.content(latest.id).format
+        yield {"subject": name, "version": latest.version, "id": latest.id, "schemaType": kind}
+
+
 async def list_versions(call: RegistryCall) -> object:
-    state, only_deleted = await call.registry.topic.read(), _only_deleted(call)
-    state.version(call.subject, LATEST, deleted := only_deleted or call.flag("deleted"))
-    return call.page(
+    state = await call.state()
+    only_deleted = _only_deleted(call)
+    deleted = only_deleted or call.flag("deleted")
+    state.version(call.subject, LATEST, deleted)
+    numbers = [
         one.version for one in state.versions(call.subject, deleted) if one.is_deleted or not only_deleted
-    )
+    ]
+    if not call.may_see(call.subject):
+        numbers = sorted((await call.referenced(call.subject)).intersection(numbers))
+    return call.page(numbers)
 
 
 async def get_version(call: RegistryCall) -> dict[str, Any]:
-    state = await call.registry.topic.read()
-    return await _described(call, state, state.version(call.subject, call.version, call.flag("deleted")))
+    number = call.version
+    if not call.may_see(call.subject):
+        number = await call.require_version(call.subject, number)
+    state = await call.state()
+    return await _described(call, state, state.version(call.subject, number, call.flag("deleted")))
 
 
 async def get_by_metadata(call: RegistryCall) -> object:
-    state = await call.registry.topic.read()
+    state = await call.state()
     wanted = set(zip(call.query.getlist("key"), call.query.getlist("value")))
     state.version(call.subject, LATEST, call.flag("deleted"))
     for one in reversed(state.versions(call.subject, call.flag("deleted"))):
@@ -126,11 +171,11 @@ async def get_by_metadata(call: RegistryCall) -> object:
 
 
 async def get_by_id(call: RegistryCall) -> dict[str, Any]:
-    return await _content(call, await call.registry.state_with(call.id), call.id)
+    return await _content(call, await call.state(is_urgent=True), call.id)
 
 
 async def get_by_guid(call: RegistryCall) -> object:
-    state = await call.registry.state_with(call.registry.topic.state.id_of_guid(call.guid))
+    state = await call.state(is_urgent=True)
     if not (schema_id := state.id_of_guid(call.guid)):
         raise RegistryError(Code.NO_SCHEMA, "Schema not found")
     return await _content(call, state, schema_id) | {"id": schema_id, "guid": call.guid}
@@ -141,15 +186,15 @@ async def get_text(call: RegistryCall) -> object:
 
 
 async def list_referrers(call: RegistryCall) -> object:
-    state = await call.registry.topic.read()
+    state = await call.state()
     target = state.version(call.subject, call.version, deleted=True)
     return call.page(dict.fromkeys(one.id for one in state.referrers(target)))
 
 
 async def _uses(call: RegistryCall) -> list[SubjectVersion]:
-    state = await call.registry.topic.read()
+    state = await call.state()
     state.content(call.id)
-    return [one for one in state.uses(call.id, call.flag("deleted")) if call.may_see(one.subject)]
+    return [one for one in state.uses(call.id, call.flag("deleted")) if await call.may_read(one)]
 
 
 async def list_versions_of_id(call: RegistryCall) -> object:
@@ -161,9 +206,15 @@ async def list_subjects_of_id(call: RegistryCall) -> object:
 
 
 async def look_up(call: RegistryCall) -> object:
-    (candidate, *_), state = await _candidate(call), await call.registry.topic.read()
+    candidate = _candidate(call, await _sent(call))
+    state = await call.state()
     state.version(call.subject, LATEST, call.flag("deleted"))
-    if (found := await candidate.look_up(state, call.flag("deleted"))) is None:
+    found = await candidate.look_up(state, call.flag("deleted"))
+    if not call.may_see(call.subject) and not (found and await call.may_read(found)):
+        call.require(
+            Operation.DESCRIBE, call.subject
+        )  # also for a miss, or it would tell what the others are not
+    if found is None:
         raise RegistryError(Code.NO_SCHEMA, "Schema not found")
     # A serializer would go on to find such a referrer, and write records that do not fit its id.
     if state.is_shadowed(found) and state.referrers(found, deleted=True):
@@ -173,7 +224,8 @@ async def look_up(call: RegistryCall) -> object:
 
 
 async def check_compatibility(call: RegistryCall) -> object:
-    (candidate, *_), state = await _candidate(call), await call.registry.topic.read()
+    candidate = _candidate(call, await _sent(call))
+    state = await call.current_state()
     versions = state.versions(call.subject)
     if call.version > 0 and not versions:
         raise RegistryError(Code.NO_VERSION, f"Version {call.version} not found.")
@@ -183,16 +235,32 @@ async def check_compatibility(call: RegistryCall) -> object:
     return {"is_compatible": not messages} | ({"messages": messages} if call.flag("verbose") else {})
 
 
+async def _registered(call: RegistryCall, candidate: SchemaCandidate, sent: SchemaRequest) -> SubjectVersion:
+    """Return the version that has the schema, which is added if there is none."""
+    # A serializer registers each import before it refers to it. Whoever may read that version needs no more.
+    is_shared = topic_of(call.subject) == call.subject
+    is_guest = is_shared and not call.may(Operation.WRITE, call.subject)
+    may_reuse = is_guest and (call.may_see(call.subject) or await call.referenced(call.subject))
+    if not may_reuse:
+        call.require(Operation.WRITE, call.subject)
+    known = await candidate.known(sent.version, await call.state())
+    if may_reuse and not (known and await call.may_read(known)):
+        call.require(Operation.WRITE, call.subject)
+    return known or await call.change(partial(candidate.registration, sent.version, sent.inherits_metadata))
+
+
 async def register(call: RegistryCall) -> object:
-    candidate, schema_id, version, guid = await _candidate(call)
-    if schema_id:
+    sent = await _sent(call)
+    candidate = _candidate(call, sent)
+    if sent.id:
         call.require(Operation.ALTER, GLOBAL)
-        added = await call.change(partial(candidate.importing, schema_id, version, guid, call.import_style))
+        added = await call.change(
+            partial(candidate.importing, sent.id, sent.version, sent.guid, call.import_style)
+        )
     elif call.import_style:
         raise RegistryError(Code.NOT_PERMITTED, "An import needs an id")
     else:
-        call.require(Operation.WRITE, call.subject)
-        added = await call.change(partial(candidate.registration, version))
+        added = await _registered(call, candidate, sent)
     if _takes_more(call) and not call.import_style and "warning" not in candidate.notes:
         answer = await _described(call, call.registry.topic.state, added)
         if answer.get("schemaType") == "PROTOBUF":

@@ -99,7 +99,7 @@ def test_a_deleted_schema_stays_readable_and_its_id_never_comes_again(rest):
         ("DELETE /subjects/s?permanent=true", 40405),
         ("DELETE /subjects/s", [1]),
         ("DELETE /subjects/s", 40404),
-        ("GET /config/s", 40408),
+        ("GET /config/s", {"compatibilityLevel": "FULL"}),
         ("GET /subjects", []),
         ("GET /subjects?deleted=true", ["s"]),
     ]:

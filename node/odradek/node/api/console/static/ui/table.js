@@ -5,7 +5,7 @@ import { useLoad } from "../lib/load.js";
 import { html, useMemo, useRef, useState } from "../lib/preact.js";
 import { Icon } from "./icons.js";
 
-const PAGE_ROWS = 50;
+export const PAGE_ROWS = 50;
 /** How the user has left each table, for when they come back. */
 const views = new Map();
 const collator = new Intl.Collator("en", { numeric: true });
@@ -63,9 +63,6 @@ export function Table({ label, columns, rows, details, empty, isSearchable = row
       }
     </th>
   `;
-  const cell = (column, row, detail) => html`
-    <td class=${classOf(column)}>${(column.show ?? column.value)(row, detail) ?? UNKNOWN}</td>
-  `;
   return html`
     <div class="card">
       ${
@@ -80,25 +77,34 @@ export function Table({ label, columns, rows, details, empty, isSearchable = row
           </span>
         </div>`
       }
-      <div class="scroll" tabindex="0" role="group" aria-label=${label}>
-        <table aria-label=${label}>
-          <thead>
-            <tr>
-              ${columns.map(head)}
-            </tr>
-          </thead>
-          <tbody>
-            ${shown.map(
-              (row, at) =>
-                html`<tr key=${keyOf(row, at, columns)}>
-                  ${columns.map((one) => cell(one, row, (data ?? outdated)?.get(ids[at])))}
-                </tr>`,
-            )}
-          </tbody>
-        </table>
-      </div>
+      <${Rows} ...${{ label, columns, head }} rows=${shown} detailAt=${(at) => (data ?? outdated)?.get(ids[at])} />
       ${!found.length && html`<p class="table-end muted">Nothing matches this search.</p>`}
       ${found.length > PAGE_ROWS && html`<${Pager} page=${page} total=${found.length} setPage=${setPage} />`}
+    </div>
+  `;
+}
+
+const plainHead = (column) => html`<th scope="col" class=${classOf(column)}>${column.title}</th>`;
+
+/** One page of a table. A list that the node searches and pages uses it with `Search` and `Pager`. */
+export function Rows({ label, columns, rows, head = plainHead, detailAt }) {
+  const cell = (column, row, at) => html`
+    <td class=${classOf(column)}>${(column.show ?? column.value)(row, detailAt?.(at)) ?? UNKNOWN}</td>
+  `;
+  return html`
+    <div class="scroll" tabindex="0" role="group" aria-label=${label}>
+      <table aria-label=${label}>
+        <thead>
+          <tr>
+            ${columns.map(head)}
+          </tr>
+        </thead>
+        <tbody>
+          ${rows.map(
+            (row, at) => html`<tr key=${keyOf(row, at, columns)}>${columns.map((one) => cell(one, row, at))}</tr>`,
+          )}
+        </tbody>
+      </table>
     </div>
   `;
 }
@@ -117,7 +123,7 @@ export const Search = ({ label, ...input }) => html`
   </span>
 `;
 
-function Pager({ page, total, setPage }) {
+export function Pager({ page, total, setPage }) {
   const last = Math.min(total, (page + 1) * PAGE_ROWS);
   return html`
     <div class="table-end row">

@@ -1,0 +1,81 @@
+"""What a node answers while the registry's topic or the controller is away, in virtual time."""
+
+from unittest.mock import patch
+
+import pytest
+from tests.sim.guards.clients import Clients, Refused
+from tests.sim.settings.stage import Stage
+from tests.support.clients.schema_registry import record
+
+from odradek.proto.schemas import SCHEMAS_TOPIC
+from odradek.proto.schemas.worker import SchemaWorker
+
+SETTINGS = {"odradek.http.api": "read-write"}
+
+
+async def parse_here(_, function, *arguments):
+    return function(*arguments)
+
+
+def clients_of(stage, node):
+    with patch.object(stage, "node", node):
+        clients = Clients(stage)
+
+    def http(line, body=None):
+        with patch.object(stage, "node", node):
+            return clients.http(line, body)
+
+    return http
+
+
+@pytest.fixture
+def stage():
+    """Node 2 has the only replica of the registry's topic. Node 1 has never had a request for it."""
+    with patch.object(SchemaWorker, "run", parse_here), Stage(SETTINGS, brokers=2) as stage:
+        assert stage.node.broker._node._schemas is None
+        other = clients_of(stage, stage.other)
+        other("POST /subjects/s/versions", record())
+        stage.reassign(SCHEMAS_TOPIC, 2)
+        stage.wait(31)  # longer than one Fetch waits
+        other("POST /subjects/s/versions", record("a"))
+        stage.wait(0.05)
+        yield stage
+
+
+@pytest.mark.parametrize("fault", ["kill", "freeze", "no controller"])
+def test_memory_answers_what_it_has_and_denies_nothing(stage, fault, monkeypatch):
+    monkeypatch.setattr("odradek.node.schemas.topic.TIMEOUT_S", 1)
+    http = clients_of(stage, stage.node)
+    if fault == "no controller":
+        stage.cluster.nodes[-1].kill()
+    getattr(stage.other, "freeze" if fault == "freeze" else "kill")()
+    began_ms = stage.now_ms()
+    assert http("POST /subjects/s/versions", record("a")) == {"id": 2}
+    assert http("POST /subjects/s", record())["version"] == 1
+    assert http("GET /schemas/ids/2") == record("a")
+    assert http("GET /subjects/s/versions/latest")["id"] == 2
+    assert http("GET /subjects") == ["s"]
+    assert stage.now_ms() - began_ms < 3000
+    assert stage.node.broker._node.schemas.counts.answers_from_memory == 5
+    for line, body in [
+        ("GET /schemas/ids/3", None),
+        ("GET /subjects/s/versions/3", None),
+        ("POST /subjects/s", record("b")),
+        ("POST /subjects/s/versions", record("b")),
+        ("POST /compatibility/subjects/s/versions", record("b")),
+    ]:
+        with pytest.raises(Refused, match="50002"):
+            http(line, body)
+
+
+def test_after_an_outage_a_node_is_current_again(stage):
+    http = clients_of(stage, stage.node)
+    stage.other.kill()
+    http("GET /subjects")
+    stage.start(stage.other)
+    clients_of(stage, stage.other)("DELETE /subjects/s/versions/2")
+    registry = stage.node.broker._node.schemas
+    stage.wait(0.05)
+    assert len(registry.topic.state.versions("s")) == 1
+    assert http("GET /subjects/s/versions") == [1]
+    assert registry.counts.answers_from_memory == 1
