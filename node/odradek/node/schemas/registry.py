@@ -22,7 +22,7 @@ from odradek.node.schemas.state import (
 )
 from odradek.node.schemas.topic import SchemaTopic
 from odradek.proto.schemas import formats
-from odradek.proto.schemas.schema import MissingExtraError, Policy, Schema, SchemaError
+from odradek.proto.schemas.schema import CompatibilityPolicy, MissingExtraError, Schema, SchemaError
 from odradek.proto.schemas.worker import SchemaWorker
 
 T = TypeVar("T")
@@ -95,7 +95,7 @@ class SchemaCandidate:
         """Return why the subject's level does not let the schema follow these versions, for the newest that objects."""
         config = state.effective("config", self._subject)
         level = config["compatibilityLevel"]
-        policy = Policy(config.get("compatibilityPolicy", Policy.STRICT))
+        policy = CompatibilityPolicy(config.get("compatibilityPolicy", CompatibilityPolicy.STRICT))
         versions = versions if level.endswith("TRANSITIVE") else versions[-1:]
         earlier = [
             (one.version, state.schemas[its]) for one in versions[::-1] for its in (one.id, *one.other_ids)

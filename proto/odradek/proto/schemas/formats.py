@@ -7,7 +7,14 @@ import hashlib
 import json
 from itertools import islice
 
-from odradek.proto.schemas.schema import MAX_PROBLEMS, Policy, Schema, SchemaError, canonical_json, read_json
+from odradek.proto.schemas.schema import (
+    MAX_PROBLEMS,
+    CompatibilityPolicy,
+    Schema,
+    SchemaError,
+    canonical_json,
+    read_json,
+)
 
 
 def identity(schema: Schema, strict: bool = True) -> str:
@@ -68,7 +75,9 @@ def _render_protobuf(schema: Schema, style: str) -> str:
     return stand_ins.as_written(printing.ProtoPrinter(file, spell_out).text())
 
 
-def incompatibilities(reader: Schema, writer: Schema, policy: Policy = Policy.STRICT) -> list[str]:
+def incompatibilities(
+    reader: Schema, writer: Schema, policy: CompatibilityPolicy = CompatibilityPolicy.STRICT
+) -> list[str]:
     """Why `reader` cannot read all that was written with `writer`. Each sentence names its field."""
     reader.check_limits()
     writer.check_limits()

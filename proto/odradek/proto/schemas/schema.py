@@ -23,7 +23,7 @@ class MissingExtraError(SchemaError):
     """The library of a format is not installed."""
 
 
-class Policy(StrEnum):
+class CompatibilityPolicy(StrEnum):
     """The setting `compatibilityPolicy`, which only JSON Schema obeys."""
 
     STRICT = "STRICT"

@@ -7,7 +7,7 @@ import pytest
 from pydantic import ConfigDict, Field, create_model
 
 from odradek.proto.schemas.formats import incompatibilities
-from odradek.proto.schemas.schema import Policy, Schema
+from odradek.proto.schemas.schema import CompatibilityPolicy, Schema
 
 NOTE = {"note": (str | None, None)}
 
@@ -32,8 +32,8 @@ def order(extra=None, **fields):
     ids=["added to open", "removed from closed", "closed"],
 )
 def test_only_lenient_allows_it_and_strict_says_so(reader, writer):
-    assert incompatibilities(reader, writer, Policy.LENIENT) == []
-    assert incompatibilities(writer, reader, Policy.LENIENT) == []
+    assert incompatibilities(reader, writer, CompatibilityPolicy.LENIENT) == []
+    assert incompatibilities(writer, reader, CompatibilityPolicy.LENIENT) == []
     assert "compatibilityPolicy to LENIENT" in incompatibilities(reader, writer)[0]
 
 
@@ -48,11 +48,11 @@ def test_only_lenient_allows_it_and_strict_says_so(reader, writer):
     ids=["changed type", "not null", "new and required", "changed values"],
 )
 def test_neither_policy_allows_it(reader, writer):
-    assert "note" in incompatibilities(reader, writer, Policy.LENIENT)[0]
+    assert "note" in incompatibilities(reader, writer, CompatibilityPolicy.LENIENT)[0]
     assert "LENIENT" not in str(incompatibilities(reader, writer))
 
 
 def test_a_new_property_must_fit_the_writer_s_additional_properties():
     reader = Schema("JSON", '{"properties": {"note": {"type": "string"}}}')
     writer = Schema("JSON", '{"additionalProperties": {"type": "integer"}}')
-    assert "'note' is string" in incompatibilities(reader, writer, Policy.LENIENT)[0]
+    assert "'note' is string" in incompatibilities(reader, writer, CompatibilityPolicy.LENIENT)[0]

@@ -10,7 +10,7 @@ from odradek.node.requests.api import Operation
 from odradek.node.schemas.errors import RegistryCode as Code
 from odradek.node.schemas.errors import RegistryError
 from odradek.node.schemas.state import GLOBAL, Change, RegistryState
-from odradek.proto.schemas.schema import Policy
+from odradek.proto.schemas.schema import CompatibilityPolicy
 
 LEVELS: Final = (
     "NONE",
@@ -44,7 +44,7 @@ async def put_config(call: RegistryCall) -> object:
         values["normalize"] = field(fields, "normalize", bool)
     if fields.get("compatibilityPolicy") is not None:
         values["compatibilityPolicy"] = _one_of(
-            tuple(Policy), fields, "compatibilityPolicy", Code.INVALID_CONFIG
+            tuple(CompatibilityPolicy), fields, "compatibilityPolicy", Code.INVALID_CONFIG
         )
     if fields.get("compatibility") or not values:
         values["compatibilityLevel"] = _one_of(LEVELS, fields, "compatibility", Code.INVALID_CONFIG)

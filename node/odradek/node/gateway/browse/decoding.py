@@ -5,26 +5,15 @@ begins, and passes batches without them as quickly as those without its needle."
 
 from __future__ import annotations
 
-import asyncio
 import re
-from collections.abc import Iterable
-from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Final
 
 from odradek.common.slices import Steps
-from odradek.node.requests.router import after
-from odradek.node.schemas.errors import RegistryError
 from odradek.proto.kafka.schema import Buffer
-from odradek.proto.schemas.decoding.wire import decode_all
-from odradek.proto.schemas.schema import Schema
-
-if TYPE_CHECKING:
-    from odradek.node.schemas.registry import SchemaRegistry
 
 FIELD_BYTES_MAX: Final = 1024 * 1024
 """The console decodes no larger key or value."""
-_JSON_LENGTH_MAX: Final = 16 * 1024 * 1024
-_REFRESH_S: Final = 0.5
 _STEP_BYTES: Final = 32 * 1024
 _BRIEF_BYTES: Final = 2048
 """A step of `BatchScan.survey` has hundreds of batches."""
@@ -36,16 +25,15 @@ _BLOCK_IDS: Final = 256
 
 
 class FieldDecoder:
-    """Decodes keys and values for one call, which must end at `give_up_s`."""
+    """Tells the keys and values that may have one of `schema_ids`, and decodes them.
 
-    def __init__(self, registry: SchemaRegistry, give_up_s: float) -> None:
-        self._registry = registry
-        self._give_up_s = give_up_s
-        self._is_refreshed = False
-        state = registry.topic.state
-        blocks = {schema_id // _BLOCK_IDS for schema_id in state.schemas}
-        # A call that waits for records may meet a schema that is registered meanwhile.
-        blocks.add((state.last_id + 1) // _BLOCK_IDS)
+    `decode` returns the JSON of each field, which is empty if it fits no schema. It raises TimeoutError."""
+
+    def __init__(
+        self, schema_ids: Iterable[int], decode: Callable[[list[bytes]], Awaitable[dict[bytes, str]]]
+    ) -> None:
+        self.decode = decode
+        blocks = {schema_id // _BLOCK_IDS for schema_id in schema_ids}
         self._prefix = re.compile(_prefix_pattern(blocks), re.DOTALL)
         self._prefix_in_record = re.compile(self._prefix.pattern + rb"(?<=[^\0].{5})", re.DOTALL)
 
@@ -68,23 +56,6 @@ class FieldDecoder:
         if field is None or len(field) > FIELD_BYTES_MAX or not self._prefix.match(field):
             return b""
         return bytes(field)
-
-    async def decode(self, fields: Iterable[bytes]) -> dict[bytes, str]:
-        """Return the JSON of those fields that fit their schema. Raises TimeoutError."""
-        async with asyncio.timeout(self._give_up_s - after(0)):
-            found = await decode_all(fields, self._schema, self._registry.worker, _JSON_LENGTH_MAX)
-        return {field: decoded.json for field, decoded in found.items()}
-
-    async def _schema(self, schema_id: int) -> Schema | None:
-        """Other bytes may look like a thousand ids, so a call asks the registry's leader at most once."""
-        topic = self._registry.topic
-        if schema_id not in topic.state.schemas and not self._is_refreshed:
-            self._is_refreshed = True
-            with suppress(TimeoutError, RegistryError):
-                async with asyncio.timeout(_REFRESH_S):
-                    await topic.read()
-        content = topic.state.schemas.get(schema_id)
-        return None if content is None else topic.state.resolved(content)
 
 
 def _prefix_pattern(blocks: set[int]) -> bytes:

@@ -6,10 +6,11 @@ from bisect import bisect_left, bisect_right
 from enum import Enum, auto
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps
 from odradek.node.gateway.browse import runs
+from odradek.node.gateway.browse.decoding import FieldDecoder
 from odradek.node.gateway.browse.matching import Matcher, Shown
 from odradek.node.gateway.consume.reading import marked_batches
 from odradek.proto.kafka.compression import CompressionError, DecompressionLimitError, decompress_steps
@@ -25,9 +26,6 @@ from odradek.proto.kafka.record_batch import (
 )
 from odradek.proto.kafka.records import RecordError
 from odradek.proto.kafka.schema import Buffer
-
-if TYPE_CHECKING:
-    from odradek.node.gateway.browse.decoding import FieldDecoder
 
 PAGE_BYTES_MAX: Final = 3 * 1024 * 1024
 CUT_HEADERS_MAX: Final = 1000

@@ -20,13 +20,13 @@ from typing import Any
 from odradek.proto.schemas.json_schema import constraints
 from odradek.proto.schemas.json_schema.constraints import AllOf, names, of_property, same, types, values
 from odradek.proto.schemas.json_schema.parsing import ANYTHING, NOTHING, Subschema, conjuncts, parse
-from odradek.proto.schemas.schema import MAX_PROBLEMS, Policy, Schema, canonical_json
+from odradek.proto.schemas.schema import MAX_PROBLEMS, CompatibilityPolicy, Schema, canonical_json
 
 _ONLY_UNCHANGED = ("contains", "unevaluatedProperties", "unevaluatedItems", "$ref")
 _FEW_VALUES = {"null": ["null"], "boolean": ["false", "true"]}
 
 
-def compare(reader: Schema, writer: Schema, policy: Policy) -> Iterator[str]:
+def compare(reader: Schema, writer: Schema, policy: CompatibilityPolicy) -> Iterator[str]:
     reads = parse(reader).root
     writes = conjuncts(parse(writer).root)
     strict = _Inclusion()
@@ -34,7 +34,7 @@ def compare(reader: Schema, writer: Schema, policy: Policy) -> Iterator[str]:
     if not problems:
         return
     remaining = _LenientInclusion(strict).problems(reads, writes, "")
-    if policy is Policy.LENIENT:
+    if policy is CompatibilityPolicy.LENIENT:
         yield from remaining
     elif remaining:
         yield from problems

@@ -138,9 +138,9 @@ def _with_decoder(call: GrpcCall, selection: Selection) -> Selection:
         return selection
     if not node.image.has_schemas or not node.registry_access.is_served:
         return selection
-    from odradek.node.gateway.browse.decoding import FieldDecoder  # only a cluster with schemas loads this
+    from odradek.node.schemas.searching import search_decoder  # only a cluster with schemas loads this
 
-    return selection._replace(decoder=FieldDecoder(node.schemas, call.give_up_s))
+    return selection._replace(decoder=search_decoder(node.schemas, call.give_up_s))
 
 
 def _start_of(request: pb.ReadRecordsRequest, topic: TopicImage | None) -> Steps[tuple[TopicImage, Bookmark]]:

@@ -10,6 +10,7 @@ from tests.support.clients.schema_registry import Rest
 from tests.unit.node.api.grpc.cluster import Client, at
 
 from odradek.node.gateway.browse import decoding
+from odradek.node.schemas import searching
 from odradek.proto.kafka.compression import ZSTD
 from odradek.proto.kafka.record_batch import build_new_batch
 from odradek.testing import Broker
@@ -108,7 +109,7 @@ async def test_records_that_were_not_decoded_in_time_are_not_passed(client, monk
     async def too_slow(*_):
         raise TimeoutError
 
-    monkeypatch.setattr(decoding, "decode_all", too_slow)
+    monkeypatch.setattr(searching, "decode_all", too_slow)
     page = await client.ask("ReadRecords", topic="orders", filter={"text": "48213"})
     assert [one.error.reason for one in page.unread] == ["REQUEST_TIMED_OUT"]
     monkeypatch.undo()
