@@ -16,6 +16,13 @@ from odradek.proto.schemas.worker import SchemaWorker
 
 CHAIN = {"type": "record", "name": "Chain", "fields": [{"name": "next", "type": ["null", "Chain"]}]}
 NULLS = {"type": "array", "items": "null"}
+SHIPPED = {"type": "record", "name": "shop.Shipped", "fields": [{"name": "order", "type": "long"}]}
+LOST = {"type": "record", "name": "Lost", "fields": []}
+PRICES = Schema(
+    "PROTOBUF",
+    """syntax = "proto3"; import "confluent/type/decimal.proto";
+    message Prices { repeated confluent.type.Decimal all = 1; message Unused {} }""",
+)
 PROTO = Schema(
     "PROTOBUF",
     """syntax = "proto3"; package shop; import "money.proto"; import "google/protobuf/timestamp.proto";
@@ -56,6 +63,10 @@ AVRO = [
         ["B", "A"],
         '["B","A"]',
     ),
+    ([SHIPPED, LOST], ("shop.Shipped", {"order": 7}), '{"@type":"shop.Shipped","order":7}'),
+    ({"type": "array", "items": ["null", SHIPPED, LOST]}, [("Lost", {})], '[{"@type":"Lost"}]'),
+    ([LOST, {"type": "map", "values": "int"}], ("Lost", {}), '{"@type":"Lost"}'),
+    ([LOST, "string", "null"], {}, "{}"),
     (CHAIN, {"next": {"next": None}}, '{"next":{"next":null}}'),
     ([logical("bytes", "decimal", precision=40, scale=2)], Decimal(f"-{'7' * 35}.10"), f"-{'7' * 35}.10"),
     (logical("fixed", "decimal", name="D", size=4, precision=5), Decimal(12), "12"),
@@ -80,18 +91,24 @@ SAMPLES = [
         b"\x03\x04\x02\x04\x02\x06\0",
         "[1,2,3]",
     ),  # a block with its size
-    (PROTO, b"\0\x08" + b"\xff" * 9 + b"\1", '{"order_id":"18446744073709551615"}'),
-    (PROTO, b"\0", '{"order_id":"0"}'),
-    (PROTO, b"\x08\x07", '{"order_id":"7"}'),  # without indexes
-    (PROTO, b"\2\2", '{"counts":{}}'),
-    (PROTO, b"\4\2\2\x0a\2\x08\5\x12\0", '{"price":{"cents":5},"at":"1970-01-01T00:00:00Z"}'),
+    (PROTO, b"\0\x08" + b"\xff" * 9 + b"\1", '{"@type":"shop.Zebra","order_id":"18446744073709551615"}'),
+    (PROTO, b"\0", '{"@type":"shop.Zebra","order_id":"0"}'),
+    (PROTO, b"\x08\x07", '{"@type":"shop.Zebra","order_id":"7"}'),  # without indexes
+    (PROTO, b"\2\2", '{"@type":"shop.Order","counts":{}}'),
+    (
+        PROTO,
+        b"\4\2\2\x0a\2\x08\5\x12\0",
+        '{"@type":"shop.Order.Line","price":{"cents":5},"at":"1970-01-01T00:00:00Z"}',
+    ),
     (
         PROTO,
         b"\4\2\0\x0a\2\x08\5",
-        '{"price":{"cents":5}}',
+        '{"@type":"shop.Order.Line","price":{"cents":5}}',
     ),  # by a writer that does not count the map's entry
+    (PRICES, bytes.fromhex("00 0a080a0207cf10041802 0a00 0a050a01ff1809"), '{"all":[19.99,0,-0.000000001]}'),
+    (PRICES, bytes.fromhex("00 0a0418ffff7f"), '{"all":[{"scale":2097151,"value":"","precision":0}]}'),
     (avro("bytes"), b"\4hi", '"BGhp"'),
-    (PROTO, b"\0\x10\1", '{"order_id":"0","@unknown_bytes":2}'),
+    (PROTO, b"\0\x10\1", '{"@type":"shop.Zebra","order_id":"0","@unknown_bytes":2}'),
     (Schema("PROTOBUF", 'import public "money.proto";', PROTO.references), b"\0\x08\5", '{"cents":5}'),
     (
         Schema(
@@ -158,5 +175,7 @@ def test_a_message_beside_a_map_is_never_shown_as_its_sibling():
     tags, types = "map<bool, bool> tags = 1;", "message A { int32 a = 1; } message B { int32 b = 1; }"
     assert "may be E.A or E.B" in second(tags + types)
     assert "may be E.A or E.B" in second(types + tags + "A a = 2; B b = 3;")
-    assert second(tags + types, "serialized") == '{"a":5}'
-    assert second(types + tags) == second(tags + types.replace("int32 a", "string a")) == '{"b":5}'
+    assert second(tags + types, "serialized") == '{"@type":"E.A","a":5}'
+    assert (
+        second(types + tags) == second(tags + types.replace("int32 a", "string a")) == '{"@type":"E.B","b":5}'
+    )

@@ -7,10 +7,12 @@ import os
 import sys
 import time
 from collections.abc import AsyncIterator, Callable
+from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
+from odradek.client.cli.arguments.schema_choice import add_encode_flags, check_encode_flags
 from odradek.client.cli.arguments.times import ALLOWED as TIMES
 from odradek.client.cli.arguments.times import parse_time_ms
 from odradek.client.cli.main import (
@@ -36,8 +38,10 @@ from odradek.client.quantities import parse_duration_with_unit_ms
 from odradek.common.windows import IS_WINDOWS, is_terminal
 
 if TYPE_CHECKING:
-    from odradek.client.cli.records.input_reader import Splitter
+    from odradek.client.cli.records.encoding import RecordEncoder
+    from odradek.client.cli.records.input_reader import InputBatch, Splitter
     from odradek.client.cli.records.named_partitions import PartitionChecker
+    from odradek.client.descriptions import Topic
     from odradek.client.producer import Producer
     from odradek.client.queue_options import QueueOptions
 
@@ -49,6 +53,7 @@ _EXAMPLES = r"""  echo hello | odradek produce greetings
   odradek produce orders -f '%k\t%h\t%s\n' dump.tsv
   odradek produce orders -f csv --key-column id orders.csv
   odradek consume orders -e --committed -f json | odradek produce copy -f json
+  odradek produce orders --encode orders.jsonl              JSON as Avro or Protobuf
   odradek produce users -k 42 --tombstone
   echo remind | odradek produce mails --delay 1h --priority 7
 
@@ -71,6 +76,10 @@ With `-f csv`, quoting follows RFC 4180. Empty rows and repeated header rows are
 are validated before the first record is written, but standard input is written up to the first bad
 row.
 
+With --encode, keys and values are JSON as `odradek consume --decode` prints it. A line of
+`-f json` keeps the schema that its `value_schema_id` or `key_schema_id` names, if that is a version
+of the subject or there is no subject.
+
 Input can be UTF-8, or UTF-16 with a byte-order mark. Lines can end in LF or CRLF.
 
 Without -p or --partitioner, --tombstone searches the topic for up to 10 seconds, and writes to
@@ -80,7 +89,7 @@ The command exits with 5 if the search timed out before it found the key."""
 
 
 def fill(parser: CommandParser) -> None:
-    leaf(parser, _produce, examples=_EXAMPLES)
+    leaf(parser, _run, examples=_EXAMPLES)
     completes(
         parser.add_argument(
             "topic",
@@ -135,7 +144,8 @@ def fill(parser: CommandParser) -> None:
     parser.add_argument(
         "--skip-bad",
         action="store_true",
-        help="skip input that does not have the format given by -f, and report how many records were skipped",
+        help="skip input that does not have the format given by -f or does not fit the schema of --encode, and"
+        " report how many records were skipped",
     )
     parser.add_argument("-v", "--verbose", action="store_true", help="print a line for each written record")
     parser.add_argument(
@@ -145,6 +155,7 @@ def fill(parser: CommandParser) -> None:
         default=30_000,
         help="give up on a record after this time; default: 30s",
     )
+    add_encode_flags(parser)
     _add_csv_flags(parser)
     _add_queue_flags(parser)
 
@@ -331,38 +342,44 @@ def _cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> S
 
         if options.skip_bad:
             raise exits.usage("--skip-bad needs a template or csv in -f, not json")
-        return read_json_lines
-    if options.skip_bad and options.format is None:
+        return partial(read_json_lines, encoded=options.encode or ())
+    if options.skip_bad and options.format is None and not options.encode:
         raise exits.usage("--skip-bad needs a template or csv in -f: without one, every line is a record")
     if options.format is not None:
         return lambda read: options.format.records(read, on_bad if options.skip_bad else None)
     return whole if options.whole_files else lambda read: lines_with_keys(read, options.key_delimiter)
 
 
-async def _produce(options: argparse.Namespace) -> int:
+async def _run(options: argparse.Namespace) -> int:
+    if options.tombstone and (options.key is None or options.files):
+        raise exits.usage("--tombstone needs -k KEY, and takes no FILE")
+    if options.delivery_timeout < 1:
+        raise exits.usage("--delivery-timeout must be at least 1 ms")
+    check_encode_flags(options)
+    if not options.encode:
+        return await _produce(options, None)
+    from odradek.client.cli.records.encoding import RecordEncoder
+
+    with closing(RecordEncoder(options)) as encoder:
+        return await _produce(options, encoder)
+
+
+async def _produce(options: argparse.Namespace, encoder: RecordEncoder | None) -> int:
     from odradek.client.cli.output.progress import ProgressBar
     from odradek.client.cli.records.input_reader import feed, only
-    from odradek.client.cli.records.key_placement import tombstone_partitions
     from odradek.client.cli.records.named_partitions import PartitionChecker, check_topic
     from odradek.client.cli.records.partitioners import PARTITIONERS
 
     written = _Written(options.verbose)
     cut = _cut(options, written.on_bad)
-    if options.tombstone and (options.key is None or options.files):
-        raise exits.usage("--tombstone needs -k KEY, and takes no FILE")
-    if options.delivery_timeout < 1:
-        raise exits.usage("--delivery-timeout must be at least 1 ms")
     options.for_queue = _queue_options(options)
     servers, client_id, security = target_of(options)
     topic = None if options.topic == "-" else await check_topic(options, options.topic, options.partition)
     if topic and "compact" in topic.configs.get("cleanup.policy", "") and options.key_delimiter is not None:
         cut = partial(lines_with_keys, delimiter=options.key_delimiter, needs_keys=True)
-    tombstones, code = [InputRecord(None)], exits.OK
-    if options.tombstone and topic and options.partition is None and not options.partitioner:
-        partitions, code = await tombstone_partitions(options, topic.partition_count)
-        tombstones = [InputRecord(None, partition=one) for one in partitions]
+    tombstones, code = await _tombstones(options, topic, encoder) if options.tombstone else ([], exits.OK)
     if options.format == "csv":
-        await _check_csv(options)
+        await _check_csv(options, encoder)
     from odradek.client.producer import Producer
 
     is_typed = not options.tombstone and not options.files and is_terminal(0)
@@ -378,6 +395,8 @@ async def _produce(options: argparse.Namespace) -> int:
             progress.update(done_bytes, f"{written.count} records")
 
         batches = only(tombstones) if options.tombstone else feed(options.files, cut, on_read)
+        if encoder and not options.tombstone:
+            batches = encoder.encode(batches, written.on_bad)
         async with Producer(
             servers,
             client_id=client_id,
@@ -398,14 +417,30 @@ async def _produce(options: argparse.Namespace) -> int:
     return exits.PARTLY if written.count else code
 
 
-async def _check_csv(options: argparse.Namespace) -> None:
+async def _tombstones(
+    options: argparse.Namespace, topic: Topic | None, encoder: RecordEncoder | None
+) -> tuple[list[InputRecord], int]:
+    """Return the records for --tombstone, and the exit code of the search for their partitions."""
+    from odradek.client.cli.records.key_placement import tombstone_partitions
+
+    key = options.key.encode(errors="surrogateescape")
+    if encoder:
+        key = await encoder.encode_key(key)
+    if not topic or options.partition is not None or options.partitioner:
+        return [InputRecord(None, key)], exits.OK
+    partitions, code = await tombstone_partitions(options, key, topic.partition_count)
+    return [InputRecord(None, key, partition=one) for one in partitions], code
+
+
+async def _check_csv(options: argparse.Namespace, encoder: RecordEncoder | None) -> None:
     """Read CSV files once without writing, so that one with a fault can be mended and written again without duplicates.
     Raises CommandError."""
     from odradek.client.cli.records.input_reader import feed
 
     if files := [name for name in filter(os.path.isfile, options.files) if name != "-"]:
+        batches = feed(files, _cut(options, lambda _: None), lambda _: None)
         try:
-            async for _ in feed(files, _cut(options, lambda _: None), lambda _: None):
+            async for _ in encoder.encode(batches, lambda _: None) if encoder else batches:
                 pass
         except ValueError as error:
             raise exits.CommandError(f"nothing was written: {error}") from None
@@ -443,7 +478,7 @@ class _Written:
 async def _send_all(
     options: argparse.Namespace,
     producer: Producer,
-    batches: AsyncIterator[list[InputRecord]],
+    batches: AsyncIterator[InputBatch],
     checker: PartitionChecker,
     written: _Written,
 ) -> None:
@@ -454,7 +489,7 @@ async def _send_all(
     headers = tuple(options.header)
     try:
         async for batch in batches:
-            for read in batch:
+            for read in batch.records:
                 record = await checker.checked(read)
                 if not record.topic and options.topic == "-":
                     raise exits.usage(

@@ -52,7 +52,7 @@ def read_csv(
         try:
             columns = columns or _Columns(options, cells)
             if not (options.has_header and columns.is_header(cells, is_first=is_first)):
-                yield columns.record(cells)
+                yield columns.record(cells, number)
         except ValueError as error:
             named = ValueError(f"line {number} of the input: {error}")
             if on_bad is None or columns is None:
@@ -100,7 +100,7 @@ class _Columns:
         """Return whether a row is the header, or its repetition in files that were concatenated."""
         return is_first or (len(cells) > 1 and cells == self._first)
 
-    def record(self, cells: list[str]) -> InputRecord:
+    def record(self, cells: list[str], number: int) -> InputRecord:
         count = len(self._names)
         if len(cells) < count or any(cell.strip() for cell in cells[count:]):
             cause = (
@@ -117,6 +117,7 @@ class _Columns:
             key=None if self._key is None else cells[self._key].encode() or None,
             timestamp_ms=None if self._timestamp is None else _time_ms(cells[self._timestamp].strip()),
             headers=tuple((self._names[index], cells[index].encode()) for index in self._headers),
+            number=number,
         )
 
     def _as_json(self, cells: list[str]) -> str:

@@ -4,39 +4,33 @@ from __future__ import annotations
 
 import argparse
 import json
-from contextlib import suppress
 from typing import Any, Final
 from uuid import UUID
 
-from odradek.client.cli.connecting.registry import open_registry
 from odradek.client.cli.main import complain
 from odradek.client.cli.records.json_lines import as_json, as_json_line
 from odradek.client.cli.records.record_format import RecordPrinter
-from odradek.client.errors import NodeUnavailableError
+from odradek.client.cli.records.schema_cache import SchemaCache
 from odradek.client.records import ConsumerRecord
-from odradek.client.schemas.registry import RegistryClient, path_of
 from odradek.client.wording import printable
 from odradek.proto.schemas.decoding.wire import Decoded, decode_all
-from odradek.proto.schemas.schema import Schema, SchemaError
 from odradek.proto.schemas.worker import SchemaWorker
 
 _POLL_LENGTH_MAX: Final = 256 * 1024 * 1024
 
 
 class RecordDecoder:
-    """Formats records with JSON in place of their encoded keys and values, and keeps the schemas that it has read."""
+    """Formats records with JSON in place of their encoded keys and values."""
 
     def __init__(self, options: argparse.Namespace) -> None:
         self._options = options
-        self._registry: RegistryClient | None = None
-        self._schemas: dict[int, Schema] = {}
+        self._schemas = SchemaCache(options)
         self._ids: dict[UUID, int] = {}
         self._worker = SchemaWorker()
 
     def close(self) -> None:
         self._worker.close()
-        if self._registry:
-            self._registry.close()
+        self._schemas.close()
 
     async def format(self, records: list[ConsumerRecord], printer: RecordPrinter) -> list[bytes]:
         """Return the output for each record, with its key and value as JSON where they have a schema.
@@ -45,7 +39,7 @@ class RecordDecoder:
         names = [name for name in self._options.decode if records and _prints(printer, records[0], name)]
         framed = [{name: await self._framed(record, name) for name in names} for record in records]
         values = (value for one in framed for value in one.values())
-        found = await decode_all(values, self._schema, self._worker, _POLL_LENGTH_MAX)
+        found = await decode_all(values, self._schemas.schema, self._worker, _POLL_LENGTH_MAX)
         printed = []
         for record, its in zip(records, framed, strict=True):
             parts = {name: found[data] for name, data in its.items() if data in found}
@@ -63,43 +57,11 @@ class RecordDecoder:
         if data is None or len(header) < 17 or header[0] != 1:
             return data
         if not self._ids.get(guid := UUID(bytes=header[1:17])):
-            self._ids[guid] = (await self._get(f"/schemas/guids/{guid}")).get("id", 0)
+            self._ids[guid] = (await self._schemas.get(f"/schemas/guids/{guid}")).get("id", 0)
         if self._ids[guid]:
             return self._ids[guid].to_bytes(5) + header[17:] + data  # the rest is Protobuf's message indexes
         complain(f"{record.message_id}: the {name} is not decoded: the registry has no id for schema {guid}")
         return None
-
-    async def _get(self, path: str) -> Any:
-        """Return the registry's answer, or {}. A miss is not cached, because an import may yet bring the schema."""
-        if self._registry:
-            with suppress(NodeUnavailableError):  # another node may answer
-                return await self._registry.get(path, {})
-            self._registry.close()
-        self._registry = await open_registry(self._options)
-        await self._registry.get("/schemas/types")  # a wrong URL answers 404 to everything
-        return await self._registry.get(path, {})
-
-    async def _schema(self, schema_id: int) -> Schema | None:
-        is_new = schema_id not in self._schemas and schema_id < 1 << 31
-        if is_new and (found := await self._get(f"/schemas/ids/{schema_id}")):
-            own = {one["name"]: one for one in found.get("references") or ()}
-            references = tuple(await self._references(found, own))
-            self._schemas[schema_id] = Schema(found.get("schemaType", "AVRO"), found["schema"], references)
-        return self._schemas.get(schema_id)
-
-    async def _references(self, schema: Any, chosen: dict[str, Any]) -> list[tuple[str, str]]:
-        """Return the name and text of all that a schema refers to, each after those that it needs itself.
-
-        `chosen` has the version that holds for a name, as in a node, or None once that name is read."""
-        found = []
-        for given in schema.get("references") or ():
-            if one := chosen.get(given["name"], given):
-                chosen[one["name"]] = None
-                path = path_of("subjects", one["subject"], "versions", one["version"])
-                if not (other := await self._get(f"{path}?deleted=true")):
-                    raise SchemaError(f"the registry lacks its reference {one['name']}")
-                found += [*await self._references(other, chosen), (one["name"], other["schema"])]
-        return found
 
 
 def _prints(printer: RecordPrinter, record: Any, name: str) -> bool:

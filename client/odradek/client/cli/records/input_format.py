@@ -37,6 +37,17 @@ _NOT_UTF8: Final = re.compile(rb"\xff\xfe\0\0|\0\0\xfe\xff|(?:[\t\n\r -~]\0){2}|
 Read = Callable[[int], bytes]
 
 
+class LineField(NamedTuple):
+    """How a line of `-f json` has its key or its value, which --encode must know."""
+
+    is_string: bool
+    """It is a string, and the record has its content. Otherwise the record has its JSON."""
+    is_copy: bool
+    """The line has an offset, so `consume` has printed it."""
+    schema_id: int | None
+    """The schema with which `consume --decode` has decoded it."""
+
+
 class InputRecord(NamedTuple):
     """One record as parsed from the input. A field that the input does not give is None."""
 
@@ -46,6 +57,10 @@ class InputRecord(NamedTuple):
     partition: int | None = None
     timestamp_ms: int | None = None
     headers: tuple[tuple[str, bytes | None], ...] = ()
+    number: int = 0
+    """Its line in the input, or its position where a template's record is not one line. 0 for a whole file."""
+    json_fields: Mapping[str, LineField] | None = None
+    """With `-f json --encode`, the entries "key" and "value", unless they are null or bytes to be copied."""
 
 
 class InputFormat:
@@ -73,7 +88,7 @@ class InputFormat:
             self._end = b"\n"
         self._lines = self._end.endswith(b"\n") and not any(b"\r" in literal for literal in literals)
         #: The word by which error messages number the input.
-        self._unit = "line" if self._lines and b"".join(literals).count(b"\n") == 1 else "record"
+        self.unit = "line" if self._lines and b"".join(literals).count(b"\n") == 1 else "record"
         # Blank lines are skipped if each line has several fields.
         self._skips_blank = self._lines and self._end == b"\n" and b"\n" not in literals[0]
 
@@ -90,9 +105,9 @@ class InputFormat:
             if self._skips_blank and source.skip_blank_line():
                 continue
             try:
-                yield _record(self._fields(source))
+                yield _record(self._fields(source), number)
             except ValueError as error:
-                named = ValueError(f"{self._unit} {number} of the input: {reason(error)}")
+                named = ValueError(f"{self.unit} {number} of the input: {reason(error)}")
                 if on_bad is None or not self._end:
                     raise named from None
                 on_bad(named)
@@ -141,7 +156,7 @@ def lines_with_keys(
         number += 1
         line = source.until(b"\n")
         if delimiter is None:
-            yield InputRecord(line)
+            yield InputRecord(line, number=number)
             continue
         before, found, after = line.partition(delimiter)
         if found:
@@ -151,14 +166,14 @@ def lines_with_keys(
                     _check_column(after, delimiter, b"\n")
                 except ValueError as error:
                     raise ValueError(f"line {number} of the input: {error}") from None
-            yield InputRecord(after, before)
+            yield InputRecord(after, before, number=number)
         elif line.strip():
             if needs_keys:
                 raise ValueError(
                     f"line {number} of the input has no key, which a compacted topic needs:"
                     f" there is no {shown(delimiter)} in {shown(line)}"
                 )
-            yield InputRecord(line)
+            yield InputRecord(line, number=number)
 
 
 def _check_column(text: bytes, before: bytes, after: bytes) -> None:
@@ -202,7 +217,7 @@ def parse_timestamp(text: str) -> int:
     return parse_timestamp_ms(text, round(time.time() * 1000))
 
 
-def _record(fields: Mapping[str, bytes | None]) -> InputRecord:
+def _record(fields: Mapping[str, bytes | None], number: int) -> InputRecord:
     topic, headers = fields.get("t"), fields.get("h") or b""
     try:
         timestamp_ms = parse_timestamp((fields["T"] or b"").decode()) if "T" in fields else None
@@ -215,6 +230,7 @@ def _record(fields: Mapping[str, bytes | None]) -> InputRecord:
         partition=_number(fields["p"], "%p", 0, 2**31) if "p" in fields else None,
         timestamp_ms=timestamp_ms,
         headers=parse_headers(headers),
+        number=number,
     )
 
 

@@ -13,7 +13,7 @@ import sys
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from concurrent.futures import CancelledError
 from threading import Thread
-from typing import Any
+from typing import Any, NamedTuple
 
 from odradek.client.cli.records.input_format import InputRecord, Read, reason
 from odradek.common.windows import O_BINARY
@@ -25,18 +25,25 @@ _BATCH_RECORDS = 500
 _BATCHES_WAITING = 4
 
 
+class InputBatch(NamedTuple):
+    """Records that follow each other in one file, which is "-" for stdin."""
+
+    file: str
+    records: list[InputRecord]
+
+
 async def feed(
     files: Sequence[str], cut: Splitter, on_read: Callable[[int], None]
-) -> AsyncIterator[list[InputRecord]]:
-    """Yield lists of records from the files in order, or from stdin (also `-`). `on_read` gets each read's size.
+) -> AsyncIterator[InputBatch]:
+    """Yield batches of records from the files in order, or from stdin (also `-`). `on_read` gets each read's size.
 
     Raises OSError for an unreadable file before any record is yielded, and ValueError for malformed input."""
     for name in files or ("-",):
         _check_readable(name)
     loop = asyncio.get_running_loop()
-    waiting: asyncio.Queue[list[InputRecord] | Exception | None] = asyncio.Queue(_BATCHES_WAITING)
+    waiting: asyncio.Queue[InputBatch | Exception | None] = asyncio.Queue(_BATCHES_WAITING)
 
-    def hand_over(batch: list[InputRecord] | Exception | None) -> None:
+    def hand_over(batch: InputBatch | Exception | None) -> None:
         asyncio.run_coroutine_threadsafe(waiting.put(batch), loop).result()
 
     def tell(count: int) -> None:
@@ -76,14 +83,14 @@ def _check_readable(name: str) -> None:
 
 
 def _read_one(
-    name: str, cut: Splitter, on_read: Callable[[int], None], hand_over: Callable[[list[InputRecord]], None]
+    name: str, cut: Splitter, on_read: Callable[[int], None], hand_over: Callable[[InputBatch], None]
 ) -> None:
     batch: list[InputRecord] = []
 
     def read(count: int) -> bytes:
         nonlocal batch
         if batch:
-            hand_over(batch)
+            hand_over(InputBatch(name, batch))
             batch = []
         try:
             chunk = os.read(descriptor, count) if console is None else console.read(count)
@@ -100,14 +107,14 @@ def _read_one(
             for record in cut(read):
                 batch.append(record)
                 if len(batch) >= _BATCH_RECORDS:
-                    hand_over(batch)
+                    hand_over(InputBatch(name, batch))
                     batch = []
         except ValueError as error:
             # The records before a malformed one are still produced.
-            hand_over(batch)
+            hand_over(InputBatch(name, batch))
             raise ValueError(reason(error) if name == "-" else f"{name}: {reason(error)}") from None
         if batch:
-            hand_over(batch)
+            hand_over(InputBatch(name, batch))
     finally:
         if descriptor:
             os.close(descriptor)
@@ -127,6 +134,6 @@ def whole(read: Read) -> Iterator[InputRecord]:
     yield InputRecord(b"".join(chunks))
 
 
-async def only(records: list[InputRecord]) -> AsyncIterator[list[InputRecord]]:
+async def only(records: list[InputRecord]) -> AsyncIterator[InputBatch]:
     """Yield just these records, which replace the input when --tombstone is given."""
-    yield records
+    yield InputBatch("-", records)

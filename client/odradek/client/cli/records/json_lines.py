@@ -5,7 +5,8 @@
 
 Bytes that are no UTF-8 are in `key_base64` and `value_base64` instead of `key` and `value`. `produce` also reads what
 `kcat -J` writes, which has `payload` and `ts` instead of `value` and `timestamp_ms`. A key or value that is
-no string, such as an object, is written as its JSON text.
+no string, such as an object, is written as its JSON text. `consume --decode` adds `value_schema_id` or `value_error`,
+and the same for the key, which only `produce --encode` accepts.
 
 A line with an `offset` is a copied record, whose timestamp is kept exactly. Others go through `arguments/times`."""
 
@@ -14,7 +15,7 @@ from __future__ import annotations
 import json
 import re
 from base64 import b64decode, b64encode
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from decimal import Decimal
 from functools import cache
 from typing import Any, Final
@@ -23,6 +24,7 @@ from odradek.client.cli.arguments.times import LIKE_SECONDS
 from odradek.client.cli.main import complain
 from odradek.client.cli.records.input_format import (
     InputRecord,
+    LineField,
     Read,
     lines_with_keys,
     parse_timestamp,
@@ -34,6 +36,7 @@ from odradek.common import text_files
 _NAMES: Final = frozenset(
     {"topic", "partition", "offset", "timestamp_ms", "key", "key_base64", "value", "value_base64", "headers"}
 )
+_OF_DECODING: Final = ("key_schema_id", "key_error", "value_schema_id", "value_error")
 _HEADER_NAMES: Final = frozenset({"name", "value", "value_base64"})
 _DATA_NAMES: Final = ("key", "value", "payload")
 _NAME: Final = re.compile(r'\s*[{,]\s*("(?:[^"\\]|\\.)*")\s*:\s*')
@@ -65,33 +68,54 @@ def _json_bytes(name: str, data: bytes | None) -> dict[str, str | None]:
         return {f"{name}_base64": b64encode(data).decode()}
 
 
-def read_json_lines(read: Read) -> Iterator[InputRecord]:
-    """Yield a record for each JSON line that is not blank. Raises ValueError with the number of a malformed line."""
-    for number, line in enumerate(lines_with_keys(read, None), 1):
+def read_json_lines(read: Read, encoded: Collection[str] = ()) -> Iterator[InputRecord]:
+    """Yield a record for each JSON line that is not blank. Raises ValueError with the number of a malformed line.
+
+    `encoded` has "key" and "value" if they are to be encoded with a schema."""
+    for line in lines_with_keys(read, None):
         text = line.value or b""
         if not text.strip():
             continue
         try:
-            record = _record(_parsed(text))
+            found, as_text = _parsed(text)
+            json_fields = _take_json_fields(found, as_text, encoded) if encoded else None
+            record = _record(found, line.number, json_fields)
         except ValueError as error:
-            raise ValueError(f"line {number} of the input: {reason(error)}") from None
+            raise ValueError(f"line {line.number} of the input: {reason(error)}") from None
         yield record
 
 
-def _parsed(text: bytes) -> Any:
+def _parsed(text: bytes) -> tuple[Any, list[str]]:
+    """Return a line's JSON, and the names of the key and value if they are no strings and so are kept as text."""
     try:
         line = text.decode().lstrip(text_files.MARK)
         found = json.loads(line)
-        if isinstance(found, dict):
-            nested = [name for name in _DATA_NAMES if not isinstance(found.get(name), str | None)]
-            found |= {name: _members(line)[name] for name in nested}
-        return found
+        if not isinstance(found, dict):
+            return found, []
+        nested = [name for name in _DATA_NAMES if not isinstance(found.get(name), str | None)]
+        return found | {name: _members(line)[name] for name in nested}, nested
     except json.JSONDecodeError as error:
         raise ValueError(
             f"not a JSON object on one line: {error.msg} at column {error.colno} (`jq -c .` puts each on a line)"
         ) from None
     except RecursionError:
         raise ValueError("the JSON is nested too deeply") from None
+
+
+def _take_json_fields(line: Any, as_text: list[str], encoded: Collection[str]) -> dict[str, LineField]:
+    """Describe the key and the value that are to be encoded, and remove what --decode has added for them."""
+    fields: dict[str, LineField] = {}
+    for name in encoded if isinstance(line, dict) else ():
+        given = "payload" if name == "value" and "value" not in line else name
+        schema_id = _number(line, f"{name}_schema_id", 1, 2**31)
+        line.pop(f"{name}_schema_id", None)
+        is_undecoded = line.pop(f"{name}_error", None) is not None
+        is_string = line.get(given) is not None and given not in as_text
+        if schema_id and given in line and line[given] is None:
+            line[given] = "null"  # It was decoded from bytes, so it is no tombstone.
+        if line.get(given) is not None and not is_undecoded:
+            fields[name] = LineField(is_string, line.get("offset") is not None, schema_id)
+    return fields
 
 
 def _members(line: str) -> dict[str, str]:
@@ -117,7 +141,7 @@ def _of_kcat(line: dict[str, Any]) -> dict[str, Any]:
     return renamed
 
 
-def _record(line: Any) -> InputRecord:
+def _record(line: Any, number: int, json_fields: dict[str, LineField] | None) -> InputRecord:
     if isinstance(line, dict) and "payload" in line and "value" not in line:
         line = _of_kcat(line)
     _check_names(line, _NAMES, "a record")
@@ -137,6 +161,8 @@ def _record(line: Any) -> InputRecord:
         partition=_number(line, "partition", 0, 2**31),
         timestamp_ms=_timestamp_ms(line),
         headers=tuple(map(_header, headers)),
+        number=number,
+        json_fields=json_fields,
     )
 
 
@@ -179,6 +205,10 @@ def _check_names(found: Any, names: frozenset[str], what: str) -> None:
         hint = " (`jq -c '.[]'` puts each of a list on a line)" if what == "a record" else ""
         raise ValueError(f"{what} must be a JSON object{hint}")
     if unknown := sorted(found.keys() - names):
+        if unknown[0] in _OF_DECODING:
+            raise ValueError(
+                f"the field {unknown[0]!r} is from `consume --decode`: give --encode to write it again"
+            )
         raise ValueError(
             f"{what} cannot have the field {unknown[0]!r}: allowed are {', '.join(sorted(names))}"
             " (without -f, each line is written as a value)"

@@ -18,13 +18,12 @@ from odradek.v1.record_service_pb2 import ReadRecordsRequest, RecordFilter
 SEARCH_S: Final = 10
 
 
-async def tombstone_partitions(options: argparse.Namespace, count: int) -> tuple[list[int], int]:
-    """Return those of the topic's `count` partitions in which a tombstone deletes the key of -k, and the exit code.
+async def tombstone_partitions(options: argparse.Namespace, key: bytes, count: int) -> tuple[list[int], int]:
+    """Return those of the topic's `count` partitions in which a tombstone deletes the key, and the exit code.
 
     They include murmur2's partition if the search finds nothing, or ends before it has read that one."""
     if count == 1:
         return [0], exits.OK
-    key = options.key.encode(errors="surrogateescape")
     default, found, unsearched = {partition_for(key, count)}, set[int](), set(range(count))
     # Where clients put the key comes first, because the time does not suffice for all of a large topic.
     likely = {choose(key, count) for choose in PARTITIONERS.values()}

@@ -1,6 +1,7 @@
 """Turns keys and values in Confluent's wire format into JSON, for the console and the command. Start at `wire`.
 
 Avro's dates and times become ISO 8601, its bytes base64, and a union its bare value. Protobuf follows its own JSON
-mapping, with the schema's field names and with defaults. `@unknown_bytes` counts the bytes that the schema does not
-describe, and an `Any` of an unknown type has `@bytes`. A record with a JSON Schema is not validated.
+mapping, with the schema's field names and with defaults. Decimals of both are exact numbers. `@type` names a record or
+a message where the schema allows several, `@unknown_bytes` counts the bytes that the schema does not describe, and an
+`Any` of an unknown type has `@bytes`. A record with a JSON Schema is not validated. `encoding` does the reverse.
 """

@@ -18,12 +18,13 @@ from uuid import UUID
 from odradek.proto.schemas.avro import parse
 from odradek.proto.schemas.schema import Schema
 
-_EPOCH: Final = datetime(1970, 1, 1)  # noqa: DTZ001 (local timestamps have no zone)
-_DIGITS: Final = {"millis": 3, "micros": 6, "nanos": 9}
+EPOCH: Final = datetime(1970, 1, 1)  # noqa: DTZ001 (local timestamps have no zone)
+DIGITS: Final = {"millis": 3, "micros": 6, "nanos": 9}
+RECORDS: Final = ("record", "error")
 _VALUES_PER_BYTE: Final = 10
 _SPARE_VALUES: Final = 10_000
 """A null takes no bytes, so a short record can claim billions of them."""
-_SCALE_MAX: Final = 1000
+SCALE_MAX: Final = 1000
 
 _quoted: Final = json.JSONEncoder(ensure_ascii=False).encode
 
@@ -51,17 +52,15 @@ class AvroData:
         self._payload, self.at = payload, 0
         self._values_left = _SPARE_VALUES + _VALUES_PER_BYTE * len(payload)
 
-    def value(self, schema: Any) -> str:
+    def value(self, schema: Any, shows_type: bool = False) -> str:
         self._values_left -= 1
         if self._values_left < 0:
             raise ValueError("it claims too many values for its size")
         match kind := schema.type:
             case "record" | "error":
-                return (
-                    "{"
-                    + ",".join([f"{_quoted(one.name)}:{self.value(one.type)}" for one in schema.fields])
-                    + "}"
-                )
+                members = [f'"@type":{_quoted(schema.fullname)}'] if shows_type else []
+                members += [f"{_quoted(one.name)}:{self.value(one.type)}" for one in schema.fields]
+                return "{" + ",".join(members) + "}"
             case "array":
                 return "[" + ",".join([self.value(schema.items) for _ in self._items()]) + "]"
             case "map":
@@ -71,7 +70,7 @@ class AvroData:
                     + "}"
                 )
             case "union":
-                return self.value(self.one_of(schema.schemas))
+                return self.value(self.one_of(schema.schemas), _has_several_objects(schema))
             case "enum":
                 return _quoted(self.one_of(schema.symbols))
             case "string":
@@ -116,15 +115,26 @@ class AvroData:
         return self._payload[self.at - size : self.at]
 
 
+def _has_several_objects(union: Any) -> bool:
+    """Return whether several branches of a union are printed as objects, so that a record must show its name."""
+    branches = union.schemas
+    if len(branches) == 2 and branches[0].type == "null":  # most unions
+        return False
+    return (
+        sum(one.type in (*RECORDS, "map") or one.get_prop("logicalType") == "duration" for one in branches)
+        > 1
+    )
+
+
 def _integer(number: int, logical: str) -> str:
     """Format dates and times by ISO 8601. One that is out of range stays a number."""
     kind, _, unit = logical.rpartition("-")
     with suppress(OverflowError):
         if logical == "date":
-            return f'"{(_EPOCH + timedelta(number)).date()}"'
-        if digits := _DIGITS.get(unit):
+            return f'"{(EPOCH + timedelta(number)).date()}"'
+        if digits := DIGITS.get(unit):
             seconds, fraction = divmod(number, 10**digits)
-            text = f"{(_EPOCH + timedelta(0, seconds)).isoformat()}.{fraction:0{digits}}"
+            text = f"{(EPOCH + timedelta(0, seconds)).isoformat()}.{fraction:0{digits}}"
             if kind in ("timestamp", "local-timestamp"):
                 return _quoted(text + "Z" * (kind == "timestamp"))
             if kind == "time" and 0 <= seconds < 86_400:
@@ -137,7 +147,7 @@ def _bytes(data: bytes, schema: Any) -> str:
     if logical == "big-decimal":
         inner = AvroData(data)
         data, scale = inner._take(inner.long()), inner.long()
-    if logical in ("decimal", "big-decimal") and isinstance(scale, int) and abs(scale) <= _SCALE_MAX:
+    if logical in ("decimal", "big-decimal") and isinstance(scale, int) and abs(scale) <= SCALE_MAX:
         return format(Decimal(f"{int.from_bytes(data, signed=True)}e{-scale}"), "f")
     if logical == "uuid" and len(data) == 16:
         return f'"{UUID(bytes=data)}"'

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-import json
 from base64 import b64encode
 from collections.abc import Callable
 from contextlib import suppress
+from decimal import Decimal
 from functools import cache
 from operator import le
 from typing import Any, Final
 
 from google.protobuf import __version__, json_format, message_factory
 from google.protobuf.message import DecodeError
+from google.protobuf.unknown_fields import UnknownFieldSet
 
-from odradek.proto.schemas.decoding.avro import AvroData
+from odradek.proto.schemas import exact_json
+from odradek.proto.schemas.decoding.avro import SCALE_MAX, AvroData
 from odradek.proto.schemas.protobuf.numbering import places
 from odradek.proto.schemas.protobuf.parsing import MAX_BRACES, has_entries, load, parse
+from odradek.proto.schemas.protobuf.stand_ins import as_written
 from odradek.proto.schemas.schema import Schema
 
 _WITH_DEFAULTS: Final = (
@@ -24,14 +27,44 @@ _WITH_DEFAULTS: Final = (
     else "always_print_fields_with_no_presence"
 )
 _OPTIONS: Final[dict[str, Any]] = {_WITH_DEFAULTS: True, "preserving_proto_field_name": True}
+_OWN_FORMS: Final = frozenset(
+    f"google.protobuf.{name}"
+    for name in ("Any", "Duration", "FieldMask", "ListValue", "Struct", "Timestamp", "Value")
+)
+_DECIMAL_FIELDS: Final = ["value", "precision", "scale"]
+
+
+def file_of_records(schema: Schema) -> Any:
+    """Return the file whose messages the indexes count. A schema without messages stands for its public import."""
+    file = parse(schema)[-1]
+    if not file.message_type and file.public_dependency:
+        return {each.name: each for each in parse(schema)}[file.dependency[file.public_dependency[0]]]
+    return file
+
+
+def is_wrapper(descriptor: Any) -> bool:
+    return bool(descriptor.file.name == "google/protobuf/wrappers.proto")
+
+
+def has_own_form(descriptor: Any) -> bool:
+    """Return whether Protobuf's JSON has something else for a message than an object of its fields."""
+    return descriptor.full_name in _OWN_FORMS or is_wrapper(descriptor)
+
+
+def is_decimal(descriptor: Any) -> bool:
+    return (
+        descriptor.full_name == "confluent.type.Decimal"
+        and [one.name for one in descriptor.fields] == _DECIMAL_FIELDS
+    )
 
 
 def reader(schema: Schema) -> Callable[[bytes], str]:
     """Return a function from a payload to its JSON, which raises ValueError. Raises SchemaError."""
-    pool, file, counts_entries = load(schema).pool, parse(schema)[-1], has_entries(schema)
-    if not file.message_type and file.public_dependency:
-        file = {each.name: each for each in parse(schema)}[file.dependency[file.public_dependency[0]]]
-        counts_entries = False
+    pool = load(schema).pool
+    file = file_of_records(schema)
+    counts_entries = has_entries(schema) and file is parse(schema)[-1]
+    # A reader expects the only outermost message of a file, and must be told of any other.
+    expected = next(places(file)).name if len(file.message_type) == 1 else None
 
     @cache
     def types_at(*indexes: int) -> list[str]:
@@ -58,8 +91,12 @@ def reader(schema: Schema) -> Callable[[bytes], str]:
         if len(fits) > 1:
             why = f"it may be {' or '.join(fits)}, as clients number the messages beside a map differently"
         if len(fits) != 1:
-            raise ValueError(why)
-        return json.dumps(fits.popitem()[1], ensure_ascii=False, separators=(",", ":"))
+            raise ValueError(as_written(why))
+        name, fields = fits.popitem()
+        has_fields = isinstance(fields, dict) and not has_own_form(pool.FindMessageTypeByName(name))
+        if has_fields and name != expected:
+            fields = {"@type": as_written(name)} | fields
+        return exact_json.dumps(fields)
 
     return read
 
@@ -70,14 +107,32 @@ def _fields(pool: Any, name: str, data: bytes, is_certain: bool) -> Any:
     size = len(message.SerializePartialToString())
     message.DiscardUnknownFields()
     if unknown := size - len(message.SerializePartialToString()):
-        if not is_certain:
+        if not is_certain or not isinstance(fields, dict):
             raise ValueError(f"it has fields that {name} lacks")
         fields["@unknown_bytes"] = unknown
     return fields
 
 
 class _JsonPrinter(json_format._Printer):  # type: ignore[name-defined,misc]
-    """The library's printer, which has no option to go on after an Any of an unknown type."""
+    """The library's printer, which knows no decimals or stand-ins, and stops at an Any of an unknown type."""
+
+    def _MessageToJsonObject(self, message: Any) -> Any:
+        if (
+            is_decimal(message.DESCRIPTOR)
+            and abs(message.scale) <= SCALE_MAX
+            and not len(UnknownFieldSet(message))
+        ):
+            with suppress(ValueError):  # It has more digits than Python prints.
+                return Decimal(f"{int.from_bytes(message.value, signed=True)}e{-message.scale}")
+        return super()._MessageToJsonObject(message)
+
+    def _RegularMessageToJsonObject(self, message: Any, js: Any) -> Any:
+        fields = super()._RegularMessageToJsonObject(message, js)
+        return {as_written(name): value for name, value in fields.items()}
+
+    def _FieldToJsonObject(self, field: Any, value: Any) -> Any:
+        printed = super()._FieldToJsonObject(field, value)
+        return as_written(printed) if field.enum_type and isinstance(printed, str) else printed
 
     def _AnyMessageToJsonObject(self, message: Any) -> Any:
         try:

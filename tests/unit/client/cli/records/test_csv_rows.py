@@ -56,8 +56,8 @@ def test_what_a_csv_writer_writes_is_read_back():
 def test_columns_fill_the_record():
     table = "ID,at,source,total\nanna,2026-01-31 08:00:00,shop,12\n,1769846400,,\n"
     assert records(table, key="id", value="4", timestamp="at", headers=["source"]) == [
-        InputRecord(b"12", b"anna", timestamp_ms=1_769_846_400_000, headers=(("source", b"shop"),)),
-        InputRecord(b"", None, timestamp_ms=1_769_846_400_000, headers=(("source", b""),)),
+        InputRecord(b"12", b"anna", timestamp_ms=1_769_846_400_000, headers=(("source", b"shop"),), number=2),
+        InputRecord(b"", None, timestamp_ms=1_769_846_400_000, headers=(("source", b""),), number=3),
     ]
 
 

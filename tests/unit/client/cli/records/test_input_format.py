@@ -18,7 +18,7 @@ def _trickle(data, count):
 def test_lines_with_keys(count):
     read = _trickle(b"k::v::w\n  \nnokey\n::x\n", count)
     assert list(lines_with_keys(read, b"::")) == [
-        InputRecord(b"v::w", b"k"), InputRecord(b"nokey"), InputRecord(b"x", b""),
+        InputRecord(b"v::w", b"k", number=1), InputRecord(b"nokey", number=3), InputRecord(b"x", b"", number=4),
     ]  # fmt: skip
 
 
@@ -36,7 +36,10 @@ def test_lines_with_keys(count):
     ],
 )
 def test_lines_of_windows_editors(cut, data, count):
-    assert list(cut(_trickle(data, count))) == [InputRecord(b"1", b"a"), InputRecord(b"", b"b")]
+    assert [one._replace(number=0) for one in cut(_trickle(data, count))] == [
+        InputRecord(b"1", b"a"),
+        InputRecord(b"", b"b"),
+    ]
 
 
 @pytest.mark.parametrize(
@@ -87,7 +90,7 @@ def test_a_row_without_a_column_ends_the_input(template, data, count):
 def test_bad_records_are_skipped(template, data, count):
     bad = []
     records = list(InputFormat(template).records(_trickle(data, count), bad.append))
-    assert records == [InputRecord(b"a", partition=1), InputRecord(b"d", partition=3)]
+    assert records == [InputRecord(b"a", partition=1, number=1), InputRecord(b"d", partition=3, number=4)]
     assert [str(error).split()[1] for error in bad] == ["2", "3", "5"]
 
 
@@ -113,8 +116,8 @@ def test_a_quote_that_is_open_at_the_end_of_a_line(capsys):
     module._warn_of_open_quote.cache_clear()
     for cut in (lambda read: lines_with_keys(read, b","), InputFormat("%k,%s\\n").records):
         assert list(cut(_trickle(b'a,"1\nb,"2\n', 1000))) == [
-            InputRecord(b'"1', b"a"),
-            InputRecord(b'"2', b"b"),
+            InputRecord(b'"1', b"a", number=1),
+            InputRecord(b'"2', b"b", number=2),
         ]
     assert capsys.readouterr().err.count("quoted column") == 1
 
@@ -123,7 +126,7 @@ def test_a_quote_that_is_open_at_the_end_of_a_line(capsys):
 def test_rows_with_odd_characters(row):
     key, _, value = row.partition(b":")
     for cut in (lambda read: lines_with_keys(read, b":"), InputFormat("%k:%s\\n").records):
-        assert list(cut(_trickle(row + b"\n", 1000))) == [InputRecord(value, key)]
+        assert list(cut(_trickle(row + b"\n", 1000))) == [InputRecord(value, key, number=1)]
 
 
 def test_a_row_with_a_quoted_separator_is_skipped_whole():
@@ -138,7 +141,10 @@ def test_a_row_with_a_quoted_separator_is_skipped_whole():
 def test_lines_in_utf_16_become_utf_8(encoding, count):
     data = "\ufeffa:ü😀\r\nb:\r\n".encode(encoding)
     for cut in (lambda read: lines_with_keys(read, b":"), InputFormat("%k:%s\\n").records):
-        assert list(cut(_trickle(data, count))) == [InputRecord("ü😀".encode(), b"a"), InputRecord(b"", b"b")]
+        assert list(cut(_trickle(data, count))) == [
+            InputRecord("ü😀".encode(), b"a", number=1),
+            InputRecord(b"", b"b", number=2),
+        ]
         with pytest.raises(ValueError, match="truncated"):
             list(cut(_trickle(data + b"c", count)))
     assert next(InputFormat("%s;").records(_trickle(data, 1))).value == data
@@ -154,7 +160,7 @@ def test_lines_that_only_begin_like_utf_16_keep_their_bytes(mark):
 @pytest.mark.parametrize("last", [b'"b","2"\n', b'"b","2"\r\n', b'"b","2"', b'"b","2'])
 def test_a_last_row_without_its_line_end(last):
     records = list(InputFormat('"%k","%s"\\n').records(_trickle(b'"a","1"\n' + last, 1)))
-    assert records == [InputRecord(b"1", b"a"), InputRecord(b"2", b"b")]
+    assert records == [InputRecord(b"1", b"a", number=1), InputRecord(b"2", b"b", number=2)]
 
 
 def test_behind_a_bad_length_nothing_is_read():
@@ -166,9 +172,9 @@ def test_behind_a_bad_length_nothing_is_read():
 
 def test_a_key_of_several_lines():
     read = _trickle(b"\na\nb\n--\n1\n", 1000)
-    assert list(InputFormat("%k\\n--\\n%s\\n").records(read)) == [InputRecord(b"1", b"\na\nb")]
+    assert list(InputFormat("%k\\n--\\n%s\\n").records(read)) == [InputRecord(b"1", b"\na\nb", number=1)]
     read = _trickle(b"\na\nb\t1\n--\n", 1000)
-    assert list(InputFormat("%k\\t%s\\n--\\n").records(read)) == [InputRecord(b"1", b"\na\nb")]
+    assert list(InputFormat("%k\\t%s\\n--\\n").records(read)) == [InputRecord(b"1", b"\na\nb", number=1)]
 
 
 @pytest.mark.parametrize("count", [1, 2, 5, 1000])
@@ -176,8 +182,8 @@ def test_a_template(count):
     read = _trickle(b"orders|3|17|a=1,b|k\tv\norders|4|18||\t", count)
     records = list(InputFormat("%t|%p|%T|%h|%k\\t%s\\n").records(read))
     assert records == [
-        InputRecord(b"v", b"k", "orders", 3, 17, (("a", b"1"), ("b", None))),
-        InputRecord(b"", b"", "orders", 4, 18),
+        InputRecord(b"v", b"k", "orders", 3, 17, (("a", b"1"), ("b", None)), number=1),
+        InputRecord(b"", b"", "orders", 4, 18, number=2),
     ]
 
 

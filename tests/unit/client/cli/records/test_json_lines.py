@@ -12,7 +12,7 @@ RECORD = ConsumerRecord("orders", 3, 42, 1_700_000_000_123, b"k1", b"caf\xc3\xa9
 
 
 def _read(text):
-    return list(read_json_lines(io.BytesIO(text).read))
+    return [one._replace(number=0) for one in read_json_lines(io.BytesIO(text).read)]
 
 
 def test_names_that_scripts_read():
@@ -93,7 +93,7 @@ def test_lines_of_kcat():
 )
 def test_a_line_that_is_no_record_is_named(line, said):
     records = read_json_lines(io.BytesIO(b'{"value":"0"}\n\n' + line + b"\n").read)
-    assert next(records) == InputRecord(b"0")
+    assert next(records) == InputRecord(b"0", number=1)
     with pytest.raises(ValueError, match=f"line 3 of the input: .*{said}"):
         next(records)
 

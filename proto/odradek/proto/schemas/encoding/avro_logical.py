@@ -1,0 +1,104 @@
+"""Converts the JSON of Avro's logical types to the number or the bytes that are stored."""
+
+from __future__ import annotations
+
+import re
+import struct
+from contextlib import suppress
+from datetime import date, datetime, timedelta
+from typing import Any, Final
+from uuid import UUID
+
+from odradek.proto.schemas.decoding.avro import DIGITS, EPOCH, SCALE_MAX
+from odradek.proto.schemas.encoding import values
+from odradek.proto.schemas.encoding.values import Misfit, inside, shown, wrong, zigzag
+
+_TIME: Final = re.compile(
+    r"(?P<clock>\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d(?P<seconds>:\d\d)?)(?(seconds)(?:\.(?P<fraction>\d+))?)"
+    r"(?P<zone>[Zz]|[+-]\d\d(?::?\d\d)?)?"
+)
+_EXAMPLES: Final = {
+    "timestamp": "a time with its zone, such as 2026-01-31T08:00:00Z",
+    "local-timestamp": "a time without a zone, such as 2026-01-31T08:00:00",
+    "time": "a time of day, such as 08:00:00",
+}
+_DURATION: Final = ("months", "days", "milliseconds")
+
+
+def number_of(value: Any, logical: str) -> Any:
+    """Convert a date or a time in ISO 8601. Any other value is returned as it is."""
+    if type(value) is not str:
+        return value
+    if logical == "date":
+        return _days(value)
+    kind, _, unit = logical.rpartition("-")
+    return _ticks(value, kind, DIGITS[unit]) if kind in _EXAMPLES and unit in DIGITS else value
+
+
+def _days(text: str) -> int:
+    if re.fullmatch(r"\d{4}-\d\d-\d\d", text):
+        with suppress(ValueError):
+            return (date.fromisoformat(text) - EPOCH.date()).days
+    raise wrong("a date such as 2026-01-31", text)
+
+
+def _ticks(text: str, kind: str, digits: int) -> int:
+    found = _TIME.fullmatch(f"1970-01-01T{text}" if kind == "time" else text)
+    if not found or bool(found["zone"]) != (kind == "timestamp"):
+        raise wrong(_EXAMPLES[kind], text)
+    try:
+        moment = datetime.fromisoformat((found["clock"] + (found["zone"] or "")).upper())
+    except ValueError:
+        raise wrong(_EXAMPLES[kind], text) from None
+    fraction = (found["fraction"] or "").rstrip("0")
+    if len(fraction) > digits:
+        raise Misfit(f"has too many digits: {shown(text)} has more than {digits} after the point")
+    elapsed = moment.replace(tzinfo=None) - EPOCH - (moment.utcoffset() or timedelta())
+    return int(elapsed // timedelta(seconds=1) * 10**digits + int(fraction.ljust(digits, "0")))
+
+
+def bytes_of(value: Any, schema: Any) -> bytes:
+    """Convert a value of the type `bytes` or `fixed`."""
+    logical = schema.get_prop("logicalType")
+    scale = schema.get_prop("scale") or 0
+    size = schema.size if schema.type == "fixed" else None
+    if logical == "decimal" and isinstance(scale, int) and abs(scale) <= SCALE_MAX:
+        return _decimal(value, scale, schema.get_prop("precision"), size)
+    if logical == "big-decimal":
+        return _big_decimal(value)
+    if logical == "uuid" and size == 16:
+        return uuid_of(value).bytes
+    if logical == "duration" and size == 12:
+        return _duration(value)
+    return values.as_bytes(value)
+
+
+def uuid_of(value: Any) -> UUID:
+    if type(value) is str:
+        with suppress(ValueError):
+            return UUID(value)
+    raise wrong("a UUID", value)
+
+
+def _decimal(value: Any, scale: int, precision: Any, size: int | None) -> bytes:
+    digits = values.unscaled(values.as_decimal(value), scale)
+    if isinstance(precision, int) and len(str(abs(digits))) > precision:
+        raise Misfit(
+            f"has too many digits: {shown(value)} has more than {precision - scale} before the point"
+        )
+    return values.twos_complement(digits).rjust(size or 0, b"\xff" if digits < 0 else b"\0")
+
+
+def _big_decimal(value: Any) -> bytes:
+    number = values.as_decimal(value)
+    scale = values.scale_of(number)
+    digits = values.twos_complement(values.unscaled(number, scale))
+    return zigzag(len(digits)) + digits + zigzag(scale)
+
+
+def _duration(value: Any) -> bytes:
+    if type(value) is not dict or value.keys() != set(_DURATION):
+        raise wrong("an object with just months, days and milliseconds", value)
+    return struct.pack(
+        "<3I", *[inside(name, values.as_integer, value[name], range(2**32)) for name in _DURATION]
+    )
