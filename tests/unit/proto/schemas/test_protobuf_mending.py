@@ -19,6 +19,7 @@ message Value {
   message 3d-secure { map<string, int32> address1 = 1; }
   enum State { UNKNOWN = 0; open = 1; OPEN = 2; }
   enum Size { UNKNOWN = 0; state = -1; }
+  enum Rank { FIRST = 1; }
 }"""
 VALIDATED = """import "validate/validate.proto"; import "google/api/annotations.proto";
 import "google/type/date.proto"; package google.shop;
@@ -52,6 +53,7 @@ def test_every_printing_has_the_written_names_and_one_identity():
             '"a-b"',
         ):
             assert part in text
+    assert [value.name for value in file.message_type[0].enum_type[2].value] == ["FIRST"]
     assert "standin" not in f"{file}{texts}"
     schemas = [proto(CONNECT), serialized(file), *(Schema("PROTOBUF", text) for text in texts)]
     assert len({identity(each) for each in schemas}) == 1

@@ -8,7 +8,9 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from odradek.proto.schemas.protobuf.stand_ins import rename, rename_field, stand_in, valid_name
+from google.protobuf.descriptor_pb2 import EnumValueDescriptorProto
+
+from odradek.proto.schemas.protobuf.stand_ins import ZERO, enums, rename, rename_field, stand_in, valid_name
 
 STRING = r""""(?:\\.|[^"\\\n])*+"?|'(?:\\.|[^'\\\n])*+'?"""
 COMMENT = r"//.*|/\*(?s:.*?)(?:\*/|\Z)"
@@ -20,6 +22,7 @@ _DECLARATION = (
     r"\benum\s+(?P<enum>\w+)(?=\s*\{)|(?P<brace>[{}])|>\s*\w+|(?P<name>\w++)(?=\s*=\s*-?\d)|\w+"
     rf"|\[(?:{STRING}|[^\[\]])*+\]"
 )
+_ENUM = rf"(?P<head>\benum\s+(?P<enum>\w+)\s*\{{)(?P<body>(?:{COMMENT}|{STRING}|[^{{}}])*+)(?=\}})"
 _UNKNOWN_OPTION = r'Option "(\([\w.]+\))" (?:unknown|is resolved to)'
 _SAME_JSON_NAME = r'JSON name of field "(\w+)" \S+ conflicts with the default JSON name of field "(\w+)"'
 _SAME_VALUE_NAME = r'(\w+)" is already defined|Enum name (\w+) has the same name as'
@@ -42,6 +45,7 @@ class ProtoSources:
             self._drop_missing_imports,
             self._drop_unknown_option,
             self._drop_defaults,
+            self._add_zeros,
             self._replace_clashing_names,
         ):
             mend(error)
@@ -87,6 +91,16 @@ class ProtoSources:
             for each in message.field:
                 each.ClearField("default_value")
 
+    def _add_zeros(self, error: str) -> None:
+        """Connect writes every enum in proto3, also one from proto2 that has no value 0."""
+        if "first enum value must be zero" not in error:
+            return
+        self._rewrite(lambda text: _replaced(_ENUM, _with_zero, text) if _is_proto3(text) else text)
+        for file in self.compiled.values():
+            for enum in enums(file) if file.syntax == "proto3" else ():
+                if all(value.number for value in enum.value):
+                    enum.value.insert(0, EnumValueDescriptorProto(name=stand_in(ZERO, enum.name), number=0))
+
     def _replace_clashing_names(self, error: str) -> None:
         """Java lets fields share a JSON name, and gives each enum a scope of its own."""
         clashes = _Clashes(_names_in(_SAME_JSON_NAME, error), _names_in(_SAME_VALUE_NAME, error))
@@ -125,11 +139,10 @@ class _Clashes:
             for each in message.field:
                 if each.name in self.fields and each.type_name.rpartition(".")[2] not in entries:
                     rename_field(each, stand_in(each.name))
-        for scope in file, *messages(file.message_type):
-            for enum in scope.enum_type:
-                for value in enum.value:
-                    if value.name in self.values:
-                        value.name = stand_in(value.name, enum.name)
+        for enum in enums(file):
+            for value in enum.value:
+                if value.name in self.values:
+                    value.name = stand_in(value.name, enum.name)
 
 
 def imports_of(text: str) -> set[str]:
@@ -175,8 +188,18 @@ def _drop_dependencies(file: Any, known: set[str]) -> list[str]:
     return [name for name in before if name not in kept]
 
 
+def _is_proto3(text: str) -> bool:
+    return bool(re.search(r"""\bsyntax\s*=\s*["']proto3""", text))
+
+
+def _with_zero(enum: re.Match[str]) -> str:
+    if re.search(r"=\s*0\b", re.sub(f"{COMMENT}|{STRING}", "", enum["body"])):
+        return enum[0]
+    return f"{enum['head']} {stand_in(ZERO, enum['enum'])} = 0; {enum['body']}"
+
+
 def _without_defaults(text: str) -> str:
-    if not re.search(r"""\bsyntax\s*=\s*["']proto3""", text):
+    if not _is_proto3(text):
         return text
     option = rf"\[\s*{_DEFAULT}\]|(?<=\[)\s*{_DEFAULT},|,\s*{_DEFAULT}"
     return _replaced(option, lambda found: re.sub(".", " ", found[0]), text)

@@ -5,9 +5,11 @@ A stand-in contains the name that it replaces, so `as_written` needs no table, a
 """
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
+ZERO = "0"
+"""The name of the value that is added to an enum without the number 0."""
 _MARK = "Z9standin"
 _STAND_IN = re.compile(rf"{_MARK}((?:[0-9a-f]{{2}})+)x[0-9a-f]*z")
 _NAME_FIELDS = ("name", "package", "type_name", "extendee", "input_type", "output_type")
@@ -36,7 +38,17 @@ def file_as_written(file: Any) -> Any:
     copy = type(file).FromString(data)
     if _MARK.encode() in data:
         rename(copy, as_written)
+        for enum in enums(copy):
+            if enum.value[0].name == ZERO:
+                del enum.value[0]
     return copy
+
+
+def enums(scope: Any) -> Iterator[Any]:
+    """The enums of a file or a message, at any depth."""
+    yield from scope.enum_type
+    for message in scope.message_type if hasattr(scope, "message_type") else scope.nested_type:
+        yield from enums(message)
 
 
 def json_name(name: str) -> str:
