@@ -21,7 +21,12 @@ ELSEWHERE = {
     "::test_a_queue_that_is_created_before_a_deletion_has_ended_has_just_its_own_settings",
 }
 #: Every value but the default is refused.
-ONE_VALUE = {("topic", "remote.storage.enable"), ("group", "streams.assignor.name")}
+ONE_VALUE = {
+    ("topic", "remote.storage.enable"),
+    ("topic", "confluent.key.subject.name.strategy"),
+    ("topic", "confluent.value.subject.name.strategy"),
+    ("group", "streams.assignor.name"),
+}
 TESTED = {
     *((place.replace("cluster", "broker"), name) for place, name in CASES),
     *(("broker", name) for change, _ in TLS_CHANGES for name in change),

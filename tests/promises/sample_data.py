@@ -10,10 +10,11 @@ from pathlib import Path
 
 import pytest
 from tests.support.clients import amqp_admin as amqp
+from tests.support.clients.schema_registry import Rest
 from tests.support.security.kafka_permissions import AUTHORIZER
 from tests.support.waiting import wait_until
 
-from odradek.client import QueueFullError, TopicPartition
+from odradek.client import InvalidRecordError, QueueFullError, TopicPartition
 from odradek.client.backup.calls import Calls
 from odradek.client.connection import ClusterConnection
 from odradek.client.descriptions import Acl, ConfigChange, ConfigResource, QuotaEntity
@@ -54,6 +55,7 @@ def store(release, folder):
         fill_format_17(broker)
         fill_format_18(broker)
         fill_format_19(broker)
+        fill_format_20(broker)
         broker.run(_call(broker, SetMigrationNotesRequest(notes=NOTES)))
         assert main(["backup", "create", str(folder / "backup"), "-s", broker.grpc_servers]) == 0
         groups = broker.broker._server._node.quorum.groups
@@ -281,6 +283,26 @@ def check_format_19(broker):
         producer.publish("payouts", b"refused")
     with broker.queue_consumer("payouts", credit=3) as worker:
         assert [worker.receive().value for _ in range(2)] == [b"a1", b"b1"]
+
+
+def fill_format_20(broker):
+    """Store a topic that validates schema ids, with a record from before it did, and the schema of its values."""
+    broker.create_topic("invoices", 1)
+    schema_id = Rest(broker.schema_registry_url).add("invoices-value", {"schema": '"string"'})
+    with broker.producer() as producer, broker.admin() as admin:
+        producer.publish("invoices", b"plain")
+        change = ConfigChange("confluent.value.schema.validation", "true")
+        admin.update_configs(ConfigResource.topic("invoices"), [change])
+        producer.publish("invoices", schema_id.to_bytes(5) + b"\2a")
+
+
+def check_format_20(broker):
+    plain, framed = (record.value for record in broker.records("invoices"))
+    assert plain == b"plain"
+    with broker.producer() as producer:
+        producer.publish("invoices", framed)
+        with pytest.raises(InvalidRecordError, match="invoices-value"):
+            producer.publish("invoices", plain)
 
 
 async def _call(broker, request):

@@ -84,6 +84,7 @@ def test_the_data_of_a_release_comes_back(release, form, tmp_path, monkeypatch):
             sample_data.check_format_17(broker)
             sample_data.check_format_18(broker)
             sample_data.check_format_19(broker)
+            sample_data.check_format_20(broker)
         assert broker.run(topics_seen_by(broker.broker, "alice", "alice-secret")) == "orders"
 
 

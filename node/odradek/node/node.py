@@ -71,6 +71,7 @@ from odradek.node.requests.api import Api
 from odradek.node.requests.context import handshake_id_of
 from odradek.node.requests.router import Router, after
 from odradek.node.runtime.deadline_timer import NewTimer
+from odradek.node.schemas.validation.gate import SchemaGate
 from odradek.node.security.authentication.authenticator import Authenticator
 from odradek.node.security.authorization.access import Access
 from odradek.node.security.authorization.rules import authorize
@@ -284,6 +285,7 @@ class Node:
         )
         self.produce = ProduceService(self.replicas, ports.wall_ms, new_timer)
         self.produce_runs = ProduceRuns(self.produce, self.replicas, self._loop.call_soon)
+        self.schema_gate = SchemaGate(self.produce, lambda: self.schemas.topic)
         self.offsets_view = OffsetsView(
             self.coordinators, self.router, lambda: self.image, ports.wall_ms, new_timer
         )
@@ -432,6 +434,7 @@ class Node:
         self.queues.stop()
         if self.loaded_amqp is not None:
             self.loaded_amqp.stop()
+        self.schema_gate.reads.stop()
         if self._schemas is not None:
             self._schemas.topic.stop()
             self._schemas.worker.close()

@@ -39,7 +39,7 @@ class ProduceResponse(_message.Message):
     def __init__(self, partitions: _Optional[_Iterable[_Union[ProducedPartition, _Mapping]]] = ...) -> None: ...
 
 class ProducedPartition(_message.Message):
-    __slots__ = ("topic", "partition", "error", "base_offset", "log_append_time_ms", "log_start_offset", "leader", "fitting_records")
+    __slots__ = ("topic", "partition", "error", "base_offset", "log_append_time_ms", "log_start_offset", "leader", "fitting_records", "invalid_records")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
@@ -48,6 +48,7 @@ class ProducedPartition(_message.Message):
     LOG_START_OFFSET_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
     FITTING_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    INVALID_RECORDS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     error: _error_pb2.Error
@@ -56,7 +57,16 @@ class ProducedPartition(_message.Message):
     log_start_offset: int
     leader: Leader
     fitting_records: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ..., base_offset: _Optional[int] = ..., log_append_time_ms: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., fitting_records: _Optional[int] = ...) -> None: ...
+    invalid_records: _containers.RepeatedCompositeFieldContainer[InvalidRecord]
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ..., base_offset: _Optional[int] = ..., log_append_time_ms: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., fitting_records: _Optional[int] = ..., invalid_records: _Optional[_Iterable[_Union[InvalidRecord, _Mapping]]] = ...) -> None: ...
+
+class InvalidRecord(_message.Message):
+    __slots__ = ("index", "message")
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    message: str
+    def __init__(self, index: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
 
 class Leader(_message.Message):
     __slots__ = ("node_id", "leader_epoch")

@@ -1,4 +1,4 @@
-"""Defines every topic config of Kafka 4.4 and of queues, and turns overrides and defaults into a `LogConfig`.
+"""Defines every topic config of Kafka 4.4, queues and schema ids, and turns overrides and defaults into a `LogConfig`.
 
 Differences from Kafka, on purpose: `flush.messages` defaults to 1, because an acknowledged record is on disk
 here unless somebody asks for less; the default of `segment.bytes` is only an upper limit; a number that is not a
@@ -28,6 +28,7 @@ from odradek.proto.kafka.config_types import (
 
 _LETTER_HEADER_BYTES: Final = 16 * 1024
 _SEGMENT_BYTES: Final = 1 << 30
+BY_TOPIC_NAME: Final = "io.confluent.kafka.serializers.subject.TopicNameStrategy"
 
 #: (name, type, default, allowed, broker synonyms from the strongest to the weakest, documentation)
 _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = (
@@ -45,6 +46,18 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
      " value, the node converts incoming records to that format."),
     ("compression.zstd.level", "INT", "3", "-131072..22", "compression.zstd.level",
      "Level at which the node compresses records with zstd. Higher levels save more space, but are slower."),
+    ("confluent.key.schema.validation", "BOOLEAN", "false", "", "",
+     "Whether the topic rejects a record whose key does not have the id of a schema in the subject `TOPIC-key`. A"
+     " null key passes. The content after the id is not checked."),
+    ("confluent.key.subject.name.strategy", "STRING", BY_TOPIC_NAME, BY_TOPIC_NAME, "",
+     "How confluent.key.schema.validation finds the subject. Odradek has only the default, which uses the topic's"
+     " name."),
+    ("confluent.value.schema.validation", "BOOLEAN", "false", "", "",
+     "Whether the topic rejects a record whose value does not have the id of a schema in the subject `TOPIC-value`. A"
+     " null value passes. The content after the id is not checked."),
+    ("confluent.value.subject.name.strategy", "STRING", BY_TOPIC_NAME, BY_TOPIC_NAME, "",
+     "How confluent.value.schema.validation finds the subject. Odradek has only the default, which uses the topic's"
+     " name."),
     ("delete.retention.ms", "LONG", "86400000", ">=0", "log.cleaner.delete.retention.ms",
      "How long compaction keeps a tombstone, which is a record with a null value that marks its key as deleted."),
     ("errors.deadletterqueue.group.enable", "BOOLEAN", "false", "", "",
@@ -142,8 +155,13 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
      " new leader lacks are lost."),
 )  # fmt: skip
 
+#: The topic configs for the validation of schema ids, which need data format 20.
+VALIDATION_CONFIGS: Final = frozenset(name for name, *_ in _TOPIC_CONFIGS if name.startswith("confluent."))
+
 #: The fields of `LogConfig` that are not simply their topic config in snake case.
 FIELD_NAMES: Final = {
+    "confluent.key.schema.validation": "validates_keys",
+    "confluent.value.schema.validation": "validates_values",
     "errors.deadletterqueue.group.enable": "dead_letter_group_enable",
     "internal.restore.id": "restore_id",
     "odradek.queue.enable": "queue_enable",
@@ -167,6 +185,8 @@ class LogConfig:
     compression_lz4_level: int = 9
     compression_type: str = "producer"
     compression_zstd_level: int = 3
+    confluent_key_subject_name_strategy: str = BY_TOPIC_NAME
+    confluent_value_subject_name_strategy: str = BY_TOPIC_NAME
     dead_letter_group_enable: bool = False
     delete_retention_ms: int = 86_400_000
     file_delete_delay_ms: int = 60_000
@@ -204,6 +224,8 @@ class LogConfig:
     segment_jitter_ms: int = 0
     segment_ms: int = 604_800_000
     unclean_leader_election_enable: bool = False
+    validates_keys: bool = False
+    validates_values: bool = False
     awaits_arrival_format: bool = False
     """No topic config: the log would store arrivals, but a node may run a release that does not read them."""
     is_trimmed_by_queue: bool = False
@@ -333,6 +355,12 @@ def _check_together(config: LogConfig) -> None:
             "cleanup.policy",
             ",".join(sorted(config.cleanup_policy)),
             "expected delete with odradek.queue.enable=true: compaction would remove records that wait in a queue",
+        )
+    if config.dead_letter_group_enable and (config.validates_keys or config.validates_values):
+        raise InvalidValueError(
+            f"confluent.{'key' if config.validates_keys else 'value'}.schema.validation",
+            "true",
+            "expected false with errors.deadletterqueue.group.enable=true: the topic must take every dead letter",
         )
     if config.min_compaction_lag_ms > config.max_compaction_lag_ms:
         raise InvalidValueError(

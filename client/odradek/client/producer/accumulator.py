@@ -447,6 +447,21 @@ class RecordAccumulator:
         rest.fail(error)
         self._free(rest)
 
+    def on_invalid_records(self, batch: ProducerBatch, errors: dict[int, OdradekError]) -> None:
+        """Fail the records of a batch that the node has named by their places, and send the others again."""
+        queue = batch.queue
+        if queue not in self._active:
+            return
+        first_error = errors[min(errors)]
+        queue.put_back(batch)
+        queue.forget_numbers(batch)
+        batch.encoded = None
+        self.note_failure(first_error)
+        batch.fail_records(errors)
+        if not batch.entries:
+            queue.give_up(batch)
+            self._free(batch)
+
     def _delay(self, queue: PartitionQueue, batch: ProducerBatch, error: OdradekError, now_ms: int) -> None:
         wait = float(min(_BACKOFF_MAX_MS, _BACKOFF_MS << min(batch.attempts - 1, 10)))
         if error.retry_after_ms is not None:

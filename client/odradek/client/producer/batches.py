@@ -9,6 +9,7 @@ switches to a new producer id, so that the leader cannot mistake a later batch f
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Mapping
 from itertools import count
 from typing import Final
 
@@ -94,6 +95,23 @@ class ProducerBatch:
                 timestamp = self.entries[at][0] if log_append_time_ms < 0 else log_append_time_ms
                 promise.set_result(make(RecordMetadata, (topic, partition, offset, timestamp)))
             at += 1
+
+    def single_promises(self) -> list[Promise]:
+        """Return a promise for each record, to be used in place of `promises`."""
+        promises: list[Promise] = []
+        for one in self.promises:
+            promises += [one.part((at,)) for at in one.indexes] if isinstance(one, ListPart) else [one]
+        return promises
+
+    def fail_records(self, errors: Mapping[int, OdradekError]) -> None:
+        """Fail and remove the records at these places. The batch keeps its `size` until it ends."""
+        assert self.encoded is None and self.base_sequence == NO_SEQUENCE, f"batch {self.id} is numbered"
+        promises = self.single_promises()
+        self.entries = [one for at, one in enumerate(self.entries) if at not in errors]
+        self.promises = [one for at, one in enumerate(promises) if at not in errors]
+        for at, error in errors.items():
+            if not promises[at].done():
+                promises[at].set_exception(error)
 
     def fail(self, error: OdradekError) -> None:
         for promise in self.promises:
@@ -210,9 +228,7 @@ class PartitionQueue:
         assert self.closed and self.closed[0] is batch and not batch.is_unknown
         self.forget_numbers(batch)
         self.closed.popleft()
-        promises: list[Promise] = []
-        for one in batch.promises:
-            promises += [one.part((at,)) for at in one.indexes] if isinstance(one, ListPart) else [one]
+        promises = batch.single_promises()
         # The sizes of single records are not kept, so each part gets a share by its number of records.
         content = batch.size - BATCH_OVERHEAD
         first = content * middle // len(batch.entries)

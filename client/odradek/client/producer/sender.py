@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from odradek.client.connection import ClusterConnection, Rpc
 from odradek.client.encoding import BatchIdentity
-from odradek.client.errors import AccessDeniedError, OdradekError, from_proto
+from odradek.client.errors import AccessDeniedError, InvalidRecordError, OdradekError, from_proto
 from odradek.client.event_loop import steady_ms
 from odradek.client.producer.accumulator import ProduceCall, RecordAccumulator
 from odradek.client.producer.batches import ProducerBatch
@@ -207,6 +207,13 @@ class Sender:
         error = from_proto(outcome.error)
         if outcome.fitting_records and not batch.is_unknown:
             self._accumulator.on_partly_refused(batch, outcome.fitting_records, error)
+            return
+        if outcome.invalid_records and not batch.is_unknown:
+            errors: dict[int, OdradekError] = {
+                one.index: InvalidRecordError(error.reason, one.message, error.code)
+                for one in outcome.invalid_records
+            }
+            self._accumulator.on_invalid_records(batch, errors)
             return
         self._accumulator.on_failure(batch, error, now_ms)
         if outcome.HasField("leader"):

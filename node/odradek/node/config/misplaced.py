@@ -26,7 +26,7 @@ _NAME_LENGTH_MAX: Final = 200
 
 def misplaced_on_broker(name: str) -> str | None:
     """Returns why `name` cannot be meant as a setting of a node or the cluster, or None if it can."""
-    if is_foreign(name) or name.startswith(LISTENER_PREFIX):
+    if (is_foreign(name) and name not in topic_definitions()) or name.startswith(LISTENER_PREFIX):
         return None
     if known := broker_definition(name):
         synonym = broker_definition(synonyms_of(name)[0])

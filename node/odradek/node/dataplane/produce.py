@@ -285,6 +285,21 @@ class ProduceService:
         return max(min(self.deadlines_ms.values()), now_ms + SWEEP_MS_MIN) if self.deadlines_ms else None
 
 
+def run_alone(partition: LocalPartition, steps: Steps[None]) -> Steps[None]:
+    """Run long work on a batch, right after `find`. The partition's other writes wait, and may run its steps."""
+
+    def then_release() -> Steps[None]:
+        try:
+            yield from steps
+        finally:
+            if partition.long_append is own:
+                partition.long_append = None
+
+    own = then_release()
+    partition.long_append = own
+    yield from own
+
+
 def _failed(write: PartitionWrite, result: AppendResult) -> AppendResult:
     """Count a write that failed, and add the log start offset to its result."""
     partition, error = write.partition, result.error

@@ -102,6 +102,8 @@ class ProduceRuns:
         if (
             not (has_room or log.is_ready)
             or log.config.awaits_arrival_format
+            or log.config.validates_keys
+            or log.config.validates_values
             or partition.topic == SCHEMAS_TOPIC
         ):
             return None

@@ -59,6 +59,8 @@ NO_QUEUE_TOPIC: Final = (
     " create a queue on it first (odradek queue create), or set odradek.queue.enable=true for it"
 )
 
+_NAMED_RECORDS_MAX: Final = 5
+"""The most invalid records that an error names. gRPC limits the size of its message."""
 _INT32_MAX: Final = (1 << 31) - 1
 _UNCERTAIN: Final = frozenset(
     (
@@ -333,8 +335,10 @@ def _settle(
     elif not error.retriable or is_late:
         faults = "; ".join(
             f"record {write.batches[0][one.batch_index]}: {one.batch_index_error_message}"
-            for one in answer.record_errors
+            for one in answer.record_errors[:_NAMED_RECORDS_MAX]
         )
+        if (unnamed := len(answer.record_errors) - _NAMED_RECORDS_MAX) > 0:
+            faults += f"; and at least {unnamed} more"
         write.failure = PublishError(error, faults or answer.error_message)
 
 

@@ -104,6 +104,9 @@ class Migration:
             f"Odradek does not take {setting}: it is left out for {few(names)}"
             for setting, names in dropped.items()
         )
+        validating = [one.name for one in self.topics.moving.values() if one.validates_schema_ids]
+        if validating and not self._schemas.has_source:
+            notes.append(f"these topics validate schema ids, so give --source-registry: {few(validating)}")
         return notes
 
     async def plan(self) -> dict[str, Any]:

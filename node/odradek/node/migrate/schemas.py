@@ -31,6 +31,10 @@ class MovingSchemas:
         )
         self._due_s = 0.0
 
+    @property
+    def has_source(self) -> bool:
+        return bool(self._url)
+
     async def copy(self, *, dry_run: bool = False, is_final: bool = False) -> list[str]:
         """Copy what is new, unless that was just done, and return notes for the operator. Raises OdradekError."""
         if not self._url:

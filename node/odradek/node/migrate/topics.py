@@ -17,14 +17,14 @@ from typing import Any, Final, NamedTuple
 
 from odradek.client.backup.calls import Calls, for_each
 from odradek.client.backup.restore import create_topic, host_count
-from odradek.client.backup.settings import MIGRATION, RESTORE_ID, TOPIC, restored_settings
+from odradek.client.backup.settings import MIGRATION, RESTORE_ID, TOPIC, is_true, restored_settings
 from odradek.client.errors import OdradekError
 from odradek.node.config import ConfigError
 from odradek.node.migrate.batches import PRODUCER_IDS
 from odradek.node.migrate.source import LATEST, KafkaSource, Key, check
 from odradek.node.runtime.clock import wall_ms
 from odradek.proto.kafka.messages.configs import DescribeConfigsRequest
-from odradek.storage.log_config import parse_topic_configs
+from odradek.storage.log_config import BY_TOPIC_NAME, parse_topic_configs
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1.topic_service_pb2 import CreateTopicRequest
 
@@ -79,6 +79,10 @@ class MovingTopic:
     tombstone_ms: int | None
     """For how long the source keeps tombstones and markers, if it compacts the topic."""
     read_ms: int = field(default_factory=wall_ms)
+
+    @property
+    def validates_schema_ids(self) -> bool:
+        return any(is_true(self.settings, f"confluent.{part}.schema.validation") for part in ("key", "value"))
 
 
 class MovingTopics:
@@ -293,4 +297,10 @@ def with_settings(name: str, entries: list[Any], target_defaults: Mapping[str, s
             topic.dropped.append(f"{setting}={value}")
             if setting == "segment.bytes":  # Kafka 3 takes less, and the default would delay compaction
                 topic.settings[setting] = str(2**20)
+    for part in ("key", "value"):
+        # With another strategy, the topic would refuse the records of its own producers.
+        switch = f"confluent.{part}.schema.validation"
+        strategy = had.get(f"confluent.{part}.subject.name.strategy") or BY_TOPIC_NAME
+        if strategy != BY_TOPIC_NAME and is_true(topic.settings, switch):
+            topic.dropped.append(f"{switch}={topic.settings.pop(switch)} with {strategy.rpartition('.')[2]}")
     return topic

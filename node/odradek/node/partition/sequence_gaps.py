@@ -14,8 +14,9 @@ batch can still wait at a former leader, and such a producer is accepted at once
 A broker that has always led, without followers, does this only for producers whose batch it refused. Entries are never
 evicted early; while the table is full, further producers are treated as in Kafka.
 
-One gap is accepted: that of the batches which a full queue has refused, once their transaction has ended. librdkafka
-keeps its epoch after such an abort, and its next commit would hang at OUT_OF_ORDER_SEQUENCE_NUMBER."""
+One gap is accepted: that of the batches which a full queue or the validation of schema ids has refused, once their
+transaction has ended. librdkafka keeps its epoch after such an abort, and its next commit would hang at
+OUT_OF_ORDER_SEQUENCE_NUMBER."""
 
 from __future__ import annotations
 

@@ -36,6 +36,7 @@ class TopicTraffic:
     failed_produces: int = 0
     fetches: int = 0
     failed_fetches: int = 0
+    invalid_schema_ids: int = 0
 
     def add(self, other: TopicTraffic) -> None:
         self.bytes_in += other.bytes_in
@@ -47,6 +48,7 @@ class TopicTraffic:
         self.failed_produces += other.failed_produces
         self.fetches += other.fetches
         self.failed_fetches += other.failed_fetches
+        self.invalid_schema_ids += other.invalid_schema_ids
 
 
 class Traffic:

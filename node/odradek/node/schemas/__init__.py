@@ -1,4 +1,5 @@
 """The schema registry, which every node serves from one topic, without a leader of its own.
 
 Start with `state`, the subjects and their changes. `topic` stores the changes, and `registry` decides on new schemas.
+`validation` checks the schema ids of produced records.
 """

@@ -111,6 +111,12 @@ class ProducerEntry:
                 return batch
         return None
 
+    def has_batch(self, header: BatchHeader) -> bool:
+        """Whether a batch is the repetition of one that the log has, and so gets that one's result."""
+        if self.epoch != header.producer_epoch:
+            return False
+        return self.find(header.base_sequence, header.last_sequence) is not None
+
     def is_of_ended_txn(self, first_sequence: int) -> bool:
         """Whether one of the last batches begins with this number, and is not part of an open transaction."""
         return first_sequence != self.last_sequence + 1 and any(

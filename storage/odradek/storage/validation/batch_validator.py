@@ -180,6 +180,21 @@ def validate_steps(
         return Rejected(ErrorCode.INVALID_RECORD, f"The records of the batch are malformed: {error}")
 
 
+def check_without_records(records: Buffer, config: LogConfig, produce_version: int) -> Steps[Rejected | None]:
+    """Apply the rules of `validate` that need no record, for a caller that is going to read the records itself."""
+    if len(records) < HEADER_SIZE:
+        return _misframed(records)
+    header = parse_header(records)
+    rejected = _check_header(records, header, config, produce_version)
+    if rejected is not None:
+        return rejected
+    if (yield from crc_steps(records)) != header.crc:
+        return _wrong_crc(header)
+    if header.codec != NONE and header.record_count > MAX_SCANNED_RECORDS:
+        return Rejected(ErrorCode.MESSAGE_TOO_LARGE, _too_many(header.record_count))
+    return _check_fields(header, config)
+
+
 def validate_follower(records: Buffer, crc: int | None = None) -> ValidatedReplica | Rejected:
     """Check headers and CRCs of batches fetched from the leader. Changes nothing and looks at no record.
 
@@ -374,7 +389,7 @@ def _decompress(records: Buffer, header: BatchHeader, record_bytes_max: int) -> 
     """Decompress a batch's records. None if they are more than its count of the largest records would take."""
     count = header.record_count
     if count > MAX_SCANNED_RECORDS:
-        raise DecompressionLimitError(f"{count} records in one batch, {MAX_SCANNED_RECORDS} are allowed")
+        raise DecompressionLimitError(_too_many(count))
     room = min(count * (record_bytes_max + _MAX_LENGTH_SIZE), MAX_DECOMPRESSED_BYTES)
     try:
         return (yield from decompress_steps(header.codec, memoryview(records)[HEADER_SIZE:], room))
@@ -382,6 +397,10 @@ def _decompress(records: Buffer, header: BatchHeader, record_bytes_max: int) -> 
         if room < MAX_DECOMPRESSED_BYTES:
             return None
         raise
+
+
+def _too_many(count: int) -> str:
+    return f"{count} records in one batch, {MAX_SCANNED_RECORDS} are allowed"
 
 
 def _check_scan(
@@ -418,7 +437,7 @@ def _check_scan(
                 faults.append(RecordFault(index, refusal))
         yield
     error = ErrorCode.INVALID_TIMESTAMP if out_of_time else ErrorCode.INVALID_RECORD
-    return _refused_records(error, faults, count, header)
+    return refused_records(error, faults, count, header)
 
 
 def _check_queue_headers(
@@ -432,12 +451,13 @@ def _check_queue_headers(
         count += len(run)
         faults += map(RecordFault._make, run[: MAX_RECORD_ERRORS - len(faults)])
         yield
-    return _refused_records(ErrorCode.INVALID_RECORD, faults, count, header), is_timed
+    return refused_records(ErrorCode.INVALID_RECORD, faults, count, header), is_timed
 
 
-def _refused_records(
+def refused_records(
     error: ErrorCode, faults: list[RecordFault], count: int, header: BatchHeader
 ) -> Rejected | None:
+    """Return the refusal of a batch with `count` invalid records, of which `faults` are the first. None without any."""
     if not faults:
         return None
     # The message repeats the first fault, because some clients do not show the errors of single records.

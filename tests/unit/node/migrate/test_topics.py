@@ -8,7 +8,7 @@ from odradek.storage.log_config import topic_definitions
 
 def test_refused_settings_are_listed_and_defaults_are_pinned():
     refused = [
-        "confluent.value.schema.validation=true",
+        "confluent.tier.enable=true",
         "message.format.version=2.8",
         "remote.storage.enable=true",
     ]
@@ -26,3 +26,16 @@ def test_refused_settings_are_listed_and_defaults_are_pinned():
         refused,
         {"segment.ms": "5000", "retention.ms": "-1", **limits},
     )
+
+
+def test_validation_is_left_out_together_with_a_strategy_that_odradek_lacks():
+    own = {
+        "confluent.key.schema.validation": "true",
+        "confluent.value.schema.validation": "true",
+        "confluent.value.subject.name.strategy": "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+    }
+    entries = [SimpleNamespace(name=name, value=value, config_source=1) for name, value in own.items()]
+    defaults = {name: one.default for name, one in topic_definitions().items() if one.default}
+    topic = with_settings("t", entries, defaults)
+    assert topic.settings == {"confluent.key.schema.validation": "true"} and topic.validates_schema_ids
+    assert topic.dropped[-1] == "confluent.value.schema.validation=true with RecordNameStrategy"

@@ -153,6 +153,10 @@ def _traffic(page: Page, sources: Sources) -> Iterator[None]:
         _TOPICS + "failedproducerequests", "Record batches that this node rejected"
     )
     failed_fetches = page.counter(_TOPICS + "failedfetchrequests", "Reads of a partition that failed")
+    invalid_ids = page.counter(
+        "odradek_schema_validation_refused_records",
+        "Records that this node rejected for a missing or wrong schema id. A topic has a series from its first on",
+    )
     traffic, durations = sources.node.replicas.traffic, sources.node.router.durations
     total = traffic.total()
     total.produces, total.fetches = (sum(durations[key][:SUM]) for key in (ApiKey.PRODUCE, ApiKey.FETCH))
@@ -165,6 +169,8 @@ def _traffic(page: Page, sources: Sources) -> Iterator[None]:
         fetches.add(counters.fetches, series)
         failed_produces.add(counters.failed_produces, series)
         failed_fetches.add(counters.failed_fetches, series)
+        if counters.invalid_schema_ids or not topic:
+            invalid_ids.add(counters.invalid_schema_ids, series)
         yield
 
 

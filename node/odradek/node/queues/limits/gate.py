@@ -34,11 +34,7 @@ from odradek.proto.kafka.record_batch import BatchHeader, Header, InvalidBatchEr
 from odradek.proto.queue_configs import QUEUE_FULL
 from odradek.proto.queue_headers import QueueHeaders, valid_queue_headers
 from odradek.storage.log.partition_log import AppendResult
-from odradek.storage.producers.producer_entry import (
-    FIRST_SPARSE_PRODUCER_ID,
-    LETTER_PRODUCER_BITS,
-    ProducerEntry,
-)
+from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID, LETTER_PRODUCER_BITS
 from odradek.storage.validation.batch_validator import RecordFault
 
 _LOAD_S: Final = 3.0
@@ -218,7 +214,7 @@ class LimitGate:
             return None
         header = parse_header(records)
         producer = partition.log.producer(header.producer_id)
-        if _is_stored(header, producer):
+        if producer is not None and producer.has_batch(header):
             return None
         can_divide = can_divide or _is_of_node(header)
         # Such a batch would get an error about its sequence, even if it fits.
@@ -242,13 +238,6 @@ class LimitGate:
 def _is_of_node(header: BatchHeader) -> bool:
     """Whether a node has made the batch, of AMQP messages or of a Publish request, whose caller chooses its size."""
     return FIRST_SPARSE_PRODUCER_ID <= header.producer_id < LETTER_PRODUCER_BITS
-
-
-def _is_stored(header: BatchHeader, producer: ProducerEntry | None) -> bool:
-    """Whether a batch is the repetition of one that the log has, and so gets that one's result."""
-    if producer is None or producer.epoch != header.producer_epoch:
-        return False
-    return producer.find(header.base_sequence, header.last_sequence) is not None
 
 
 def _sizes(

@@ -9,5 +9,6 @@ two ways to the partition's leader, and both end in the checks of `dataplane/pro
 
 `budget` limits the memory of a large message that is copied to many queues.
 
-A full queue refuses a batch, and names the copies without room (`queues/limits`). `writer` sends the others again.
+A full queue refuses a batch, and names the copies without room (`queues/limits`). So does a topic with the copies
+that lack a schema id (`schemas/validation`). `writer` sends the others again.
 """

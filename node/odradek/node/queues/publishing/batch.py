@@ -106,7 +106,7 @@ class CopyBatch:
         """Why the last attempt has failed. `reason` may say more."""
         self.reason = ""
         self.refused: Sequence[int] = ()
-        """The places of the copies for which the last attempt has found no room, unless that is all of them."""
+        """The places of the copies that the last attempt has refused. A full queue names none if it refuses all."""
         self.silent_leader: int | None = None
         """The leader that has left the last request with this batch unanswered."""
 

@@ -186,7 +186,7 @@ class MessageWriter:
 
     def _attempt(self, batch: CopyBatch, image: MetadataImage) -> None:
         """Begin the next attempt, unless the batch's queue or its time is gone."""
-        if not batch.copies:  # a full queue has refused them
+        if not batch.copies:  # all were refused
             self._end(batch, "")
             return
         if batch.producer is None:
@@ -238,8 +238,12 @@ class MessageWriter:
             self._end(batch, "")
             return
         if error is ErrorCode.POLICY_VIOLATION:
-            self._on_full(batch, QueueFull(reason))
+            self._on_refused(batch, QueueFull(reason))
             return
+        if error is ErrorCode.INVALID_RECORD and batch.refused:
+            self._on_refused(batch, _failure_of(batch, error, reason))
+            return
+        batch.refused = ()
         batch.error = error
         batch.reason = reason
         batch.failed_attempts += 1
@@ -247,34 +251,42 @@ class MessageWriter:
         pause_s = min(_PAUSE_S_MIN * 2 ** (batch.failed_attempts - 1), _PAUSE_S_MAX)
         self._pauses[batch] = self._loop.call_later(pause_s, self._after_pause, batch)
 
-    def _on_full(self, batch: CopyBatch, failure: QueueFull) -> None:
-        """End the copies for which the queue has no room, and send the others again."""
+    def _on_refused(self, batch: CopyBatch, failure: str) -> None:
+        """End the copies that are invalid, or for which the queue has no room, and send the others again."""
         self._free_budget(batch)
         self._make_due(batch)
         places = set(batch.refused or range(len(batch.copies)))
-        if batch.is_dead:
+        batch.refused = ()
+        is_full = isinstance(failure, QueueFull)
+        if batch.is_dead and (is_full or not batch.to.is_optional):
             self._on_letters_refused(batch, places, failure)
             return
         refused = batch.take_out(places)
-        if batch.to.is_alias or batch.to.is_optional:  # a publisher may not hear of it
+        if batch.to.is_alias or batch.to.is_optional or not is_full:  # a publisher may not hear of it, or why
             log_left_out(batch.to.topic, failure)
         report = partial(_report, batch.disown(refused), "" if batch.to.is_optional else failure)
-        letters = self._write_refused(batch.to.topic, [copy.entry for copy in refused])
+        letters = self._write_refused(batch.to.topic, [copy.entry for copy in refused]) if is_full else None
         if letters is None:
             report()
         else:
             letters.add_done_callback(lambda _: report())
 
-    def _on_letters_refused(self, batch: CopyBatch, places: set[int], failure: QueueFull) -> None:
-        """Fail the letters that wait for room, each with the later ones of its write. The others count as written."""
+    def _on_letters_refused(self, batch: CopyBatch, places: set[int], failure: str) -> None:
+        """Fail the letters that are invalid or wait for room, each with the later ones of its write.
+
+        The others count as written."""
+
+        def fails(copy: RecordCopy) -> bool:
+            return copy.waits_for_room or not isinstance(failure, QueueFull)
+
         failed_writes: set[OnWritten | None] = set()
         for place, copy in enumerate(batch.copies):
-            if copy.waits_for_room and (place in places or copy.on_written in failed_writes):
+            if fails(copy) and (place in places or copy.on_written in failed_writes):
                 failed_writes.add(copy.on_written)
                 places.add(place)
         refused = batch.take_out(places)
-        self._write_refused(batch.to.topic, [copy.entry for copy in refused if not copy.waits_for_room])
-        _report(batch.disown(copy for copy in refused if copy.waits_for_room), failure)
+        self._write_refused(batch.to.topic, [copy.entry for copy in refused if not fails(copy)])
+        _report(batch.disown(filter(fails, refused)), failure)
         for later in [*self._lines[batch.to.topic, batch.to.partition, True]][1:]:
             behind = {place for place, copy in enumerate(later.copies) if copy.on_written in failed_writes}
             _report(later.disown(later.take_out(behind)), failure)
@@ -290,7 +302,7 @@ class MessageWriter:
 
     def _give_up(self, batch: CopyBatch) -> None:
         error = batch.error or ErrorCode.REQUEST_TIMED_OUT
-        failure = f"the topic '{batch.to.topic}' answers {error.name}: {batch.reason}".rstrip(": ")
+        failure = _failure_of(batch, error, batch.reason)
         if batch.to.is_optional and error in _REFUSED_BY_SETTINGS:
             log_left_out(batch.to.topic, failure)
             failure = ""
@@ -319,6 +331,10 @@ class MessageWriter:
         for one in ended:
             for on_written, part in one.parts.items():
                 on_written(part.numbers, part.size, failure)
+
+
+def _failure_of(batch: CopyBatch, error: ErrorCode, reason: str) -> str:
+    return f"the topic '{batch.to.topic}' answers {error.name}: {reason}".rstrip(": ")
 
 
 def _report(parts: dict[OnWritten, BatchPart], failure: str) -> None:

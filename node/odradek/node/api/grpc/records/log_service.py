@@ -33,7 +33,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from odradek.proto.kafka.messages.metadata import MetadataRequest
-from odradek.proto.kafka.messages.produce import ProduceRequest
+from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
 from odradek.proto.kafka.messages.transactions import InitProducerIdRequest
 from odradek.v1 import log_service_pb2 as pb
 from odradek.v1 import record_pb2
@@ -116,11 +116,21 @@ async def produce(call: GrpcCall, request: ProduceBatches) -> pb.ProduceResponse
                     error=error_of(one.error_code, one.error_message),
                     leader=_leader(call, topic.name, one.index, one.error_code),
                     fitting_records=one.record_errors[0].batch_index if is_partly_refused else 0,
+                    invalid_records=_invalid_records(one)
+                    if one.error_code == ErrorCode.INVALID_RECORD
+                    else None,
                 )
                 yield
 
     await run_if_long(add_results(), FEW)
     return answer
+
+
+def _invalid_records(answer: ProduceResponse.PartitionProduceResponse) -> list[pb.InvalidRecord]:
+    return [
+        pb.InvalidRecord(index=one.batch_index, message=one.batch_index_error_message)
+        for one in answer.record_errors
+    ]
 
 
 async def fetch(call: GrpcCall, request: pb.FetchRequest) -> bytes:

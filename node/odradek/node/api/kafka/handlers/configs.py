@@ -7,7 +7,7 @@ configs and the log levels of a broker through that broker.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from functools import lru_cache, partial
 from typing import Any, Final
 
@@ -28,7 +28,7 @@ from odradek.node.config.describe import (
 from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.config.node_config import OFFSETS_PARTITIONS, SHARDS, ConfigSource, NodeConfig
 from odradek.node.controller.configs import AlterConfigOp, ConfigAlteration, ConfigOperation, ConfigOutcome
-from odradek.node.controller.features import RULES_LEVEL
+from odradek.node.controller.features import RULES_LEVEL, VALIDATION_LEVEL
 from odradek.node.controller.resource_definitions import client_metrics_definitions
 from odradek.node.gateway.call import CallError
 from odradek.node.metadata.image import Configs, ResourceType
@@ -51,6 +51,7 @@ from odradek.proto.kafka.messages.configs import (
 )
 from odradek.proto.kafka.schema import Message
 from odradek.proto.queue_configs import RULES
+from odradek.storage.log_config import VALIDATION_CONFIGS
 
 SHARED_ENTRIES_MAX: Final = 256
 _GROUPS_PER_TURN: Final = 64
@@ -205,7 +206,9 @@ async def alter_configs(
     replaces = isinstance(request, AlterConfigsRequest)
     response = AlterConfigsResponse() if replaces else IncrementalAlterConfigsResponse()
     alterations, results = await slices.run(_alterations(asked_node, context, request, response))
-    if await slices.run(_sets_queue_rule(alterations)):
+    if await slices.run(_sets_any(alterations, ResourceType.TOPIC, VALIDATION_CONFIGS)):
+        await node.data_format.require_level(VALIDATION_LEVEL, validate_only=request.validate_only)
+    if await slices.run(_sets_any(alterations, ResourceType.GROUP, RULES)):
         if not context.is_node:
             alterations, results = await _with_consent(node, context, alterations, results)
         await node.data_format.require_level(RULES_LEVEL, validate_only=request.validate_only)
@@ -250,11 +253,11 @@ def _alterations(
     return alterations, results
 
 
-def _sets_queue_rule(alterations: list[ConfigAlteration]) -> Steps[bool]:
-    """Whether a group gets a config that a leader of release 0.4.0 would ignore."""
+def _sets_any(alterations: list[ConfigAlteration], kind: ResourceType, names: Container[str]) -> Steps[bool]:
+    """Whether a resource of this kind gets one of these configs."""
     for one in alterations:
-        for change in one.changes if one.resource_type == ResourceType.GROUP else ():
-            if change.name in RULES and change.operation != ConfigOperation.DELETE:
+        for change in one.changes if one.resource_type == kind else ():
+            if change.name in names and change.operation != ConfigOperation.DELETE:
                 return True
         yield
     return False

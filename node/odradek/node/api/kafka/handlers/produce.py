@@ -1,7 +1,7 @@
 """Handles Produce requests. The usual ones take a fast path, which builds no message objects.
 
 `dataplane/produce` has the rules of both paths. The fast path appends in runs (`dataplane/produce_runs`), and leaves
-transactions, long work and the wait for a lease to the handler.
+transactions, long work, the wait for a lease, length limits and the validation of schema ids to the handler.
 
 A request has one batch per partition. With acks=0 it gets no response, and a failure closes the connection.
 Version 5 adds the log start offset, 8 record errors, 9 is flexible, 10 names the current leader (KIP-951), 12 adds the
@@ -110,6 +110,7 @@ class _PendingProduce(Deferred[Outcome]):
         self._node, self.context, self._version = node, context, version
         self._acks, self._timeout_ms = request.acks, request.timeout_ms
         self._can_divide = request.can_divide
+        self._reads_at_arrival = node.schema_gate.reads.begun
         count = sum(len(topic.partition_data) for topic in request.topic_data[:_BULK_FROM])
         self._bulk = context.connection_id if count >= _BULK_FROM else None
         self._is_small = max(count, len(request.topic_data)) <= _UNPAUSED_PARTITIONS
@@ -195,7 +196,7 @@ class _PendingProduce(Deferred[Outcome]):
                 elif partition in seen:
                     self._results.append(_NAMED_TWICE)
                 elif refusal := (yield from self._refusal(partition, records, is_transactional)):
-                    self._results.append(refusal)
+                    self._refuse(partition, records, refusal)
                 else:
                     seen.add(partition)
                     if records and produces.takes_long(partition, records):
@@ -214,29 +215,51 @@ class _PendingProduce(Deferred[Outcome]):
 
     def _refusal(
         self, partition: LocalPartition, records: Records | None, is_transactional: bool
-    ) -> Steps[AppendResult | None]:
-        """Return why the client may not write to this kind of topic, or why its queues have no room."""
+    ) -> Steps[AppendResult | Rejected | None]:
+        """Return why the client may not write to this kind of topic, or these records, or why there is no room."""
         name = partition.topic
         if name == SCHEMAS_TOPIC and not self.context.is_registry:
             return _INTERNAL
         if is_transactional and (refusal := guards.transactional_write(self._node.image, name)):
             return AppendResult(refusal.error, error_message=refusal.message)
+        config = partition.log.config
+        validates = config.validates_keys or config.validates_values
+        if records and validates and (rejected := (yield from self._schema_refusal(partition, records))):
+            return rejected
         if records and name in self._node.produce.limiting_queues:
             return (yield from self._limit_refusal(partition, records))
         return None
 
-    def _limit_refusal(self, partition: LocalPartition, records: Records) -> Steps[AppendResult | None]:
-        """Return why a length limit keeps a batch out, with an error that the client's producer survives.
+    def _schema_refusal(self, partition: LocalPartition, records: Records) -> Steps[Rejected | None]:
+        """Return why the validation of schema ids keeps a batch out, with an error that the producer survives."""
+        gate = self._node.schema_gate
+        rejected = yield from gate.refusal(partition, records, self._version, self._reads_at_arrival)
+        if rejected is not None and rejected.record_errors and self._survives_only_sequence_errors(records):
+            return Rejected(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, rejected.message)
+        return rejected
 
-        An idempotent producer of kafka-python 3.0 fails for good at any lasting error but one about its sequence."""
+    def _limit_refusal(self, partition: LocalPartition, records: Records) -> Steps[AppendResult | None]:
+        """Return why a length limit keeps a batch out, with an error that the producer survives."""
         refusal = yield from self._node.queues.limits.refusal(partition, records, can_divide=self._can_divide)
         if refusal is None or refusal.error is not ErrorCode.POLICY_VIOLATION:
             return refusal
+        if self._survives_only_sequence_errors(records):
+            return replace(refusal, error=ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, record_errors=())
+        return refusal
+
+    def _survives_only_sequence_errors(self, records: Records) -> bool:
+        """Whether it is an idempotent producer of kafka-python 3.0, which fails for good at other lasting errors."""
         software, _ = self._node.client_metrics.software(self.context)
         header = parse_header(records)
-        if software != "kafka-python" or header.is_transactional or not header.has_producer_id:
-            return refusal
-        return replace(refusal, error=ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, record_errors=())
+        return software == "kafka-python" and header.has_producer_id and not header.is_transactional
+
+    def _refuse(
+        self, partition: LocalPartition, records: Records | None, why: AppendResult | Rejected
+    ) -> None:
+        if isinstance(why, Rejected):  # like the log's own, it is counted, and a lost leadership comes first
+            self._append(partition, records, why)
+        else:
+            self._results.append(why)
 
     def _append(
         self, partition: LocalPartition, records: Records | None, checked: Validated | Rejected | None

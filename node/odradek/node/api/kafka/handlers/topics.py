@@ -17,6 +17,7 @@ from odradek.common.slices import Steps, collect, release
 from odradek.node.api.kafka.handlers.configs import SHARED_ENTRIES_MAX, described_topic
 from odradek.node.config.describe import ConfigEntry
 from odradek.node.controller import topics as rules
+from odradek.node.controller.features import VALIDATION_LEVEL
 from odradek.node.controller.operations import ControllerError
 from odradek.node.controller.topics import NewPartitions, NewTopic, TopicOutcome
 from odradek.node.metadata.image import RESTORE_ID
@@ -38,6 +39,7 @@ from odradek.proto.kafka.messages.topics import (
 )
 from odradek.proto.kafka.schema import ZERO_UUID
 from odradek.proto.schemas import SCHEMAS_TOPIC
+from odradek.storage.log_config import VALIDATION_CONFIGS
 
 
 class _MutationQuota:
@@ -111,6 +113,8 @@ async def create_topics(
         message = f"topic '{SCHEMAS_TOPIC}' belongs to the schema registry"
         reserved = [TopicOutcome(SCHEMAS_TOPIC, ErrorCode.INVALID_TOPIC_EXCEPTION, message)]
         topics = [topic for topic in topics if topic.name != SCHEMAS_TOPIC]
+    if await slices.run(_has_validation_config(topics)):
+        await node.data_format.require_level(VALIDATION_LEVEL, validate_only=request.validate_only)
     mutations = _MutationQuota(node, context, is_strict=version >= 6)
     if not request.validate_only and (
         left_out := await mutations.charge(
@@ -127,6 +131,14 @@ async def create_topics(
     response = await slices.run(_created(node, outcomes + reserved + mutations.refused, version))
     response.throttle_time_ms = mutations.throttle_ms
     return response
+
+
+def _has_validation_config(topics: list[NewTopic]) -> Steps[bool]:
+    for topic in topics:
+        if not VALIDATION_CONFIGS.isdisjoint(topic.configs):
+            return True
+        yield
+    return False
 
 
 def _log_queue_names(node: Node, outcomes: list[TopicOutcome]) -> Steps[None]:
