@@ -169,9 +169,17 @@ def test_a_transaction_ends_after_a_refusal_and_the_next_may_skip_its_numbers(st
     producer = stage.new_producer(topic)
 
     def transact(first, values, is_commit):
-        fields = {"txn": topic, "attributes": TRANSACTIONAL, **producer}
+        added = {f"v3_and_below_{name}": value for name, value in producer.items()}
+        topics = [{"name": topic, "partitions": [0]}]
+        stage.ask(
+            "ADD_PARTITIONS_TO_TXN",
+            3,
+            v3_and_below_transactional_id=topic,
+            v3_and_below_topics=topics,
+            **added,
+        )
+        fields = {"txn": topic, "attributes": TRANSACTIONAL, "version": 11, **producer}
         errors = [stage.send(topic, one, base_sequence=at, **fields) for at, one in enumerate(values, first)]
-        stage.wait(0.5)
         assert not stage.ask("END_TXN", 3, transactional_id=topic, committed=is_commit, **producer).error_code
         stage.wait(0.5)
         return errors

@@ -27,7 +27,7 @@ def broker():
 def topic(broker, request):
     name = request.node.name.replace("[", "-").rstrip("]")
     with broker.admin() as admin:
-        admin.create_topic(name, partitions=1, configs={"confluent.value.schema.validation": "true"})
+        admin.create_topic(name, partition_count=1, configs={"confluent.value.schema.validation": "true"})
     return name
 
 

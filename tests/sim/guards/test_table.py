@@ -94,6 +94,7 @@ TXN = "INIT_PRODUCER_ID, ADD_PARTITIONS_TO_TXN, PRODUCE"
 ALTER = "INCREMENTAL_ALTER_CONFIGS"
 DELETE_QUEUE = "DELETE /api/queues/VHOST/NAME"
 PURGE_QUEUE = f"{DELETE_QUEUE}/contents"
+KEY_IDS = "confluent.key.schema.validation=true"
 RETENTION = "retention.ms=1 segment.ms=1"
 QUEUE_ONLY = "odradek.queue.enable=true"
 
@@ -127,6 +128,7 @@ TABLE = (
     Row(ALTER, "restore", calls.alter(TOPIC, "internal.restore.id=any"),        CONFIG, CONFIG, CONFIG),
     Row(ALTER, "unfinished", calls.alter(TOPIC, "odradek.queue.keep.unfinished=false"),
             sets("odradek.queue.keep.unfinished=false"), sets("odradek.queue.keep.unfinished=false"), CONFIG),
+    Row(ALTER, "schema ids", calls.alter(TOPIC, KEY_IDS),                       sets(KEY_IDS), sets(KEY_IDS), CONFIG),
     Row(ALTER, "timestamps", calls.alter(TOPIC, "message.timestamp.type=LogAppendTime"),
             sets("message.timestamp.type=LogAppendTime"), sets("message.timestamp.type=LogAppendTime"), SAME),
     Row("ALTER_CONFIGS", "topic", calls.replace(TOPIC, "segment.ms=1"),         CONFIG, CONFIG, CONFIG),

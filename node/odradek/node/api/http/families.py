@@ -155,7 +155,7 @@ def _traffic(page: Page, sources: Sources) -> Iterator[None]:
     failed_fetches = page.counter(_TOPICS + "failedfetchrequests", "Reads of a partition that failed")
     invalid_ids = page.counter(
         "odradek_schema_validation_refused_records",
-        "Records that this node rejected for a missing or wrong schema id. A topic has a series from its first on",
+        "Records rejected for a missing or wrong schema id, in total and by `topic` if it has any",
     )
     traffic, durations = sources.node.replicas.traffic, sources.node.router.durations
     total = traffic.total()
