@@ -20,10 +20,8 @@ INT64_MAX = 2**63 - 1
 
 
 def test_every_topic_config_of_kafka_is_there():
-    assert (
-        len([name for name in topic_definitions() if not name.startswith(("odradek.", "internal.restore."))])
-        == 38
-    )
+    of_others = "odradek.", "internal.restore.", "confluent."
+    assert len([name for name in topic_definitions() if not name.startswith(of_others)]) == 38
     assert list(topic_definitions()) == sorted(topic_definitions())
 
 

@@ -50,7 +50,7 @@ async def test_a_config_is_described_with_its_source(start, kind, name, config, 
 async def test_defaults_of_topics_follow_the_broker_and_details_come_on_request(kafka):
     await kafka.create("t")
     every = (await describe(kafka, TOPIC, "t")).configs
-    assert len(every) == 40 and not any(one.synonyms or one.documentation for one in every)
+    assert len(every) == 44 and not any(one.synonyms or one.documentation for one in every)
     await alter(kafka, resource(BROKER, "", "log.retention.ms", "7"))
     (one,) = (await describe(kafka, TOPIC, "t", "retention.ms", include_documentation=True)).configs
     assert pick(one, "value config_type read_only") == ("7", 5, False) and one.documentation

@@ -33,7 +33,7 @@ async def test_each_topic_is_created_alone_and_described_from_version_5(start, v
 async def test_validation_creates_nothing_and_topics_share_the_list_of_default_configs(kafka):
     response = await kafka.unencoded("CREATE_TOPICS", 7, topics=[new("a"), new("b")], validate_only=True)
     first, second = pick(response.topics, "configs")
-    assert first is second and len(first) == 40 and not kafka.node.image.topics_by_name
+    assert first is second and len(first) == 44 and not kafka.node.image.topics_by_name
 
 
 async def test_a_topic_is_deleted_by_its_name_or_by_its_id(kafka):
