@@ -1,5 +1,5 @@
 """The schema registry, which every node serves from one topic, without a leader of its own.
 
 Start with `state`, the subjects and their changes. `topic` stores the changes, and `registry` decides on new schemas.
-`validation` checks the schema ids of produced records.
+`validation` checks the schema ids of produced records, and `searching` decodes records for a search.
 """

@@ -1,10 +1,12 @@
 """Protobuf that Confluent's parser accepts and protoc refuses, as Kafka Connect writes it."""
 
 import base64
+import json
 
 import pytest
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
+from odradek.proto.schemas.decoding.wire import to_json
 from odradek.proto.schemas.formats import identity, incompatibilities, render
 from odradek.proto.schemas.schema import Schema, SchemaError
 
@@ -75,6 +77,18 @@ def test_another_file_imports_it_and_names_its_types(style):
     text = 'package my-db.2024; import "o.proto"; message M { orders.Value a = 1; my-db.2024.orders.Value b = 2; }'
     file = descriptor(proto(text, ("o.proto", render(proto(CONNECT), style))))
     assert {each.type_name for each in file.message_type[0].field} == {".my-db.2024.orders.Value"}
+
+
+def test_its_records_are_decoded_with_the_written_names():
+    ((text, error),) = to_json(proto(CONNECT), [b"\0\x0a\x01a\x12\x01b\x18\x02\x28\x07"], 1000)
+    assert not error
+    assert json.loads(text) == {
+        "address1": "a",
+        "address_1": "b",
+        "state": "OPEN",
+        "size": "UNKNOWN",
+        "2fa": 7,
+    }
 
 
 def test_an_import_that_only_options_use_needs_no_reference():
