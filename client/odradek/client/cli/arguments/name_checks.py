@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 USER_TYPE: Final = "User:"
 _WARNINGS_MAX: Final = 10
 _TOPIC: Final = re.compile(r"[A-Za-z0-9._-]{1,249}")
+_IMPORT_PATH: Final = re.compile(r"[\w.:-]*/[\w.:/-]*")
+"""The subject of a file that schemas import, such as shop/money.proto. The registry checks it as a topic."""
 _HOST_NAME: Final = re.compile(r"(?![0-9.]*$)[\w.-]+")
 _PATTERN: Final = re.compile(r"^\^|\.\+|[?%$]$|\[\w-\w\]")
 _QUOTES: Final = "'\"`\u2018\u2019\u201c\u201d"
@@ -125,7 +127,7 @@ def _check_resource(kind: str, name: str, is_prefix: bool) -> NameProblem | None
     else:
         advice = ". A name is exact, or a beginning with --prefixed"
     if kind == "topic":
-        if _TOPIC.fullmatch(name) and (is_prefix or name not in (".", "..")):
+        if _is_topic_or_import(name, is_prefix):
             return None
         if "*" not in name:
             advice = (
@@ -145,6 +147,13 @@ def _check_resource(kind: str, name: str, is_prefix: bool) -> NameProblem | None
     if "*" not in name and _PATTERN.search(name):
         return NameProblem(f"{name!r} is only the {what} of exactly this name: it is not a pattern{advice}")
     return check_name(what, name, separators=";" if "=" in name else ",;", advice=advice)
+
+
+def _is_topic_or_import(name: str, is_prefix: bool) -> bool:
+    if _TOPIC.fullmatch(name):
+        return is_prefix or name not in (".", "..")
+    has_extension = "." in name.rpartition("/")[2]
+    return bool(_IMPORT_PATH.fullmatch(name)) and (is_prefix or has_extension)
 
 
 def _check_host(host: str) -> NameProblem | None:

@@ -45,6 +45,7 @@ def run(odradek, monkeypatch):
         (f"{READ} --topic * --prefixed", "'*' without --prefixed"),
         (f"{READ} --topic a --topic b,c", "Repeat --topic"),
         (f"{READ} --topic 'a '", "ASCII letters"),
+        (f"{READ} --topic shop/orders", "no topic can be named"),
         (f"{READ} --topic ..", "no topic can be named"),
         (f"{READ} --topic {'a' * 250}", "up to 249"),
         (f"{READ} --topic a --host localhost", "not resolved"),
@@ -69,6 +70,11 @@ def run(odradek, monkeypatch):
 def test_what_can_match_nothing_is_refused(run, line, words):
     done = run(line)
     assert (done.code, done.out) == (exits.USAGE, "") and words in done.err
+
+
+@pytest.mark.parametrize("name", ["shop/money.proto", "shop/ --prefixed"])
+def test_an_acl_may_name_the_subject_of_an_import(run, name):
+    assert run(f"{READ} --topic {name}").code == exits.OK
 
 
 @pytest.mark.parametrize(
