@@ -16,6 +16,7 @@ _SUBJECTS = {
     "topics": r"^kafka_(topic|broker)|^odradek_cluster",
     "queues": r"^odradek_queue",
     "groups": r"^odradek_group",
+    "schemas": r"schema_registry",
     "amqp": r"amqp",
     "controller": r"^kafka_controller|_up$",
     "raft": r"raft",

@@ -47,15 +47,17 @@ def used_node(folder):
     grpc = f"{HOST}:{grpc_port}"
     listeners = {"odradek.http.listener": f"{HOST}:{http_port}", "odradek.grpc.listener": grpc}
 
-    def get(path, password=None):
+    def get(path, password=None, body=None):
+        headers = {"Authorization": basic("root", password), "Content-Type": "application/json"}
         with closing(HTTPSConnection(HOST, http_port, context=ca.client_context())) as connection:
-            connection.request("GET", path, headers={"Authorization": basic("root", password)})
+            connection.request("POST" if body else "GET", path, body, headers)
             response = connection.getresponse()
             return response.read().decode() if response.status == 200 else ""
 
     with Server(Odradek(), folder, secured(ca) | listeners) as node:
         node.start()
         use(grpc, ca)
+        get("/subjects/jobs-value/versions", body=r'{"schema": "\"string\""}')
         get("/metrics", "a wrong password")
         # A scrape does not wait long for the numbers of queues and groups.
         late = 'state="ready"', "kafka_consumergroup_lag{", "kafka_topic_partition_current_offset{"

@@ -392,6 +392,10 @@ class Node:
         return self._schemas
 
     @property
+    def loaded_schemas(self) -> SchemaRegistry | None:
+        return self._schemas
+
+    @property
     def quorum(self) -> LocalQuorum:
         assert self._quorum is not None, "only a controller has Raft groups"
         return self._quorum

@@ -32,7 +32,7 @@ def clients_of(stage, node):
 def stage():
     """Node 2 has the only replica of the registry's topic. Node 1 has never had a request for it."""
     with patch.object(SchemaWorker, "run", parse_here), Stage(SETTINGS, brokers=2) as stage:
-        assert stage.node.broker._node._schemas is None
+        assert stage.node.broker._node.loaded_schemas is None
         other = clients_of(stage, stage.other)
         other("POST /subjects/s/versions", record())
         stage.reassign(SCHEMAS_TOPIC, 2)

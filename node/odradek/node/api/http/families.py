@@ -1,4 +1,4 @@
-"""Writes the metrics of a node. Those of its replicas, groups and queues have modules of their own.
+"""Writes the metrics of a node. Those of its replicas, groups, queues and schemas have modules of their own.
 
 A scrape reads the counters of the node's components, and keeps nothing. A metric has the JMX exporter's name where a
 dashboard may look for it, and the prefix `odradek_` where Kafka has no such metric.
@@ -20,6 +20,7 @@ from odradek.common.native import COMPILED
 from odradek.common.version import VERSION
 from odradek.node.api.http.groups import write_groups
 from odradek.node.api.http.partitions import write_controller
+from odradek.node.api.http.schemas import write_schemas
 from odradek.node.api.http.sources import Sources
 from odradek.node.api.http.text import Family, Page, labels
 from odradek.node.config.listeners import GRPC_LISTENER
@@ -68,6 +69,7 @@ def write_node(page: Page, sources: Sources) -> Iterator[None]:
     yield from _traffic(page, sources)
     yield from write_controller(page, sources.node)
     yield from write_groups(page, sources.node)
+    yield from write_schemas(page, sources.node)
     yield from _transactions(page, sources)
     yield from _clients(page, sources)
 

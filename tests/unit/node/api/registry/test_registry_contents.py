@@ -1,5 +1,7 @@
 """What versions keep of each other, and how the console's list and the metrics count them."""
 
+from urllib.request import urlopen
+
 import pytest
 from tests.support.clients.schema_registry import Rest, record
 
@@ -53,3 +55,13 @@ def test_the_list_and_the_metrics_count_live_subjects(rest):
     assert rest("GET /subjects/a-key/nothing") == 404
     row = {"subject": "b-Key", "version": 1, "id": 1, "schemaType": "AVRO"}
     assert rest("GET /schemas/summaries?search=KEY&offset=1&limit=1") == {"total": 2, "subjects": [row]}
+    with urlopen(f"http://{rest.address}/metrics") as response:
+        lines = response.read().decode().splitlines()
+    assert {
+        'requests_total{route="POST /subjects/SUBJECT/versions",status="200"} 4',
+        'requests_total{route="unknown",status="404"} 1',
+        'refused_registrations_total{reason="incompatible"} 1',
+        "subjects 3",
+        "schemas 1",
+        f"used_bytes {len(record()['schema'])}",
+    } <= {line.removeprefix("odradek_schema_registry_") for line in lines}
