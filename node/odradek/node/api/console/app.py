@@ -9,6 +9,7 @@ A request passes `sites`, then the login and `policy`, and only then is its body
   /console/logout     ends that session
   /console/findings   the findings of `odradek doctor` for this principal
   /console/decode     the JSON of up to 100 keys or values that have a schema, given in base64
+  /console/encode     the bytes of a key or value, given as JSON, for a client that may publish it
   /console/settings   previews an UpdateConfigs request: its values without units, and the command's warnings
 """
 
@@ -16,8 +17,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
+from functools import partial
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -30,6 +32,7 @@ from odradek.common.slices import Limiter, run
 from odradek.node.api.console import files, management, openapi, policy, protocol, registry
 from odradek.node.api.console.calls import ELEMENTS_MAX, ApiCalls, ApiMethod, reserve_for_lists, respond
 from odradek.node.api.console.decoding import decode
+from odradek.node.api.console.encoding import encode
 from odradek.node.api.console.findings import Findings
 from odradek.node.api.console.from_json import to_protobuf
 from odradek.node.api.console.logins import HttpLogins
@@ -72,15 +75,16 @@ class ConsoleApp:
         self._findings = Findings(node, self._calls.invoke)
         self._openapi = b""
         self._describing = asyncio.Lock()
-        self._decoding = asyncio.Semaphore(2)
+        self._schema_turns = asyncio.Semaphore(2)
         """It leaves one of the schema worker's processes to the registry."""
-        self._actions = {
+        self._actions: dict[str, Callable[[Request], Awaitable[Any]]] = {
             "/console/session": self._logins.describe,
             "/console/login": self._logins.log_in,
             "/console/logout": self._logins.log_out,
             "/console/findings": self._find,
             "/console/settings": self._preview_settings,
-            "/console/decode": self._decode,
+            "/console/decode": partial(self._convert, decode),
+            "/console/encode": partial(self._convert, encode),
         }
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -173,10 +177,10 @@ class ConsoleApp:
         finally:
             call.claim.release()
 
-    async def _decode(self, request: Request) -> dict[str, Any]:
+    async def _convert(self, convert: Callable[..., Awaitable[Any]], request: Request) -> Any:
         call = GrpcCall(self._node, await self._logins.admit(request), None)
         try:
-            return await decode(call, request, self._decoding)
+            return await convert(call, request, self._schema_turns)
         finally:
             call.claim.release()
 

@@ -102,6 +102,7 @@ class HttpLogins:
             "refusal": refusal,
             "readOnly": node.http_access.is_read_only,
             "hasAuthorizer": node.access.is_enabled,
+            "hasRegistry": node.registry_access.is_served,
             "mayDescribeCluster": bool(
                 client and node.access.allows(client, Operation.DESCRIBE, Resource.CLUSTER)
             ),

@@ -26,6 +26,7 @@ export function ChangeButton({ label, name, kind = "", icon, dialog, ...properti
  * `run()` makes the change, and returns a sentence on its result. With `destroys`, the user has to type that name
  * first. While there is a `problem`, the dialog shows it instead of the `effect` and the `warnings`.
  * While the node `isChecking` what was typed, the change cannot be made.
+ * An error of `run` that `isShown` beside its field is not shown again.
  */
 export function Change({ title, verb, effect, problem, warnings = [], isChecking, command, destroys, run, children }) {
   const dialog = useRef(null);
@@ -48,7 +49,7 @@ export function Change({ title, verb, effect, problem, warnings = [], isChecking
       // A change that leads to another page may have deleted what this one shows.
       if (location.hash === page) events.dispatchEvent(new Event("changed"));
     } catch (error) {
-      setState({ error });
+      setState(error.isShown ? {} : { error });
     }
   };
   return html`
