@@ -260,7 +260,7 @@ ONLY_READ = """
     FIND_COORDINATOR LIST_CONFIG_RESOURCES LIST_GROUPS LIST_OFFSETS LIST_PARTITION_REASSIGNMENTS LIST_TRANSACTIONS
     OFFSET_FETCH OFFSET_FOR_LEADER_EPOCH SHARE_GROUP_DESCRIBE STREAMS_GROUP_DESCRIBE
     GetSnapshot ListTokens
-    /console/decode /console/findings /console/session /console/settings
+    /console/decode /console/encode /console/findings /console/session /console/settings
 """
 """So do the gRPC methods in the console's `READING`, the routes for GET, and `ONLY_READ_SCHEMAS`."""
 ONLY_READ_SCHEMAS = {"POST /subjects/SUBJECT", "POST /compatibility/subjects/SUBJECT/versions/VERSION?"}

@@ -100,7 +100,7 @@ def _without_type(value: dict[str, Any]) -> dict[str, Any]:
 
 
 def _serialized(descriptor: Any, value: Any) -> bytes:
-    message = GetMessageClass(descriptor)()
+    message: Any = GetMessageClass(descriptor)()
     _fill(message, value)
     try:
         # Equal keys must have equal bytes, also with a map in them.

@@ -4,7 +4,7 @@ import { get, post } from "../lib/api.js";
 import { toBase64 } from "../lib/bytes.js";
 import { sentence, visible } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
-import { html, useState } from "../lib/preact.js";
+import { html, useEffect, useRef, useState } from "../lib/preact.js";
 import { useSession } from "../lib/session.js";
 import { Check, Field, useForm } from "../ui/change.js";
 import { Notice } from "../ui/parts.js";
@@ -63,6 +63,13 @@ export function encodeOptions(encodings) {
   return Object.assign(flag, ...encodings.map((one) => one.options));
 }
 
+/** The dialog may be scrolled down to its buttons, so a refusal brings itself into view. */
+function Refusal({ text }) {
+  const box = useRef(null);
+  useEffect(() => void box.current.scrollIntoView({ block: "nearest" }), [text]);
+  return html`<div ref=${box}><${Notice} tone="critical">${visible(text)}<//></div>`;
+}
+
 /** The refusal and the choice of a schema, which stand below the field of the key or the value. */
 export function EncodingFields({ encoding: { part, ownSubject, isOffered, isOn, form, bind, refusal } }) {
   if (!isOffered) return null;
@@ -79,7 +86,7 @@ export function EncodingFields({ encoding: { part, ownSubject, isOffered, isOn, 
     </details>
   `;
   return html`
-    ${isOn && refusal && html`<${Notice} tone="critical">${visible(refusal)}<//>`}
+    ${isOn && refusal && html`<${Refusal} text=${refusal} />`}
     <${Check} label="Encode the ${part} from JSON with its schema" ...${bind("isWanted")} />
     ${isOn && choice}
   `;
