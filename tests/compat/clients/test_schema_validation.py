@@ -114,11 +114,14 @@ def test_the_python_client_fails_only_the_invalid_records_of_a_batch(broker, top
 
 
 @pytest.mark.long
-def test_javas_producer_logs_the_cause_and_goes_on(broker, topic):
-    good = serialized(broker, topic)
+def test_javas_producer_goes_on_after_a_refusal(broker, topic):
+    prefix = serialized(broker, topic)[:5]
+    first, last = (
+        prefix + letter * 100 for letter in (b"a", b"b")
+    )  # too long to share the invalid one's batch
     toolchains.kafka_tool(
         "org.apache.kafka.tools.ConsoleProducer",
         *("--bootstrap-server", broker.bootstrap_servers, "--topic", topic, "--batch-size", "0"),
-        stdin="".join(f"{one.decode()}\n" for one in (good[:5] + b"1", JSON, good[:5] + b"2")),
+        stdin="".join(f"{one.decode()}\n" for one in (first, JSON, last)),
     )
-    assert values(broker, topic) == [good[:5] + b"1", good[:5] + b"2"]
+    assert values(broker, topic) == [first, last]
