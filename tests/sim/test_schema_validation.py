@@ -21,6 +21,7 @@ from odradek.node.schemas.validation.registry_reads import SPACING_S
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, Record, build_batch
+from odradek.proto.kafka.records import RUN_RECORDS
 from odradek.proto.schemas import SCHEMAS_TOPIC
 
 KEYS = "confluent.key.schema.validation"
@@ -51,10 +52,10 @@ def register(stage, subject, node=None):
     return number.to_bytes(5) + b"content"
 
 
-def begin_produce(stage, topic, batch, to=None):
+def begin_produce(stage, topic, batch, connection=""):
     data = [{"name": topic, "partition_data": [{"index": 0, "records": batch}]}]
     request = build(ProduceRequest, {"acks": -1, "timeout_ms": 2000, "topic_data": data})
-    asking = stage.client.ask((to or stage.node).address, request, 12, ProduceResponse, purpose="")
+    asking = stage.client.ask(stage.node.address, request, 12, ProduceResponse, purpose=connection)
     return stage.client.loop.create_task(asking)
 
 
@@ -222,6 +223,32 @@ def test_amqp_nacks_the_invalid_messages_of_a_burst_and_stores_the_others(stage,
     assert stage.values(topic) == bodies[::2]
 
 
+def test_amqp_without_confirms_gets_a_channel_error(stage, topic):
+    client = StagedClient(stage, confirms=False)
+    client.declare(topic, {"x-odradek-topic": topic})
+    client.publish("", topic, JSON)
+    assert client.closed.code == 406 and f"subject '{topic}-value'" in str(client.closed)
+
+
+def test_a_large_batch_is_checked_in_steps_and_alone_in_its_partition(stage, topic, good, monkeypatch):
+    running = []
+    steps = []
+    run = ids.IdCheck.run
+
+    def watched(check, batch):
+        running.append(check)
+        for step in run(check, batch):
+            steps.append(len(running))
+            yield step
+        running.remove(check)
+
+    monkeypatch.setattr(ids.IdCheck, "run", watched)
+    batch = batch_of(stage, *[good] * 4 * RUN_RECORDS, JSON, codec=4)
+    tasks = [begin_produce(stage, topic, bytearray(batch), connection=name) for name in "ab"]
+    assert [answer_of(stage, one).record_errors[0].batch_index for one in tasks] == [4 * RUN_RECORDS] * 2
+    assert len(steps) >= 10 and set(steps) == {1}
+
+
 @pytest.mark.parametrize("is_alias", [True, False], ids=["alias", "declared queue"])
 def test_an_invalid_letter_of_amqp_stays_in_its_queue_and_says_why(stage, topic, is_alias):
     client = StagedClient(stage)
@@ -282,7 +309,8 @@ def cluster():
         yield stage
 
 
-def test_a_schema_that_the_leader_has_not_heard_of_passes_at_once_and_in_order(cluster, monkeypatch):
+@pytest.mark.ci
+def test_a_schema_that_the_leader_has_not_heard_of_passes_at_once_and_in_order(cluster):
     known = register(cluster, "t-value")
     cluster.node.broker._node.schemas.topic.stop()
     new = register(cluster, "t-value", cluster.other)
@@ -291,6 +319,7 @@ def test_a_schema_that_the_leader_has_not_heard_of_passes_at_once_and_in_order(c
     assert [answer_of(cluster, one).base_offset for one in tasks] == [1, 2]
 
 
+@pytest.mark.ci
 def test_a_new_leader_without_the_registry_takes_known_ids_and_has_others_retried(cluster):
     known = register(cluster, "t-value")
     successor = cluster.cluster.brokers[1]

@@ -29,7 +29,7 @@ from odradek.node.api.amqp.deliveries import Deliveries
 from odradek.node.api.amqp.frames import BODY, CONTENT_HEAD, HEADER, METHOD, TAG_AND_BIT, method_frame
 from odradek.node.api.amqp.link import ClientLink
 from odradek.node.queues.catalog.declared_configs import BODY_BYTES_MAX
-from odradek.node.queues.publishing.batch import QueueFull, RecordCopy
+from odradek.node.queues.publishing.batch import InvalidCopy, QueueFull, RecordCopy
 from odradek.proto.amqp.tables import MalformedError
 
 _MANDATORY: Final = 1
@@ -52,7 +52,8 @@ class _Uncommitted(NamedTuple):
 
 
 class ChannelPublisher:
-    """A message is confirmed when all its copies are stored. Without confirms, a failed write closes the connection."""
+    """A message is confirmed when all its copies are stored. Without confirms, a failed write closes the connection,
+    and an invalid message the channel."""
 
     def __init__(self, link: ClientLink, number: int, deliveries: Deliveries) -> None:
         self._link = link
@@ -271,7 +272,7 @@ class ChannelPublisher:
             self._service.counts["failed"] += len(numbers)
             self._failed.update(numbers)
             if not self.has_confirms or numbers[0] <= self._confirms_from:
-                self._link.fail(unavailable(f"a message could not be stored: {failure}"))
+                self._close_for(failure)
         if self.has_confirms and done:
             self._confirm(done[bisect_right(done, self._confirms_from) :])
         if self._failed:
@@ -279,6 +280,14 @@ class ChannelPublisher:
         if self._all_stored is not None and not unstored:
             self._all_stored.set()
         self._link.hold(-size)
+
+    def _close_for(self, failure: str) -> None:
+        """Tell a publisher without confirms. A closed connection makes clients try another node."""
+        text = f"a message could not be stored: {failure}"
+        if isinstance(failure, InvalidCopy):
+            self._link.fail_channel(self._number, precondition_failed(text))
+        else:
+            self._link.fail(unavailable(text))
 
     def _confirm(self, done: list[int]) -> None:
         """Send the nacks, and then one ack for all messages below the first that is still being written.

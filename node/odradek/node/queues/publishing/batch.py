@@ -27,6 +27,12 @@ class QueueFull(str):
     __slots__ = ()
 
 
+class InvalidCopy(str):
+    """The failure of a copy that its topic has refused for what it contains. It would fail on any node, at any time."""
+
+    __slots__ = ()
+
+
 @dataclass(frozen=True, slots=True)
 class CopyTarget:
     """The partition that stores a queue's copy of a message."""

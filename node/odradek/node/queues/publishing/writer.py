@@ -28,6 +28,7 @@ from odradek.node.queues.publishing.batch import (
     LARGE_BATCH_BYTES,
     BatchPart,
     CopyBatch,
+    InvalidCopy,
     OnWritten,
     QueueFull,
     RecordCopy,
@@ -241,7 +242,7 @@ class MessageWriter:
             self._on_refused(batch, QueueFull(reason))
             return
         if error is ErrorCode.INVALID_RECORD and batch.refused:
-            self._on_refused(batch, _failure_of(batch, error, reason))
+            self._on_refused(batch, InvalidCopy(_failure_of(batch, error, reason)))
             return
         batch.refused = ()
         batch.error = error
@@ -251,7 +252,7 @@ class MessageWriter:
         pause_s = min(_PAUSE_S_MIN * 2 ** (batch.failed_attempts - 1), _PAUSE_S_MAX)
         self._pauses[batch] = self._loop.call_later(pause_s, self._after_pause, batch)
 
-    def _on_refused(self, batch: CopyBatch, failure: str) -> None:
+    def _on_refused(self, batch: CopyBatch, failure: QueueFull | InvalidCopy) -> None:
         """End the copies that are invalid, or for which the queue has no room, and send the others again."""
         self._free_budget(batch)
         self._make_due(batch)
@@ -277,7 +278,7 @@ class MessageWriter:
         The others count as written."""
 
         def fails(copy: RecordCopy) -> bool:
-            return copy.waits_for_room or not isinstance(failure, QueueFull)
+            return copy.waits_for_room or isinstance(failure, InvalidCopy)
 
         failed_writes: set[OnWritten | None] = set()
         for place, copy in enumerate(batch.copies):

@@ -6,7 +6,7 @@ import pytest
 from tests.support.in_process.queue_worker import ACCEPT, REJECT, RELEASE, Queue
 from tests.support.in_process.stream_node import on_node
 
-from odradek.node.api.grpc.admin import group_service, topic_service
+from odradek.node.api.grpc.admin import config_service, group_service, topic_service
 from odradek.node.api.grpc.queues import queue_service
 from odradek.node.api.grpc.refusal import StatusError, with_statuses
 from odradek.node.metadata.image import ResourceType
@@ -15,6 +15,7 @@ from odradek.node.queues.catalog.deletion import delete_queue
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.proto.kafka.messages.share import DeleteShareGroupOffsetsRequest
 from odradek.v1 import queue_service_pb2 as pb
+from odradek.v1.config_service_pb2 import UpdateConfigsRequest
 from odradek.v1.group_service_pb2 import DeleteGroupRequest
 from odradek.v1.record_pb2 import EDGE_EARLIEST
 from odradek.v1.topic_service_pb2 import DeleteRecordsRequest
@@ -401,6 +402,19 @@ async def test_redrive_copies_only_if_asked_what_the_topic_has_lost(node):
     assert await queue.ask("redrive") == pb.RedriveQueueResponse(redriven=3, missing=1)
     assert await queue.ask("redrive", copy=True) == pb.RedriveQueueResponse(redriven=1)
     assert await queue.counts() == {"ready": 4}
+
+
+@on_node
+async def test_a_letter_without_a_schema_id_stays_dead_if_its_topic_would_refuse_the_copy(node):
+    queue = await all_dead(node)
+    await topic_service.delete_records(
+        node.call(), DeleteRecordsRequest(before=[{"topic": "q", "offset": 1}])
+    )
+    change = {"name": "confluent.value.schema.validation", "value": "true"}
+    topic = {"type": "CONFIG_RESOURCE_TYPE_TOPIC", "name": "q"}
+    await config_service.update_configs(node.call(), UpdateConfigsRequest(resource=topic, changes=[change]))
+    assert await queue.ask("redrive", copy=True) == pb.RedriveQueueResponse(redriven=3, missing=1)
+    assert await queue.counts() == {"ready": 3, "dead": 1}
 
 
 @on_node
