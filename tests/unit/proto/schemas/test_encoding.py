@@ -58,6 +58,12 @@ TWO = Schema(
     "PROTOBUF",
     "message A { optional int32 id = 1; } message B { required int32 id = 1; optional bool b = 2; }",
 )
+COLUMN = Schema(
+    "PROTOBUF",
+    """syntax = "proto3"; import "confluent/type/decimal.proto";
+    message Row { confluent.type.Decimal p = 1 [(confluent.field_meta) = {
+      params: [{key: "precision", value: "4"}, {key: "scale", value: "2"}]}]; }""",
+)
 CLOSED = Schema(
     "JSON",
     json.dumps(
@@ -70,6 +76,7 @@ CLOSED = Schema(
 )
 
 ACCEPTED = [
+    (COLUMN, '{"p":19.9}', '{"p":19.90}'),
     (ORDER, '{"lines": [{"price": 1.5}, {"price": 19.990}]}', '{"lines":[{"price":1.50},{"price":19.99}]}'),
     (TIME, '"2026-01-31 09:00+01:00"', '"2026-01-31T08:00:00.000Z"'),
     (TIME, "1e3", '"1970-01-01T00:00:01.000Z"'),
@@ -88,6 +95,8 @@ ACCEPTED = [
     (CLOSED, '{"n": 19.99,\r\n "name": "é"}\r\n', '{"n": 19.99,"name": "é"}'),
 ]
 REFUSED = [
+    (COLUMN, '{"p":1.001}', "p has too many digits: 1.001 has more than 2 after"),
+    (COLUMN, '{"p":100}', "p has too many digits: 100 has more than 2 before"),
     (ORDER, '{"lines":[null,{}]}', "the field lines[1].price is missing, and has no default"),
     (ORDER, '{"lines":[{"prise":1}]}', "the field lines[0].prise is not in Line (did you mean price?)"),
     (ORDER, '{"lines":[{"price":"1"}]}', 'lines[0].price must be a number, not "1"'),

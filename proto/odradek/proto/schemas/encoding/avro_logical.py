@@ -81,11 +81,9 @@ def uuid_of(value: Any) -> UUID:
 
 
 def _decimal(value: Any, scale: int, precision: Any, size: int | None) -> bytes:
-    digits = values.unscaled(values.as_decimal(value), scale)
-    if isinstance(precision, int) and len(str(abs(digits))) > precision:
-        raise Misfit(
-            f"has too many digits: {shown(value)} has more than {precision - scale} before the point"
-        )
+    digits = values.unscaled(
+        values.as_decimal(value), scale, precision if isinstance(precision, int) else None
+    )
     return values.twos_complement(digits).rjust(size or 0, b"\xff" if digits < 0 else b"\0")
 
 

@@ -28,6 +28,7 @@ _RANGES: Final = {
 }
 _LAYOUTS: Final = {Field.CPPTYPE_FLOAT: "<f", Field.CPPTYPE_DOUBLE: "<d"}
 _NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?")
+_SMALL_NUMBER: Final = re.compile(r"-?[0-9]{1,3}")
 _TEXT_FORMS: Final = {
     "google.protobuf.Timestamp": (
         re.compile(r"[\d-]{10}T[\d:]{8}(\.\d{1,9})?(Z|[+-]\d\d:\d\d)"),
@@ -114,12 +115,13 @@ def _serialized(descriptor: Any, value: Any) -> bytes:
     return data
 
 
-def _fill(message: Any, value: Any) -> None:
+def _fill(message: Any, value: Any, field: Any = None) -> None:
+    """Fill a message, which may be the value of a `field`."""
     descriptor = message.DESCRIPTOR
     name = descriptor.full_name
     message.SetInParent()
     if is_decimal(descriptor) and type(value) is not dict:
-        _fill_decimal(message, value)
+        _fill_decimal(message, value, _declared_digits(field) if field else {})
     elif not has_own_form(descriptor):
         _fill_fields(message, values.as_object(value))
     elif is_wrapper(descriptor):
@@ -134,12 +136,29 @@ def _fill(message: Any, value: Any) -> None:
         _fill_any(message, values.as_object(value))
 
 
-def _fill_decimal(message: Any, value: Any) -> None:
+def _fill_decimal(message: Any, value: Any, declared: dict[str, int]) -> None:
     number = values.as_decimal(_unquoted(value))
-    message.scale = values.scale_of(number)
-    digits = values.unscaled(number, message.scale)
+    message.scale = declared.get("scale", values.scale_of(number))
+    digits = values.unscaled(number, message.scale, declared.get("precision"))
     message.value = values.twos_complement(digits)
     message.precision = len(str(abs(digits)))
+
+
+@lru_cache(_CACHED_TYPES)
+def _declared_digits(field: Any) -> dict[str, int]:
+    """Return the precision and scale that Kafka Connect declares for a decimal. Its sinks refuse another scale."""
+    pool = field.message_type.file.pool
+    try:
+        meta = pool.FindExtensionByName("confluent.field_meta")
+    except KeyError:
+        return {}
+    options = GetMessageClass(meta.containing_type).FromString(field.GetOptions().SerializeToString())
+    params = options.Extensions[meta].params
+    return {
+        name: int(params[name])
+        for name in ("precision", "scale")
+        if _SMALL_NUMBER.fullmatch(params.get(name, ""))
+    }
 
 
 def _fill_from_text(message: Any, value: Any) -> None:
@@ -228,7 +247,7 @@ def _set(message: Any, field: Any, value: Any) -> None:
 
 def _fill_container(container: Any, field: Any, value: Any) -> None:
     if not _is_repeated(field):
-        _fill(container, value)
+        _fill(container, value, field)
     elif field.message_type is None:
         container.extend([inside(at, _scalar, field, one) for at, one in enumerate(values.as_array(value))])
     elif field.message_type.GetOptions().map_entry:
@@ -236,7 +255,7 @@ def _fill_container(container: Any, field: Any, value: Any) -> None:
             inside(key, _put, container, field.message_type.fields_by_name, key, item)
     else:
         for index, item in enumerate(values.as_array(value)):
-            inside(index, _fill, container.add(), item)
+            inside(index, _fill, container.add(), item, field)
 
 
 def _put(container: Any, entry: Any, text: str, value: Any) -> None:

@@ -178,12 +178,16 @@ def scale_of(number: Decimal) -> int:
     return max(0, -int(number.as_tuple().exponent))
 
 
-def unscaled(number: Decimal, scale: int) -> int:
+def unscaled(number: Decimal, scale: int, precision: int | None = None) -> int:
     """Return a decimal's digits as a whole number, of which the last `scale` stand after the point."""
     numerator, denominator = number.as_integer_ratio()
     digits, rest = divmod(numerator * 10 ** max(scale, 0), denominator * 10 ** max(-scale, 0))
     if rest:
         raise Misfit(f"has too many digits: {shown(number)} has more than {scale} after the point")
+    if precision and len(str(abs(digits))) > precision:
+        raise Misfit(
+            f"has too many digits: {shown(number)} has more than {precision - scale} before the point"
+        )
     return int(digits)
 
 
