@@ -1,5 +1,6 @@
 """Topics that accept only records with the id of a registered schema, in virtual time."""
 
+import asyncio
 from itertools import count
 from uuid import UUID
 
@@ -13,6 +14,7 @@ from tests.support.clients.kafka_messages import build
 
 from odradek.client import OdradekError
 from odradek.client.descriptions import ConfigChange, ConfigResource
+from odradek.common.slices import Wait
 from odradek.node.controller import features
 from odradek.node.schemas.state import SchemaContent
 from odradek.node.schemas.topic import SchemaTopic
@@ -237,6 +239,10 @@ def test_a_large_batch_is_checked_in_steps_and_alone_in_its_partition(stage, top
 
     def watched(check, batch):
         running.append(check)
+        pause = Wait()  # so that the other request arrives meanwhile
+        asyncio.get_running_loop().call_later(0.1, pause.end)
+        while not pause.is_over:
+            yield pause
         for step in run(check, batch):
             steps.append(len(running))
             yield step
