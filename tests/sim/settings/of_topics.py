@@ -23,6 +23,12 @@ def error(stage, name, **batch):
     yield stage.send(name, **batch)
 
 
+def error_without_id(stage, name):
+    stage.write(name, None, keys=[None])
+    yield
+    yield stage.send(name)
+
+
 def attributes(stage, name, mask):
     stage.write(name)
     yield
@@ -171,8 +177,8 @@ OF_TOPICS = {
     "compression.lz4.level": Effect(17, partial(is_packed_below, size=8000), False, True, {"compression.type": "lz4"}),
     "compression.type": Effect("zstd", partial(attributes, mask=CODEC_MASK), 0, 4),
     "compression.zstd.level": _level("zstd", -100, 8000),
-    "confluent.key.schema.validation": Effect("true", error, "NONE", "INVALID_RECORD"),
-    "confluent.value.schema.validation": Effect("true", error, "NONE", "INVALID_RECORD"),
+    "confluent.key.schema.validation": Effect("true", error_without_id, "NONE", "INVALID_RECORD"),
+    "confluent.value.schema.validation": Effect("true", error_without_id, "NONE", "INVALID_RECORD"),
     "delete.retention.ms": Effect(1000, partial(versions_left, value=None), 2, 1, COMPACTED),
     "errors.deadletterqueue.group.enable": Effect("true", partial(dead_letters, is_target=True), [], [None],
         file={"errors.deadletterqueue.topic.name.prefix": ""}),
