@@ -264,10 +264,13 @@ class RegistryState:
             self._check_unreferenced(set(live or chosen), permanent)
         numbers = [one.version for one in live or chosen]
         change: Change = {"removed" if permanent else "deleted": numbers}
-        is_last = permanent and len(chosen) == len(self.subjects[subject])
-        if is_last and not is_import and self.mode(subject) != "IMPORT":
+        if permanent and not is_import and self._ends_settings(subject, numbers):
             change |= {"config": {}, "mode": {}}
         return change, numbers
+
+    def _ends_settings(self, subject: str, removed: list[int]) -> bool:
+        """Whether a subject's level and mode go with these versions: the last ones, unless an import is under way."""
+        return len(removed) == len(self.subjects[subject]) and self.mode(subject) != "IMPORT"
 
     def _check_unreferenced(self, going: Collection[SubjectVersion], permanent: bool) -> None:
         for one in going:

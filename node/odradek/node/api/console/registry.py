@@ -16,7 +16,7 @@ from odradek.node.api.console.logins import HttpLogins
 from odradek.node.api.grpc.methods import LATE_REQUEST_S, GrpcCall
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.api.registry.call import RegistryCall
-from odradek.node.api.registry.routes import Route, find_route
+from odradek.node.api.registry.routes import RegistryRoute, find_route
 from odradek.node.api.registry.subjects import SMALL_BODY_BYTES
 from odradek.node.node import Node
 from odradek.node.requests.api import Operation
@@ -96,7 +96,7 @@ def _error(node: Node, request: Request, code: int, message: str) -> Response:
     return _response(request, _encode({"error_code": code, "message": message}), status)
 
 
-def _count(node: Node, route: Route | None, status: int) -> None:
+def _count(node: Node, route: RegistryRoute | None, status: int) -> None:
     name = "unknown" if route is None else f"{route.method} /{route.path.rstrip('?')}"
     node.schemas.counts.requests[Answered(name, int(status))] += 1
 

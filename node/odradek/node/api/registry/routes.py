@@ -33,7 +33,7 @@ from odradek.proto.schemas.schema import FORMATS
 Handler = Callable[[RegistryCall], Awaitable[object]]
 
 
-class Route(NamedTuple):
+class RegistryRoute(NamedTuple):
     """A part of `path` in capitals is variable, and with a question mark it may be missing.
 
     `operation` is needed on the subject's topic. READ stands for Describe, or else a reference to one of the subject's
@@ -66,40 +66,42 @@ async def _identify(call: RegistryCall) -> object:
 
 
 ROUTES: Final = (
-    Route("GET", "schemas/ids/ID", subjects.get_by_id, Op.DESCRIBE),
-    Route("GET", "schemas/ids/ID/schema", subjects.get_text, Op.DESCRIBE),
-    Route("GET", "schemas/ids/ID/subjects", subjects.list_subjects_of_id, Op.DESCRIBE),
-    Route("GET", "schemas/ids/ID/versions", subjects.list_versions_of_id, Op.DESCRIBE),
-    Route("GET", "schemas/guids/GUID", subjects.get_by_guid, Op.DESCRIBE),
-    Route("GET", "schemas", subjects.list_schemas, Op.DESCRIBE),
-    Route("GET", "schemas/summaries", subjects.list_summaries, Op.DESCRIBE),
-    Route("GET", "schemas/types", partial(_constant, FORMATS), Op.DESCRIBE),
-    Route("GET", "", partial(_constant, {}), Op.DESCRIBE),
-    Route("GET", "contexts", partial(_constant, ["."]), Op.DESCRIBE),
-    Route("GET", "v1/metadata/id", _identify, Op.DESCRIBE),
-    Route("GET", "subjects", subjects.list_subjects, Op.DESCRIBE),
-    Route("POST", "subjects/SUBJECT", subjects.look_up, Op.READ),
-    Route("DELETE", "subjects/SUBJECT", subjects.delete, Op.DELETE),
-    Route("GET", "subjects/SUBJECT/metadata", subjects.get_by_metadata, Op.DESCRIBE),
-    Route("GET", "subjects/SUBJECT/versions", subjects.list_versions, Op.READ),
-    Route("POST", "subjects/SUBJECT/versions", subjects.register, Op.WRITE),
-    Route("GET", "subjects/SUBJECT/versions/VERSION", subjects.get_version, Op.READ),
-    Route("DELETE", "subjects/SUBJECT/versions/VERSION", subjects.delete, Op.DELETE),
-    Route("GET", "subjects/SUBJECT/versions/VERSION/schema", subjects.get_text, Op.READ),
-    Route("GET", "subjects/SUBJECT/versions/VERSION/referencedby", subjects.list_referrers, Op.DESCRIBE),
-    Route(
+    RegistryRoute("GET", "schemas/ids/ID", subjects.get_by_id, Op.DESCRIBE),
+    RegistryRoute("GET", "schemas/ids/ID/schema", subjects.get_text, Op.DESCRIBE),
+    RegistryRoute("GET", "schemas/ids/ID/subjects", subjects.list_subjects_of_id, Op.DESCRIBE),
+    RegistryRoute("GET", "schemas/ids/ID/versions", subjects.list_versions_of_id, Op.DESCRIBE),
+    RegistryRoute("GET", "schemas/guids/GUID", subjects.get_by_guid, Op.DESCRIBE),
+    RegistryRoute("GET", "schemas", subjects.list_schemas, Op.DESCRIBE),
+    RegistryRoute("GET", "schemas/summaries", subjects.list_summaries, Op.DESCRIBE),
+    RegistryRoute("GET", "schemas/types", partial(_constant, FORMATS), Op.DESCRIBE),
+    RegistryRoute("GET", "", partial(_constant, {}), Op.DESCRIBE),
+    RegistryRoute("GET", "contexts", partial(_constant, ["."]), Op.DESCRIBE),
+    RegistryRoute("GET", "v1/metadata/id", _identify, Op.DESCRIBE),
+    RegistryRoute("GET", "subjects", subjects.list_subjects, Op.DESCRIBE),
+    RegistryRoute("POST", "subjects/SUBJECT", subjects.look_up, Op.READ),
+    RegistryRoute("DELETE", "subjects/SUBJECT", subjects.delete, Op.DELETE),
+    RegistryRoute("GET", "subjects/SUBJECT/metadata", subjects.get_by_metadata, Op.DESCRIBE),
+    RegistryRoute("GET", "subjects/SUBJECT/versions", subjects.list_versions, Op.READ),
+    RegistryRoute("POST", "subjects/SUBJECT/versions", subjects.register, Op.WRITE),
+    RegistryRoute("GET", "subjects/SUBJECT/versions/VERSION", subjects.get_version, Op.READ),
+    RegistryRoute("DELETE", "subjects/SUBJECT/versions/VERSION", subjects.delete, Op.DELETE),
+    RegistryRoute("GET", "subjects/SUBJECT/versions/VERSION/schema", subjects.get_text, Op.READ),
+    RegistryRoute(
+        "GET", "subjects/SUBJECT/versions/VERSION/referencedby", subjects.list_referrers, Op.DESCRIBE
+    ),
+    RegistryRoute(
         "POST", "compatibility/subjects/SUBJECT/versions/VERSION?", subjects.check_compatibility, Op.DESCRIBE
     ),
-    Route("GET", "config/SUBJECT?", partial(settings.get, "config"), Op.READ),
-    Route("PUT", "config/SUBJECT?", settings.put_config, Op.ALTER_CONFIGS),
-    Route("DELETE", "config/SUBJECT?", partial(settings.delete, "config"), Op.ALTER_CONFIGS),
-    Route("GET", "mode/SUBJECT?", partial(settings.get, "mode"), Op.DESCRIBE),
-    Route("PUT", "mode/SUBJECT?", settings.put_mode, Op.ALTER_CONFIGS),
-    Route("DELETE", "mode/SUBJECT?", partial(settings.delete, "mode"), Op.ALTER_CONFIGS),
+    RegistryRoute("GET", "config/SUBJECT?", partial(settings.get, "config"), Op.READ),
+    RegistryRoute("PUT", "config/SUBJECT?", settings.put_config, Op.ALTER_CONFIGS),
+    RegistryRoute("DELETE", "config/SUBJECT?", partial(settings.delete, "config"), Op.ALTER_CONFIGS),
+    RegistryRoute("GET", "mode/SUBJECT?", partial(settings.get, "mode"), Op.DESCRIBE),
+    RegistryRoute("PUT", "mode/SUBJECT?", settings.put_mode, Op.ALTER_CONFIGS),
+    RegistryRoute("DELETE", "mode/SUBJECT?", partial(settings.delete, "mode"), Op.ALTER_CONFIGS),
 )
 
 
-def find_route(method: str, raw_path: str) -> tuple[Route, dict[str, str]]:
+def find_route(method: str, raw_path: str) -> tuple[RegistryRoute, dict[str, str]]:
     """Return a route with the path's variable parts. The path is still encoded, as a subject may have slashes."""
     parts, others = [unquote(part) for part in raw_path.strip("/").split("/")], []
     for route in ROUTES:
