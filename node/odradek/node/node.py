@@ -71,7 +71,6 @@ from odradek.node.requests.api import Api
 from odradek.node.requests.context import handshake_id_of
 from odradek.node.requests.router import Router, after
 from odradek.node.runtime.deadline_timer import NewTimer
-from odradek.node.schemas.validation.gate import SchemaGate
 from odradek.node.security.authentication.authenticator import Authenticator
 from odradek.node.security.authorization.access import Access
 from odradek.node.security.authorization.rules import authorize
@@ -93,6 +92,7 @@ from odradek.storage.manager.log_dirs import LogDirs
 if TYPE_CHECKING:
     from odradek.node.amqp.service import AmqpService
     from odradek.node.schemas.registry import SchemaRegistry
+    from odradek.node.schemas.validation.gate import SchemaGate
 
 ALTER_PARTITION_TIMEOUT_S = 2
 
@@ -285,7 +285,7 @@ class Node:
         )
         self.produce = ProduceService(self.replicas, ports.wall_ms, new_timer)
         self.produce_runs = ProduceRuns(self.produce, self.replicas, self._loop.call_soon)
-        self.schema_gate = SchemaGate(self.produce, lambda: self.schemas.topic)
+        self.loaded_schema_gate: SchemaGate | None = None
         self.offsets_view = OffsetsView(
             self.coordinators, self.router, lambda: self.image, ports.wall_ms, new_timer
         )
@@ -396,6 +396,15 @@ class Node:
         return self._schemas
 
     @property
+    def schema_gate(self) -> SchemaGate:
+        """It is loaded with the first batch for a topic that validates schema ids."""
+        if self.loaded_schema_gate is None:
+            from odradek.node.schemas.validation.gate import SchemaGate
+
+            self.loaded_schema_gate = SchemaGate(self.produce, self.schemas.topic)
+        return self.loaded_schema_gate
+
+    @property
     def quorum(self) -> LocalQuorum:
         assert self._quorum is not None, "only a controller has Raft groups"
         return self._quorum
@@ -438,7 +447,8 @@ class Node:
         self.queues.stop()
         if self.loaded_amqp is not None:
             self.loaded_amqp.stop()
-        self.schema_gate.reads.stop()
+        if self.loaded_schema_gate is not None:
+            self.loaded_schema_gate.reads.stop()
         if self._schemas is not None:
             self._schemas.topic.stop()
             self._schemas.worker.close()

@@ -7,6 +7,7 @@ from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_
 from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from tests.support.clients import toolchains
+from tests.support.waiting import wait_until
 
 from odradek.client import InvalidRecordError
 from odradek.client.errors import SendFailedError
@@ -77,6 +78,7 @@ def test_librdkafka_commits_the_transaction_after_one_that_was_refused(broker, t
         commit(good, JSON, good, good)
     producer.abort_transaction(30)
     commit(good)
+    wait_until(lambda: values(broker, topic), 30, "the marker, which follows the response to the commit")
     assert values(broker, topic) == [good]
 
 

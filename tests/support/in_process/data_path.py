@@ -19,7 +19,6 @@ from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.replication.replication import Replication
 from odradek.node.requests.context import RequestContext
-from odradek.node.schemas.validation.gate import SchemaGate
 from odradek.node.security.authorization.access import Access
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest
@@ -111,7 +110,7 @@ def parts(replication, topic_name, new_timer, call_soon, partition_image=lambda 
         access=Access(NodeConfig(), lambda: None, int),
         produce=service,
         produce_runs=ProduceRuns(service, replication.replicas, call_soon),
-        schema_gate=SchemaGate(service, lambda: None),
+        loaded_schema_gate=None,
         internal_topics=no_internal,
         fetch=FetchService(
             replication, topic_name, no_internal, 1 << 24, 100, 1 << 30, count(1).__next__, new_timer

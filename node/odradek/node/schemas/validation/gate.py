@@ -7,26 +7,21 @@ records, and `queues/publishing/writer` or the Python producer sends the others 
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TYPE_CHECKING
-
 from odradek.common.slices import Steps
 from odradek.node.dataplane.produce import ProduceService, Records, run_alone
 from odradek.node.partition.partition import LocalPartition
+from odradek.node.schemas.topic import SchemaTopic
 from odradek.node.schemas.validation.ids import IdCheck
 from odradek.node.schemas.validation.registry_reads import RegistryReads
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import parse_header
 from odradek.storage.validation.batch_validator import Rejected, check_without_records, refused_records
 
-if TYPE_CHECKING:
-    from odradek.node.schemas.topic import SchemaTopic
-
 
 class SchemaGate:
     """The validation of the partitions that one node leads, which handlers get as `node.schema_gate`."""
 
-    def __init__(self, produce: ProduceService, registry: Callable[[], SchemaTopic]) -> None:
+    def __init__(self, produce: ProduceService, registry: SchemaTopic) -> None:
         self.reads = RegistryReads(registry)
         self._produce = produce
         self._registry = registry
@@ -52,7 +47,7 @@ class SchemaGate:
     def _check(self, partition: LocalPartition, records: Records) -> Steps[IdCheck]:
         """Check the records. Only one batch of a partition is decompressed at a time, which bounds the memory."""
         yield from self._await_turn(partition)
-        check = IdCheck(partition.topic, partition.log.config, self._registry().state)
+        check = IdCheck(partition.topic, partition.log.config, self._registry.state)
         yield from run_alone(partition, check.run(records))
         assert check.is_over, f"{partition}: failed in another request's step"
         return check

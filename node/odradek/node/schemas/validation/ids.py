@@ -11,19 +11,17 @@ Source: Confluent's pages "Validate Broker-side Schema IDs" and "Wire format".
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from uuid import UUID
 
 from odradek.common.slices import Steps
+from odradek.node.schemas.state import RegistryState
 from odradek.proto.kafka.compression import NONE, CompressionError, decompress_steps
 from odradek.proto.kafka.record_batch import HEADER_SIZE, parse_header
 from odradek.proto.kafka.records import Header, RecordError, read_runs
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log_config import LogConfig
 from odradek.storage.validation.batch_validator import MAX_DECOMPRESSED_BYTES, MAX_RECORD_ERRORS, RecordFault
-
-if TYPE_CHECKING:  # a node without schemas does not load the registry
-    from odradek.node.schemas.state import RegistryState
 
 _ID_MAGIC: Final = b"\0"
 _GUID_MAGIC: Final = b"\1"

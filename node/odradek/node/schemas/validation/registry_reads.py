@@ -7,15 +7,12 @@ request arrived. All waiting batches share one read, and reads are spaced, so th
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from odradek.common.slices import Steps, Wait
 from odradek.node.requests.router import after
 from odradek.node.schemas.errors import RegistryError
-
-if TYPE_CHECKING:
-    from odradek.node.schemas.topic import SchemaTopic
+from odradek.node.schemas.topic import SchemaTopic
 
 SPACING_S: Final = 0.05
 _TIMEOUT_S: Final = 2.5
@@ -25,7 +22,7 @@ _TIMEOUT_S: Final = 2.5
 class RegistryReads:
     """Runs one read at a time, and numbers them from 1."""
 
-    def __init__(self, topic: Callable[[], SchemaTopic]) -> None:
+    def __init__(self, topic: SchemaTopic) -> None:
         self.begun = 0
         """The number of the last read that has begun. A request notes it on its arrival."""
         self.ended = 0
@@ -54,7 +51,7 @@ class RegistryReads:
         self.begun += 1
         try:
             async with asyncio.timeout(_TIMEOUT_S):
-                return await self._topic().try_to_read()
+                return await self._topic.try_to_read()
         except (TimeoutError, RegistryError):
             return False
 

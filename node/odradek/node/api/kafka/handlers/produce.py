@@ -110,7 +110,8 @@ class _PendingProduce(Deferred[Outcome]):
         self._node, self.context, self._version = node, context, version
         self._acks, self._timeout_ms = request.acks, request.timeout_ms
         self._can_divide = request.can_divide
-        self._reads_at_arrival = node.schema_gate.reads.begun
+        gate = node.loaded_schema_gate
+        self._reads_at_arrival = 0 if gate is None else gate.reads.begun
         count = sum(len(topic.partition_data) for topic in request.topic_data[:_BULK_FROM])
         self._bulk = context.connection_id if count >= _BULK_FROM else None
         self._is_small = max(count, len(request.topic_data)) <= _UNPAUSED_PARTITIONS
