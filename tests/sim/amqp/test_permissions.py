@@ -4,6 +4,7 @@ from itertools import count
 
 import pytest
 from tests.sim.amqp.client import Closed
+from tests.sim.amqp.staged import StagedClient
 from tests.sim.amqp.teams import Teams, secured_stage
 
 from odradek.node.amqp.messages import PUBLISHER_HEADER
@@ -13,6 +14,7 @@ from odradek.proto.queue_headers import TTL_MS
 TO_ANY_QUEUE = {"x-message-ttl": 100, "x-dead-letter-exchange": ""}
 TO_RETRY = {"x-message-ttl": 100, "x-dead-letter-exchange": "retry"}
 LARGE = bytes(5000)
+VALIDATING = {"confluent.value.schema.validation": "true"}
 _numbers = count()
 
 
@@ -160,6 +162,20 @@ def test_the_limits_of_a_subscribers_topic_stop_no_publisher(teams, configs, ref
     assert teams.publish("root", "delayed", body=LARGE, headers=headers) == refusal
 
 
+def test_a_message_that_only_reaches_a_subscribers_topic_and_is_invalid_there_is_unroutable(teams):
+    eve = teams.user("eve", "READ events", "ALL alias", f"WRITE /{teams.vhost}")
+    eve.declare("alias", teams.topic(VALIDATING))
+    eve.bind("alias", "events")
+    assert teams.publish("root", "events", mandatory=True) == "ack"
+    teams.root.delete("audit")
+    assert teams.publish("root", "events", mandatory=True) == "returned"
+    client = StagedClient(teams.stage, virtual_host=teams.vhost, user="root", confirms=False, pause_s=0.05)
+    client.call("Tx.Select")
+    client.publish("events", "", b"m", mandatory=True)
+    client.call("Tx.Commit")
+    assert len(client.returned) == 1
+
+
 # Dead letters
 
 
@@ -276,6 +292,21 @@ def test_a_letter_that_must_arrive_waits_if_only_a_subscribers_alias_refuses_it(
     assert teams.waiting_letters("wait")[0] == 2
     teams.root.bind("audit", "retry")
     assert teams.take("audit", after_s=5) == [b"m", LARGE]
+
+
+def test_a_letter_that_must_arrive_waits_if_it_is_invalid_for_a_subscribers_alias(teams):
+    teams.root.declare_exchange("retry", "fanout")
+    keeping = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
+    teams.root.declare("wait", TO_RETRY | keeping)
+    eve = teams.user("eve", "READ retry", "ALL alias", f"WRITE /{teams.vhost}")
+    eve.declare("alias", teams.topic(VALIDATING))
+    eve.bind("alias", "retry")
+    assert teams.publish("root", "", "wait") == "ack"
+    teams.stage.wait(1)
+    assert teams.waiting_letters("wait")[0] == 1
+    teams.root.bind("audit", "retry")
+    assert teams.take("audit", after_s=5) == [b"m"]
+    assert teams.waiting_letters("wait")[0] == 0
 
 
 def test_a_dead_letter_route_is_checked_at_the_declaration_and_not_later(teams):

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
+from itertools import chain
 from typing import Final, NamedTuple
 
 from odradek.node.amqp.copies import MessageCopier
@@ -128,7 +129,11 @@ class _LetterBatch:
         for key, to in destinations.items():
             if key not in state.written_to:
                 is_kept |= self._add_copy(letter, state, key, to, passed)
-        if self._must_arrive and not is_kept:
+        if not is_kept:
+            self._on_refused_everywhere(state)
+
+    def _on_refused_everywhere(self, state: LetterState) -> None:
+        if self._must_arrive:
             state.problem = (
                 f"each queue behind the dead-letter exchange '{self._exchange_name}' refuses a letter"
             )
@@ -217,6 +222,9 @@ class _LetterBatch:
             else:
                 for one in letters:
                     self._fail(one.state, one.queue_key, _no_answer(one))
+        for one in chain.from_iterable(writes.values()):
+            if one.copy.is_left_out and not one.state.written_to and not one.state.problem:
+                self._on_refused_everywhere(one.state)
 
     def _begin_write(self, letters: list[_Letter]) -> asyncio.Task[None]:
         write = asyncio.create_task(self._write_to_partition(letters))
@@ -233,6 +241,8 @@ class _LetterBatch:
             copy.waits_for_room = waits_for_room
         stored, failure = await self._writer.write_letters(copies)
         topic = letters[0].copy.to.topic
+        letters = [one for one in letters if not one.copy.is_left_out]
+        stored -= len(copies) - len(letters)
         if self._must_arrive and self._ports.image().topic(topic) is None:
             stored = 0  # the writer counts a message for a deleted queue as stored
             failure = f"the topic '{topic}' was deleted"

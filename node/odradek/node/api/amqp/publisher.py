@@ -51,6 +51,14 @@ class _Uncommitted(NamedTuple):
     is_mandatory: bool
 
 
+class _Copied(NamedTuple):
+    """A message that is being stored. It is unroutable if all its copies are left out."""
+
+    message: AmqpMessage
+    copies: list[RecordCopy]
+    is_mandatory: bool
+
+
 class ChannelPublisher:
     """A message is confirmed when all its copies are stored. Without confirms, a failed write closes the connection,
     and an invalid message the channel."""
@@ -75,6 +83,8 @@ class ChannelPublisher:
         self._unstored: OrderedDict[int, int] = OrderedDict()
         """By the number of a message, how many of its copies are being written."""
         self._failed: set[int] = set()
+        self._optional: dict[int, _Copied] = {}
+        """By number, the messages whose copies may all be left out."""
         self._all_stored: asyncio.Event | None = None
 
     def begin_confirms(self) -> None:
@@ -161,6 +171,8 @@ class ChannelPublisher:
             revoking = self._service.spawn(self._revoke_when_stored(message, destinations))
             self._confirm_after(revoking, message, self._last_number)
         if copies:
+            if copies[0].to.is_optional:
+                self._optional[self._last_number] = _Copied(message, copies, is_mandatory)
             self._link.hold(self._service.queues.writer.write(copies, self._on_written, self._last_number))
         else:
             self._on_written([self._last_number], 0, "")
@@ -245,6 +257,10 @@ class ChannelPublisher:
         if not any(one.result() for one in replies):
             self._on_unroutable(message, is_mandatory=True)
 
+    def _return_if_left_out(self, copied: _Copied) -> None:
+        if all(copy.is_left_out for copy in copied.copies):
+            self._on_unroutable(copied.message, copied.is_mandatory)
+
     def _on_unroutable(self, message: AmqpMessage, is_mandatory: bool) -> None:
         self._service.counts["unroutable"] += 1
         if not is_mandatory:
@@ -266,6 +282,8 @@ class ChannelPublisher:
             else:
                 del unstored[number]
                 done.append(number)
+                if number in self._optional:
+                    self._return_if_left_out(self._optional.pop(number))
         if isinstance(failure, QueueFull):  # as in RabbitMQ, a publisher without confirms is not told
             self._failed.update(numbers)
         elif failure:
@@ -324,10 +342,13 @@ class ChannelPublisher:
         size = self._transaction_bytes
         copies = []
         returns = []
+        optional = []
         messages = self.take_transaction()
         for number, one in enumerate(messages, 1):
             stored = self._copies(one.message, one.destinations)
             copies += stored
+            if stored and stored[0].to.is_optional:
+                optional.append(_Copied(one.message, stored, one.is_mandatory))
             if returning := self._reply_or_return(one.message, one.is_mandatory, has_queue=bool(stored)):
                 returns.append(returning)
             if not number % _COPIED_PER_TURN:
@@ -336,6 +357,8 @@ class ChannelPublisher:
         try:
             if failure := await self._service.queues.writer.write_all(copies):
                 raise precondition_failed(f"partial tx completion: {failure}")
+            for copied in optional:
+                self._return_if_left_out(copied)
             commands_sent = [one.message for one in messages if one.message.exchange.endswith(CONTROL_SUFFIX)]
             await asyncio.gather(*returns, *map(self._revoke, commands_sent))
         finally:

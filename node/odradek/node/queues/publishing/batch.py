@@ -55,6 +55,8 @@ class RecordCopy:
     size: int
     waits_for_room: bool = False
     """Whether it is a dead letter that is written again later if its queue is full."""
+    is_left_out: bool = False
+    """Whether it is an optional copy that its topic's settings have refused. It is reported like a stored one."""
     on_written: OnWritten | None = None
     number: int = 0
     """That of its message. `CopyBatch.add` sets it, like `on_written`."""

@@ -263,6 +263,8 @@ class MessageWriter:
             self._on_letters_refused(batch, places, failure)
             return
         refused = batch.take_out(places)
+        for copy in refused:
+            copy.is_left_out = batch.to.is_optional and not is_full
         if batch.to.is_alias or batch.to.is_optional or not is_full:  # a publisher may not hear of it, or why
             log_left_out(batch.to.topic, failure)
         report = partial(_report, batch.disown(refused), "" if batch.to.is_optional else failure)
@@ -307,6 +309,8 @@ class MessageWriter:
         if batch.to.is_optional and error in _REFUSED_BY_SETTINGS:
             log_left_out(batch.to.topic, failure)
             failure = ""
+            for copy in batch.copies:
+                copy.is_left_out = True
         self._end(batch, failure)
 
     def _free_budget(self, batch: CopyBatch) -> None:
