@@ -79,3 +79,19 @@ def test_after_an_outage_a_node_is_current_again(stage):
     assert len(registry.topic.state.versions("s")) == 1
     assert http("GET /subjects/s/versions") == [1]
     assert registry.counts.answers_from_memory == 1
+
+
+def test_a_deposed_leader_denies_nothing(monkeypatch):
+    monkeypatch.setattr("odradek.node.schemas.topic.TIMEOUT_S", 3)
+    with patch.object(SchemaWorker, "run", parse_here), Stage(SETTINGS, brokers=3) as stage:
+        http = clients_of(stage, stage.node)
+        http("POST /subjects/s/versions", record())
+        stage.reassign(SCHEMAS_TOPIC, 1, 2, 3)
+        for node in stage.cluster.nodes[1:]:
+            stage.cluster.network.cut(node.machine, stage.node.machine)
+            stage.cluster.network.cut(stage.node.machine, node.machine)
+        stage.wait(12)
+        assert clients_of(stage, stage.other)("POST /subjects/s/versions", record("a")) == {"id": 2}
+        assert http("GET /schemas/ids/1") == record()
+        with pytest.raises(Refused, match="50002"):
+            http("GET /schemas/ids/2")

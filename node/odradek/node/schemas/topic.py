@@ -186,11 +186,10 @@ class SchemaTopic:
 
     async def _find_end(self) -> _End | None:
         """Ask the leader for the end of the topic. Returns None if there is no topic. Raises CallError."""
-        is_current = await self.ports.router.catch_up()
+        if not await self.ports.router.catch_up():  # a deposed leader that is cut off would still answer
+            raise CallError(ErrorCode.NOT_CONTROLLER, "this node reaches no active controller")
         image = self.ports.image()
         if image.topic(SCHEMAS_TOPIC) is None:
-            if not is_current:
-                raise CallError(ErrorCode.NOT_CONTROLLER, "the cluster has no active controller")
             return None
         if not image.has_schemas:
             is_restored = image.is_being_restored(SCHEMAS_TOPIC)
@@ -202,7 +201,7 @@ class SchemaTopic:
         # Unlike Fetch, ListOffsets waits until a new leader knows the high watermark.
         asked = one_partition.list_offset(SCHEMAS_TOPIC, 0, one_partition.LATEST)
         end = (await self._send(asked)).topics[0].partitions[0]
-        self._is_in_outage = bool(end.error_code) or not is_current
+        self._is_in_outage = bool(end.error_code)
         check(end.error_code)
         if source != _source_in(self.ports.image()):  # either leader may have answered
             return await self._find_end()
