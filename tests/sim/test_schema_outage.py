@@ -1,5 +1,6 @@
 """What a node answers while the registry's topic or the controller is away, in virtual time."""
 
+import asyncio
 from unittest.mock import patch
 
 import pytest
@@ -7,6 +8,7 @@ from tests.sim.guards.clients import Clients, Refused
 from tests.sim.settings.stage import Stage
 from tests.support.clients.schema_registry import record
 
+from odradek.node.schemas.topic import SchemaTopic
 from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.proto.schemas.worker import SchemaWorker
 
@@ -95,3 +97,17 @@ def test_a_deposed_leader_denies_nothing(monkeypatch):
         assert http("GET /schemas/ids/1") == record()
         with pytest.raises(Refused, match="50002"):
             http("GET /schemas/ids/2")
+
+
+def test_a_known_id_does_not_wait_while_a_new_leaders_log_is_read(stage, monkeypatch):
+    fetch = SchemaTopic._fetch
+
+    async def slow_fetch(*arguments):
+        await asyncio.sleep(4)
+        return await fetch(*arguments)
+
+    monkeypatch.setattr(SchemaTopic, "_fetch", slow_fetch)
+    stage.reassign(SCHEMAS_TOPIC, 1)
+    began_ms = stage.now_ms()
+    assert clients_of(stage, stage.node)("GET /schemas/ids/2") == record("a")
+    assert stage.now_ms() - began_ms < 1000

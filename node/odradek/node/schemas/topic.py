@@ -112,14 +112,19 @@ class SchemaTopic:
         return await _retried(self._read)
 
     async def try_to_read(self, is_urgent: bool = False) -> bool:
-        """Bring `state` up to date like `read`, but return False soon if the leader does not answer."""
+        """Bring `state` up to date like `read`, but return False soon if the leader does not answer.
+
+        With `is_urgent` it also does not wait while the whole topic is read again from a new leader."""
         if not self.has_been_read:  # there is no memory to fall back on
             await self.read()
             return True
+        patience_s = _BRIEF_PATIENCE_S if is_urgent or self._is_in_outage else _PATIENCE_S
         try:
-            async with asyncio.timeout(_BRIEF_PATIENCE_S if is_urgent or self._is_in_outage else _PATIENCE_S):
+            async with asyncio.timeout(patience_s) as timeout:
                 end = await self._find_end()
-            await self._read_to(end)
+                if not is_urgent:
+                    timeout.reschedule(None)
+                await self._read_to(end)
         except (TimeoutError, CallError):
             if not is_urgent:
                 self._is_in_outage = True
