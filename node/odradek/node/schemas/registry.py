@@ -10,7 +10,6 @@ from odradek.node.schemas import metadata
 from odradek.node.schemas.counts import RegistryCounts
 from odradek.node.schemas.errors import RegistryCode as Code
 from odradek.node.schemas.errors import RegistryError
-from odradek.node.schemas.permissions import ReferencePermissions
 from odradek.node.schemas.state import (
     ID_GAP,
     LATEST,
@@ -34,7 +33,6 @@ class SchemaRegistry:
     def __init__(self, topic: SchemaTopic) -> None:
         self.topic = topic
         self.worker = SchemaWorker()
-        self.permissions = ReferencePermissions(topic.ports.access)
         self.counts = RegistryCounts()
 
     async def state_with(self, schema_id: int) -> RegistryState:

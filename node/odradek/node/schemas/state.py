@@ -179,8 +179,11 @@ class RegistryState:
         found = (self.subjects[subject][version] for subject, version in self._uses.get(schema_id, ()))
         return sorted(one for one in found if deleted or not one.is_deleted)
 
+    def referring_ids(self, target: SubjectVersion) -> list[int]:
+        return sorted(self._ids.get((target.subject, target.version), ()))
+
     def referrers(self, target: SubjectVersion, deleted: bool = False) -> list[SubjectVersion]:
-        return [use for one in sorted(self._ids.get(target[:2], ())) for use in self.uses(one, deleted)]
+        return [use for one in self.referring_ids(target) for use in self.uses(one, deleted)]
 
     def ids_of(self, content: SchemaContent) -> list[int]:
         """Return the ids of a schema. An import may have brought several, and those of the exact text come first."""

@@ -15,7 +15,7 @@ from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.schemas.errors import RegistryCode as Code
 from odradek.node.schemas.errors import RegistryError
-from odradek.node.schemas.permissions import topic_of
+from odradek.node.schemas.permissions import ReferencePermissions, topic_of
 from odradek.node.schemas.state import GLOBAL, LATEST, RegistryState, SubjectVersion
 from odradek.node.schemas.topic import Decide
 from odradek.proto.schemas.schema import SchemaError
@@ -32,6 +32,8 @@ class RegistryCall:
         self.registry, self.request, self.query, self.body = node.schemas, request, request.query_params, b""
         self._state: RegistryState | None = None
         self._is_from_memory = False
+        self._referenced: dict[str, set[int]] = {}
+        """The results of `referenced` for `_state`."""
         self.subject = subject = re.sub(r"^:\.:(?=.)", "", named.get("SUBJECT", GLOBAL))  # default context
         if len(subject) > NAME_LENGTH_MAX or re.search(r"^:\.|[\x00-\x1f\x7f-\x9f]", subject):
             message = (
@@ -86,6 +88,7 @@ class RegistryCall:
     async def current_state(self) -> RegistryState:
         if self._state is None or self._is_from_memory:
             self._is_from_memory = False
+            self._referenced.clear()
             self._state = await self.registry.topic.read()
         return self._state
 
@@ -108,8 +111,10 @@ class RegistryCall:
 
     async def referenced(self, subject: str) -> set[int]:
         """Return the subject's versions that the schemas of the client's topics refer to."""
-        finding = self.registry.permissions.referenced(self._context, await self.state())
-        return (await run(finding)).get(subject, set())
+        if subject not in self._referenced:
+            permissions = ReferencePermissions(self._access, self._context)
+            self._referenced[subject] = await run(permissions.referenced(await self.state(), subject))
+        return self._referenced[subject]
 
     async def may_read(self, one: SubjectVersion) -> bool:
         return self.may_see(one.subject) or one.version in await self.referenced(one.subject)
