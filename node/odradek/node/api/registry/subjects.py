@@ -102,9 +102,8 @@ async def _with_others(call: RegistryCall, state: RegistryState, one: SubjectVer
 
 
 async def list_schemas(call: RegistryCall) -> object:
-    state = await (
-        call.current_state() if call.flag("others") else call.state()
-    )  # an import must miss nothing
+    # An import asks for `others`, and must miss nothing.
+    state = await (call.current_state() if call.flag("others") else call.state())
     found = []
     describe = _with_others if call.flag("others") else _described
     for one in call.page(chain.from_iterable(await run(collect(_listed(call, state))))):
@@ -153,10 +152,13 @@ async def list_versions(call: RegistryCall) -> object:
 
 
 async def get_version(call: RegistryCall) -> dict[str, Any]:
+    state = await call.state()
     number = call.version
     if not call.may_see(call.subject):
+        if number == LATEST:  # Java's Protobuf serializer asks for that of each import
+            live = (one.version for one in state.versions(call.subject))
+            number = max((await call.referenced(call.subject)).intersection(live), default=LATEST)
         number = await call.require_version(call.subject, number)
-    state = await call.state()
     return await _described(call, state, state.version(call.subject, number, call.flag("deleted")))
 
 
@@ -211,9 +213,8 @@ async def look_up(call: RegistryCall) -> object:
     state.version(call.subject, LATEST, call.flag("deleted"))
     found = await candidate.look_up(state, call.flag("deleted"))
     if not call.may_see(call.subject) and not (found and await call.may_read(found)):
-        call.require(
-            Operation.DESCRIBE, call.subject
-        )  # also for a miss, or it would tell what the others are not
+        # Also for a miss, or the answer would tell what the hidden versions are not.
+        call.require(Operation.DESCRIBE, call.subject)
     if found is None:
         raise RegistryError(Code.NO_SCHEMA, "Schema not found")
     # A serializer would go on to find such a referrer, and write records that do not fit its id.

@@ -64,6 +64,7 @@ async def test_a_reference_opens_one_version_and_nothing_else(broker):
     ]:
         assert not isinstance(await alice.ask(line, body), int), line
     assert await alice.ask("GET /subjects/cent/versions") == [1]
+    assert (await alice.ask("GET /subjects/cent/versions/latest"))["version"] == 1
     assert await alice.ask("GET /schemas/ids/1/subjects") == ["cent"]
 
     hidden = [
@@ -78,7 +79,8 @@ async def test_a_reference_opens_one_version_and_nothing_else(broker):
     for subject, version in hidden:
         for path in "subjects/mine/versions", "subjects/mine", "compatibility/subjects/mine/versions":
             assert await alice.ask(f"POST /{path}", referring("Mine", subject, version)) == DENIED
-        assert await alice.ask(f"GET /subjects/{subject}/versions/{version}") == DENIED
+        if version > 0:
+            assert await alice.ask(f"GET /subjects/{subject}/versions/{version}") == DENIED
     for line, body in [
         ("POST /subjects/cent", record("private", name="Cent")),
         ("POST /subjects/cent", record("other", name="Cent")),
