@@ -216,6 +216,14 @@ def test_grpc_names_the_invalid_records(stage, topic, good):
     assert stage.values(topic) == []
 
 
+def test_publish_names_the_records_that_other_partitions_have_taken(stage, topic):
+    stage.ask("CREATE_PARTITIONS", topics=[{"name": topic, "count": 2, "assignments": None}], timeout_ms=3000)
+    records = [{"partition": index} for index in (0, 1, 0, 0, 1)]
+    records[1]["value"] = JSON
+    with pytest.raises(Refused, match=r"record 1: .*\. 3 of 5 records were written: 0, 2-3$"):
+        Clients(stage).grpc("Publish", topic=topic, records=records)
+
+
 def test_amqp_nacks_the_invalid_messages_of_a_burst_and_stores_the_others(stage, topic, good):
     client = StagedClient(stage)
     client.declare(topic, {"x-odradek-topic": topic})

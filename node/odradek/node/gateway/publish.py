@@ -4,17 +4,20 @@ A named producer is idempotent (`gateway/named_producers`), and any leader recog
 alone. So the same request must always become the same batches: partitions and batch boundaries depend only on the
 request and the topic, and a partition gets no more batches than its log remembers of a producer. In a transaction, the
 producer id and each partition's sequence come with the request.
-A request succeeds for all records or fails. Without a name it may fail after some records were written. If even that is
-unknown, the error is REQUEST_TIMED_OUT.
+A request succeeds for all records or fails. It may fail after some records were written, and a lasting error names
+those. If it is unknown whether any were, the error is REQUEST_TIMED_OUT.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from hashlib import blake2b
+from itertools import groupby, islice
+from operator import ne
 from random import Random
 from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
@@ -61,6 +64,8 @@ NO_QUEUE_TOPIC: Final = (
 
 _NAMED_RECORDS_MAX: Final = 5
 """The most invalid records that an error names. gRPC limits the size of its message."""
+_NAMED_RANGES_MAX: Final = 200
+"""The same for the ranges of records that were written."""
 _INT32_MAX: Final = (1 << 31) - 1
 _UNCERTAIN: Final = frozenset(
     (
@@ -173,7 +178,8 @@ class PublishService:
                 self._pool.give_back(identity, len(chosen))
         for write in writes:
             if write.failure is not None:
-                raise _failed(write.failure, command, len(offsets) - offsets.count(-1))
+                is_certain = not any(one.was_uncertain for one in writes)
+                raise _failed(write.failure, command, offsets, is_certain=is_certain)
         return chosen, offsets
 
     async def _pause(self, left_s: float) -> None:
@@ -342,13 +348,32 @@ def _settle(
         write.failure = PublishError(error, faults or answer.error_message)
 
 
-def _failed(failure: PublishError, command: PublishCommand, written: int) -> PublishError:
+def _failed(
+    failure: PublishError, command: PublishCommand, offsets: list[int], *, is_certain: bool
+) -> PublishError:
     """Return the error for the client. It is not retriable if a retry could duplicate records that were written."""
     error = failure.error
+    written = len(offsets) - offsets.count(-1)
     if written and error.retriable and not command.producer_name:
         return PublishError(
             ErrorCode.REQUEST_TIMED_OUT,
             f"{written} of {command.records.record_count} records were written, and the others failed with"
             f" {error.name}. With a producer name, a request can be repeated safely",
         )
+    if written and not error.retriable and command.transaction is None:
+        count = f"{written} of {len(offsets)} records" if is_certain else f"At least {written} records"
+        ranges = list(islice(_written_ranges(offsets), _NAMED_RANGES_MAX + 1))
+        if len(ranges) > _NAMED_RANGES_MAX:
+            ranges[-1] = "and more"
+        return PublishError(error, f"{failure}. {count} were written: {', '.join(ranges)}")
     return failure
+
+
+def _written_ranges(offsets: list[int]) -> Iterator[str]:
+    """Yield the positions of the records that have an offset, like "0" and "2-5"."""
+    first = 0
+    for is_written, run_of_offsets in groupby(offsets, partial(ne, -1)):
+        last = first + len(list(run_of_offsets)) - 1
+        if is_written:
+            yield f"{first}-{last}" if last > first else str(first)
+        first = last + 1
