@@ -71,8 +71,9 @@ def _decide(
         return Rejected(ErrorCode.NOT_ENOUGH_REPLICAS, message)
     rejected = refused_records(ErrorCode.INVALID_RECORD, check.faults, check.invalid_records, header)
     if rejected is None and partition.sequence_gaps.is_of_failed_txn(header, producer):
-        # It would get an error about its sequence, which is fatal for its producer.
-        rejected = Rejected(ErrorCode.INVALID_RECORD, "An earlier batch of the transaction was refused")
+        # It would get an error about its sequence, which is fatal for its producer. Java's commit shows the last error.
+        message = f"Topic '{partition.topic}' validates schema ids, and has refused an earlier batch of the transaction"
+        rejected = Rejected(ErrorCode.INVALID_RECORD, message)
     if rejected is not None:
         partition.sequence_gaps.on_given_up(header, partition.log.offsets.log_end)
         partition.traffic.invalid_schema_ids += check.invalid_records
