@@ -23,8 +23,6 @@ ELSEWHERE = {
 #: Every value but the default is refused.
 ONE_VALUE = {
     ("topic", "remote.storage.enable"),
-    ("topic", "confluent.key.subject.name.strategy"),
-    ("topic", "confluent.value.subject.name.strategy"),
     ("group", "streams.assignor.name"),
 }
 TESTED = {

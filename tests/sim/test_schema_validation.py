@@ -2,13 +2,13 @@
 
 import asyncio
 from itertools import count
-from uuid import UUID
 
 import pytest
 from tests.sim.amqp.letters import at_once, letters_to
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.guards.clients import Clients, Refused
 from tests.sim.health.checks import CheckedStage
+from tests.sim.settings.schemas import change, register
 from tests.sim.settings.stage import Stage
 from tests.support.clients.kafka_messages import build
 
@@ -16,7 +16,6 @@ from odradek.client import OdradekError
 from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.common.slices import Wait
 from odradek.node.controller import features
-from odradek.node.schemas.state import SchemaContent
 from odradek.node.schemas.topic import SchemaTopic
 from odradek.node.schemas.validation import ids
 from odradek.node.schemas.validation.registry_reads import SPACING_S
@@ -25,33 +24,13 @@ from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, Record, build_batch
 from odradek.proto.kafka.records import RUN_RECORDS
 from odradek.proto.schemas import SCHEMAS_TOPIC
+from odradek.storage.log_config import BY_TOPIC_AND_TYPE, BY_TOPIC_NAME, BY_TYPE_NAME
 
 KEYS = "confluent.key.schema.validation"
 VALUES = "confluent.value.schema.validation"
 JSON = b'{"item": "spool"}'
 UNKNOWN = (999_999).to_bytes(5)
 _numbers = count(1)
-
-
-def change(stage, subject, stored, node=None):
-    """Write a change to the registry. No schema is parsed, because that takes a process and real time."""
-    node = node or stage.node
-
-    async def decide(state):
-        return stored, None
-
-    task = node.machine.loop.create_task(node.broker._node.schemas.topic.change(subject, decide))
-    stage.until(task.done)
-    task.result()
-
-
-def register(stage, subject, node=None):
-    """Return a value with the id of a new schema. The id is also the number of its version, and its GUID."""
-    number = next(_numbers)
-    schema = SchemaContent("AVRO", f'"schema {number}"', (), "")._asdict()
-    stored = {"version": number, "id": number, "schema": schema, "guid": str(UUID(int=number))}
-    change(stage, subject, stored, node)
-    return number.to_bytes(5) + b"content"
 
 
 def begin_produce(stage, topic, batch, connection=""):
@@ -125,6 +104,17 @@ def test_keys_have_their_own_subject(stage, topic, good):
     stage.configure("TOPIC", topic, {KEYS: "true", VALUES: None})
     errors = [stage.send(topic, JSON, keys=[one]) for one in (key, None, good, b"k")]
     assert errors == ["NONE", "NONE", "INVALID_RECORD", "INVALID_RECORD"]
+
+
+@pytest.mark.parametrize(
+    ("strategy", "accepted"),
+    [(BY_TOPIC_NAME, "{}-value"), (BY_TOPIC_AND_TYPE, "{}-shop.Refund"), (BY_TYPE_NAME, "{}.Refund")],
+)
+def test_the_strategy_chooses_the_subjects(stage, topic, strategy, accepted):
+    stage.configure("TOPIC", topic, {"confluent.value.subject.name.strategy": strategy})
+    for subject in "{}-value", "{}-key", "{}-shop.Refund", "{}-eu-shop.Refund", "{}.Refund":
+        error = stage.send(topic, register(stage, subject.format(topic)))
+        assert error == ("NONE" if subject == accepted else "INVALID_RECORD"), subject
 
 
 def test_a_header_names_the_schema_in_place_of_the_value(stage, topic, good):
@@ -285,7 +275,7 @@ def test_an_invalid_letter_of_amqp_stays_in_its_queue_and_says_why(stage, topic,
     ("resource", "name", "value", "says"),
     [
         (None, "errors.deadletterqueue.group.enable", "true", "must take every dead letter"),
-        (None, "confluent.value.subject.name.strategy", "a.RecordNameStrategy", "TopicNameStrategy"),
+        (None, "confluent.value.subject.name.strategy", "com.example.OwnStrategy", "TopicNameStrategy"),
         (ConfigResource.cluster(), VALUES, "true", "set it on each topic"),
     ],
 )

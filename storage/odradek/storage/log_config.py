@@ -29,6 +29,9 @@ from odradek.proto.kafka.config_types import (
 _LETTER_HEADER_BYTES: Final = 16 * 1024
 _SEGMENT_BYTES: Final = 1 << 30
 BY_TOPIC_NAME: Final = "io.confluent.kafka.serializers.subject.TopicNameStrategy"
+BY_TOPIC_AND_TYPE: Final = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy"
+BY_TYPE_NAME: Final = "io.confluent.kafka.serializers.subject.RecordNameStrategy"
+SUBJECT_STRATEGIES: Final = (BY_TOPIC_NAME, BY_TOPIC_AND_TYPE, BY_TYPE_NAME)
 
 #: (name, type, default, allowed, broker synonyms from the strongest to the weakest, documentation)
 _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = (
@@ -47,17 +50,17 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
     ("compression.zstd.level", "INT", "3", "-131072..22", "compression.zstd.level",
      "Level at which the node compresses records with zstd. Higher levels save more space, but are slower."),
     ("confluent.key.schema.validation", "BOOLEAN", "false", "", "",
-     "Whether the topic rejects a record whose key does not have the id of a schema in the subject `TOPIC-key`. A"
-     " null key passes. The content after the id is not checked."),
-    ("confluent.key.subject.name.strategy", "STRING", BY_TOPIC_NAME, BY_TOPIC_NAME, "",
-     "How confluent.key.schema.validation finds the subject. Odradek has only the default, which uses the topic's"
-     " name."),
+     "Whether the topic rejects a record whose key does not have the id of a schema in its subject, by default"
+     " `TOPIC-key`. A null key passes. The content after the id is not checked."),
+    ("confluent.key.subject.name.strategy", "STRING", BY_TOPIC_NAME, "|".join(SUBJECT_STRATEGIES), "",
+     "The subjects that confluent.key.schema.validation accepts: `TOPIC-key`, each `TOPIC-TYPE`, or each `TYPE`."
+     " Use the strategy of the topic's producers."),
     ("confluent.value.schema.validation", "BOOLEAN", "false", "", "",
-     "Whether the topic rejects a record whose value does not have the id of a schema in the subject `TOPIC-value`. A"
-     " null value passes. The content after the id is not checked."),
-    ("confluent.value.subject.name.strategy", "STRING", BY_TOPIC_NAME, BY_TOPIC_NAME, "",
-     "How confluent.value.schema.validation finds the subject. Odradek has only the default, which uses the topic's"
-     " name."),
+     "Whether the topic rejects a record whose value does not have the id of a schema in its subject, by default"
+     " `TOPIC-value`. A null value passes. The content after the id is not checked."),
+    ("confluent.value.subject.name.strategy", "STRING", BY_TOPIC_NAME, "|".join(SUBJECT_STRATEGIES), "",
+     "The subjects that confluent.value.schema.validation accepts: `TOPIC-value`, each `TOPIC-TYPE`, or each `TYPE`."
+     " Use the strategy of the topic's producers."),
     ("delete.retention.ms", "LONG", "86400000", ">=0", "log.cleaner.delete.retention.ms",
      "How long compaction keeps a tombstone, which is a record with a null value that marks its key as deleted."),
     ("errors.deadletterqueue.group.enable", "BOOLEAN", "false", "", "",

@@ -4,10 +4,12 @@ from functools import partial
 from random import Random
 
 from tests.sim.settings.of_groups import dead_letters, delivered
+from tests.sim.settings.schemas import register
 from tests.sim.settings.stage import Effect
 
 from odradek.proto.kafka.record_batch import CODEC_MASK, LOG_APPEND_TIME
 from odradek.proto.queue_configs import QUEUE_MARK
+from odradek.storage.log_config import BY_TOPIC_AND_TYPE
 
 SEGMENT_A_BATCH = {"internal.segment.bytes": 100}
 COMPACT = {"cleanup.policy": "compact"}
@@ -27,6 +29,12 @@ def error_without_id(stage, name):
     stage.write(name, None, keys=[None])
     yield
     yield stage.send(name)
+
+
+def error_of_type(stage, name):
+    named = register(stage, f"{name}-shop.Refund")
+    yield
+    yield stage.send(name, named, keys=[named])
 
 
 def attributes(stage, name, mask):
@@ -178,7 +186,11 @@ OF_TOPICS = {
     "compression.type": Effect("zstd", partial(attributes, mask=CODEC_MASK), 0, 4),
     "compression.zstd.level": _level("zstd", -100, 8000),
     "confluent.key.schema.validation": Effect("true", error_without_id, "NONE", "INVALID_RECORD"),
+    "confluent.key.subject.name.strategy": Effect(BY_TOPIC_AND_TYPE, error_of_type, "INVALID_RECORD", "NONE",
+        {"confluent.key.schema.validation": "true"}),
     "confluent.value.schema.validation": Effect("true", error_without_id, "NONE", "INVALID_RECORD"),
+    "confluent.value.subject.name.strategy": Effect(BY_TOPIC_AND_TYPE, error_of_type, "INVALID_RECORD", "NONE",
+        {"confluent.value.schema.validation": "true"}),
     "delete.retention.ms": Effect(1000, partial(versions_left, value=None), 2, 1, COMPACTED),
     "errors.deadletterqueue.group.enable": Effect("true", partial(dead_letters, is_target=True), [], [None],
         file={"errors.deadletterqueue.topic.name.prefix": ""}),

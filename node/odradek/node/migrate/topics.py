@@ -24,7 +24,7 @@ from odradek.node.migrate.batches import PRODUCER_IDS
 from odradek.node.migrate.source import LATEST, KafkaSource, Key, check
 from odradek.node.runtime.clock import wall_ms
 from odradek.proto.kafka.messages.configs import DescribeConfigsRequest
-from odradek.storage.log_config import BY_TOPIC_NAME, parse_topic_configs
+from odradek.storage.log_config import BY_TOPIC_NAME, SUBJECT_STRATEGIES, parse_topic_configs
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1.topic_service_pb2 import CreateTopicRequest
 
@@ -298,9 +298,9 @@ def with_settings(name: str, entries: list[Any], target_defaults: Mapping[str, s
             if setting == "segment.bytes":  # Kafka 3 takes less, and the default would delay compaction
                 topic.settings[setting] = str(2**20)
     for part in ("key", "value"):
-        # With another strategy, the topic would refuse the records of its own producers.
+        # Without its custom strategy, the topic would refuse the records of its own producers.
         switch = f"confluent.{part}.schema.validation"
         strategy = had.get(f"confluent.{part}.subject.name.strategy") or BY_TOPIC_NAME
-        if strategy != BY_TOPIC_NAME and is_true(topic.settings, switch):
+        if strategy not in SUBJECT_STRATEGIES and is_true(topic.settings, switch):
             topic.dropped.append(f"{switch}={topic.settings.pop(switch)} with {strategy.rpartition('.')[2]}")
     return topic

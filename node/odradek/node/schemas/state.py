@@ -6,7 +6,7 @@ precede it. So of two nodes that decide on the same state, only the first takes 
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from itertools import count
 from typing import Any, Final, NamedTuple
 
@@ -174,6 +174,13 @@ class RegistryState:
 
     def id_of_guid(self, guid: str) -> int:
         return min(self._ids.get(guid, [0]))
+
+    def ids_of_guid(self, guid: str) -> Collection[int]:
+        return self._ids.get(guid, ())
+
+    def subjects_of(self, schema_id: int) -> Iterator[str]:
+        """Yield the subject of each version with this id, also of the soft-deleted ones."""
+        return (subject for subject, _ in self._uses[schema_id])
 
     def uses(self, schema_id: int, deleted: bool = False) -> list[SubjectVersion]:
         found = (self.subjects[subject][version] for subject, version in self._uses.get(schema_id, ()))

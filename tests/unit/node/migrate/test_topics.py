@@ -32,10 +32,10 @@ def test_validation_is_left_out_together_with_a_strategy_that_odradek_lacks():
     own = {
         "confluent.key.schema.validation": "true",
         "confluent.value.schema.validation": "true",
-        "confluent.value.subject.name.strategy": "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+        "confluent.value.subject.name.strategy": "com.example.OwnStrategy",
     }
     entries = [SimpleNamespace(name=name, value=value, config_source=1) for name, value in own.items()]
     defaults = {name: one.default for name, one in topic_definitions().items() if one.default}
     topic = with_settings("t", entries, defaults)
     assert topic.settings == {"confluent.key.schema.validation": "true"} and topic.validates_schema_ids
-    assert topic.dropped[-1] == "confluent.value.schema.validation=true with RecordNameStrategy"
+    assert topic.dropped[-1] == "confluent.value.schema.validation=true with OwnStrategy"

@@ -5,12 +5,14 @@ A record names a schema by a zero byte and an id of 4 bytes, or by a one and a G
 
 A null key or value passes, so that tombstones do. So does a softly deleted version, which consumers can still fetch.
 
+No schema is parsed. So where subjects are named after a type, any name counts that has no hyphen of its own.
+
 Source: Confluent's pages "Validate Broker-side Schema IDs" and "Wire format".
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 from uuid import UUID
 
@@ -20,12 +22,58 @@ from odradek.proto.kafka.compression import NONE, CompressionError, decompress_s
 from odradek.proto.kafka.record_batch import HEADER_SIZE, parse_header
 from odradek.proto.kafka.records import Header, RecordError, read_runs
 from odradek.proto.kafka.schema import Buffer
-from odradek.storage.log_config import LogConfig
+from odradek.storage.log_config import BY_TOPIC_NAME, BY_TYPE_NAME, LogConfig
 from odradek.storage.validation.batch_validator import MAX_DECOMPRESSED_BYTES, MAX_RECORD_ERRORS, RecordFault
 
 _ID_MAGIC: Final = b"\0"
 _GUID_MAGIC: Final = b"\1"
 _PREFIX_BYTES: Final = {_ID_MAGIC: 5, _GUID_MAGIC: 17}
+
+
+class _Rule:
+    """Which schemas the keys or the values of a topic may name. `part` is "key" or "value"."""
+
+    def __init__(self, topic: str, part: str, strategy: str, state: RegistryState) -> None:
+        self.part = part
+        self.header = f"__{part}_schema_id"
+        self.causes: dict[bytes, str] = {}
+        """What `look_up` has returned for the schemas that exist."""
+        self._topic = topic
+        self._strategy = strategy
+        self._state = state
+        self._subject_start = "" if strategy == BY_TYPE_NAME else f"{topic}-"
+
+    def __str__(self) -> str:
+        subject = self._subject_start + (self.part if self._strategy == BY_TOPIC_NAME else "<type name>")
+        return f"Topic '{self._topic}' takes a {self.part} only with a schema of subject '{subject}'"
+
+    def look_up(self, prefix: bytes) -> str:
+        """Return why a record must not name the schema with this id or GUID, or ""."""
+        ids: Collection[int]
+        if prefix.startswith(_ID_MAGIC):
+            schema_id = int.from_bytes(prefix)
+            name = f"id {schema_id}"
+            ids = [schema_id] if schema_id in self._state.schemas else []
+        else:
+            guid = str(UUID(bytes=prefix[1:]))
+            name = f"GUID {guid}"
+            ids = self._state.ids_of_guid(guid)
+        if not ids:
+            return f"its schema {name} is not in the registry"
+        cause = "" if any(map(self._allows, ids)) else f"its schema {name} is of another subject"
+        self.causes[prefix] = cause
+        return cause
+
+    def _allows(self, schema_id: int) -> bool:
+        if self._strategy != BY_TOPIC_NAME:
+            return any(map(self._is_named_after_type, self._state.subjects_of(schema_id)))
+        versions = self._state.subjects.get(self._subject_start + self.part, {})
+        newest_first = reversed(versions.values())  # most records have the newest
+        return any(schema_id == one.id or schema_id in one.other_ids for one in newest_first)
+
+    def _is_named_after_type(self, subject: str) -> bool:
+        name = subject.removeprefix(self._subject_start)
+        return subject.startswith(self._subject_start) and "-" not in name and name not in ("key", "value")
 
 
 class IdCheck:
@@ -38,11 +86,11 @@ class IdCheck:
         self.has_unknown_id = False
         """Whether a later state of the registry might accept more records."""
         self.is_over = False
-        self._topic = topic
-        self._state = state
-        switches = {"key": config.validates_keys, "value": config.validates_values}
-        self._parts = [part for part, is_on in switches.items() if is_on]
-        self._accepted: dict[str, set[bytes]] = {part: set() for part in self._parts}
+        self._rules: list[_Rule] = []
+        if config.validates_keys:
+            self._rules.append(_Rule(topic, "key", config.confluent_key_subject_name_strategy, state))
+        if config.validates_values:
+            self._rules.append(_Rule(topic, "value", config.confluent_value_subject_name_strategy, state))
 
     def run(self, batch: Buffer) -> Steps[None]:
         """Check a batch whose header is valid."""
@@ -62,61 +110,31 @@ class IdCheck:
         place = 0
         for records in read_runs(area, header.record_count, 0, 0):
             for record in records:
-                for part in self._parts:
-                    data = getattr(record, part)
-                    if data is not None and (cause := self._cause(part, data, record.headers)):
-                        self._refuse(place, part, cause)
+                for rule in self._rules:
+                    data = getattr(record, rule.part)
+                    if data is not None and (cause := self._cause(rule, data, record.headers)):
+                        self._refuse(place, rule, cause)
                         break
                 place += 1
             yield
 
-    def _cause(self, part: str, data: bytes, headers: Sequence[Header]) -> str:
+    def _cause(self, rule: _Rule, data: bytes, headers: Sequence[Header]) -> str:
         """Return why a key or value is invalid, or ""."""
-        header = dict(headers).get(f"__{part}_schema_id") if headers else None
+        header = dict(headers).get(rule.header) if headers else None
         carrier = data if header is None else header
         size = _PREFIX_BYTES.get(carrier[:1])
         if size is None or len(carrier) < size:
-            where = "it" if header is None else f"its header __{part}_schema_id"
+            where = "it" if header is None else f"its header {rule.header}"
             return f"{where} does not begin with a schema id"
         prefix = carrier[:size]
-        if prefix in self._accepted[part]:
-            return ""
-        cause = self._look_up(f"{self._topic}-{part}", prefix)
+        cause = rule.causes.get(prefix)
+        if cause is None:
+            cause = rule.look_up(prefix)
         if cause:
             self.has_unknown_id = True
-        else:
-            self._accepted[part].add(prefix)
         return cause
 
-    def _look_up(self, subject: str, prefix: bytes) -> str:
-        state = self._state
-        if prefix.startswith(_ID_MAGIC):
-            schema_id = int.from_bytes(prefix)
-            name = f"id {schema_id}"
-            exists = schema_id in state.schemas
-            is_of_subject = exists and schema_id in _ids_of(state, subject)
-        else:
-            guid = str(UUID(bytes=prefix[1:]))
-            name = f"GUID {guid}"
-            exists = state.id_of_guid(guid) != 0
-            is_of_subject = exists and any(
-                guid in state.guids.get(one, ()) for one in _ids_of(state, subject)
-            )
-        if is_of_subject:
-            return ""
-        return f"its schema {name} is {'of another subject' if exists else 'not in the registry'}"
-
-    def _refuse(self, place: int, part: str, cause: str) -> None:
+    def _refuse(self, place: int, rule: _Rule, cause: str) -> None:
         self.invalid_records += 1
         if len(self.faults) < MAX_RECORD_ERRORS:
-            rule = (
-                f"Topic '{self._topic}' takes a {part} only with a schema of subject '{self._topic}-{part}'"
-            )
             self.faults.append(RecordFault(place, f"{rule}, and {cause}"))
-
-
-def _ids_of(state: RegistryState, subject: str) -> Iterator[int]:
-    """Yield the ids of a subject, beginning with the newest, which most records have."""
-    for version in reversed(state.subjects.get(subject, {}).values()):
-        yield version.id
-        yield from version.other_ids
