@@ -30,7 +30,7 @@ _GUID_MAGIC: Final = b"\1"
 _PREFIX_BYTES: Final = {_ID_MAGIC: 5, _GUID_MAGIC: 17}
 
 
-class _Rule:
+class _SubjectRule:
     """Which schemas the keys or the values of a topic may name. `part` is "key" or "value"."""
 
     def __init__(self, topic: str, part: str, strategy: str, state: RegistryState) -> None:
@@ -86,11 +86,13 @@ class IdCheck:
         self.has_unknown_id = False
         """Whether a later state of the registry might accept more records."""
         self.is_over = False
-        self._rules: list[_Rule] = []
+        self._rules: list[_SubjectRule] = []
         if config.validates_keys:
-            self._rules.append(_Rule(topic, "key", config.confluent_key_subject_name_strategy, state))
+            self._rules.append(_SubjectRule(topic, "key", config.confluent_key_subject_name_strategy, state))
         if config.validates_values:
-            self._rules.append(_Rule(topic, "value", config.confluent_value_subject_name_strategy, state))
+            self._rules.append(
+                _SubjectRule(topic, "value", config.confluent_value_subject_name_strategy, state)
+            )
 
     def run(self, batch: Buffer) -> Steps[None]:
         """Check a batch whose header is valid."""
@@ -118,7 +120,7 @@ class IdCheck:
                 place += 1
             yield
 
-    def _cause(self, rule: _Rule, data: bytes, headers: Sequence[Header]) -> str:
+    def _cause(self, rule: _SubjectRule, data: bytes, headers: Sequence[Header]) -> str:
         """Return why a key or value is invalid, or ""."""
         header = dict(headers).get(rule.header) if headers else None
         carrier = data if header is None else header
@@ -134,7 +136,7 @@ class IdCheck:
             self.has_unknown_id = True
         return cause
 
-    def _refuse(self, place: int, rule: _Rule, cause: str) -> None:
+    def _refuse(self, place: int, rule: _SubjectRule, cause: str) -> None:
         self.invalid_records += 1
         if len(self.faults) < MAX_RECORD_ERRORS:
             self.faults.append(RecordFault(place, f"{rule}, and {cause}"))
