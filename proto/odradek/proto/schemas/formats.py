@@ -42,6 +42,13 @@ def identity(schema: Schema, strict: bool = True) -> str:
     return hashlib.sha256(canonical_json([schema.format, content]).encode()).hexdigest()
 
 
+def full_identity(schema: Schema) -> str:
+    """A digest of a Protobuf schema that also covers what `identity` ignores, such as options that are not declared."""
+    from odradek.proto.schemas.protobuf.ignored import ignored_by_file
+
+    return hashlib.sha256(canonical_json([identity(schema), ignored_by_file(schema)]).encode()).hexdigest()
+
+
 def render(schema: Schema, style: str = "text") -> str:
     """The schema as "text" or "normalized", Protobuf also "serialized", and Avro "resolved" without references."""
     normalize = style == "normalized"
@@ -62,14 +69,14 @@ def render(schema: Schema, style: str = "text") -> str:
 
 
 def _render_protobuf(schema: Schema, style: str) -> str:
-    from odradek.proto.schemas.protobuf import normal_form, numbering, parsing, printing, stand_ins
+    from odradek.proto.schemas.protobuf import ignored, normal_form, numbering, parsing, printing, stand_ins
 
     if style == "serialized":
         file = stand_ins.file_as_written(parsing.parse(schema)[-1])
         return base64.b64encode(file.SerializeToString()).decode()
     normalize = style == "normalized"
     file = normal_form.normalized(schema) if normalize else parsing.with_options(schema)
-    if parsing.lacks_imports(schema):  # Printing would lose the import and its options.
+    if ignored.ignored_parts(schema, schema.text):  # Printing would lose them.
         return schema.text
     spell_out = not normalize and any(place.is_disputed for place in numbering.places(file))
     return stand_ins.as_written(printing.ProtoPrinter(file, spell_out).text())

@@ -7,7 +7,7 @@ import pytest
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
 from odradek.proto.schemas.decoding.wire import to_json
-from odradek.proto.schemas.formats import identity, incompatibilities, render
+from odradek.proto.schemas.formats import full_identity, identity, incompatibilities, render
 from odradek.proto.schemas.schema import Schema, SchemaError
 
 CONNECT = """package my-db.2024.orders; // my-db
@@ -118,3 +118,19 @@ def test_a_default_in_proto3_is_ignored():
 def test_what_no_parser_accepts_is_still_refused(text, cause):
     with pytest.raises(SchemaError, match=cause):
         identity(proto(text))
+
+
+def test_the_full_identity_has_what_is_dropped_but_not_its_formatting():
+    text = """message M { option (x) = { a: [1, 2], b { c: "d" } };
+        int32 a = 1 [(v.rules).gt = 0, default = 3]; int32 b = 2; }"""
+    reformatted = """message M { int32 b = 2; // [default = 4]
+        int32 a = 1 [default=3,(v.rules).gt=0]; option (x) = { b: { c: 'd' } a: [1, 2] }; }"""
+    assert full_identity(proto(reformatted)) == full_identity(proto(text))
+    changes = ("gt = 0", "gt = 1"), ("= 3", "= 4"), ("1, 2", "2, 1"), ('"d"', '"e"'), ("(x)", "(y)")
+    texts = [text, *(text.replace(*change) for change in changes), f'import "v.proto"; {text}']
+    texts += [text.replace("a = 1 [", "a = 1; int32 b = 2 [").replace("]; int32 b = 2;", "];")]
+    assert len({identity(proto(one)) for one in texts}) == 1
+    assert len({full_identity(proto(one)) for one in texts}) == len(texts)
+    importers = [proto('import "m.proto";', ("m.proto", proto(one).text)) for one in texts[:2]]
+    assert full_identity(importers[0]) != full_identity(importers[1])
+    assert render(proto(text), "normalized") == proto(text).text

@@ -1,4 +1,4 @@
 """Protobuf schemas, which are .proto text or descriptors. Start with `parsing`.
 
-`mending` and `stand_ins` let protoc compile what only Confluent's parser accepts.
+`mending` and `stand_ins` let protoc compile what only Confluent's parser accepts, and `ignored` lists what they drop.
 """

@@ -95,7 +95,7 @@ class ProtoSources:
         """Connect writes every enum in proto3, also one from proto2 that has no value 0."""
         if "first enum value must be zero" not in error:
             return
-        self._rewrite(lambda text: _replaced(_ENUM, _with_zero, text) if _is_proto3(text) else text)
+        self._rewrite(lambda text: _replaced(_ENUM, _with_zero, text) if is_proto3(text) else text)
         for file in self.compiled.values():
             for enum in enums(file) if file.syntax == "proto3" else ():
                 if all(value.number for value in enum.value):
@@ -188,7 +188,7 @@ def _drop_dependencies(file: Any, known: set[str]) -> list[str]:
     return [name for name in before if name not in kept]
 
 
-def _is_proto3(text: str) -> bool:
+def is_proto3(text: str) -> bool:
     return bool(re.search(r"""\bsyntax\s*=\s*["']proto3""", text))
 
 
@@ -199,7 +199,7 @@ def _with_zero(enum: re.Match[str]) -> str:
 
 
 def _without_defaults(text: str) -> str:
-    if not _is_proto3(text):
+    if not is_proto3(text):
         return text
     option = rf"\[\s*{_DEFAULT}\]|(?<=\[)\s*{_DEFAULT},|,\s*{_DEFAULT}"
     return _replaced(option, lambda found: re.sub(".", " ", found[0]), text)

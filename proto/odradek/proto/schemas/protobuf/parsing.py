@@ -16,7 +16,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import DecodeError
 from google.protobuf.message_factory import GetMessageClass
 
-from odradek.proto.schemas.protobuf.mending import COMMENT, STRING, ProtoSources, imports_of
+from odradek.proto.schemas.protobuf.mending import COMMENT, STRING, ProtoSources
 from odradek.proto.schemas.protobuf.mending import messages as messages
 from odradek.proto.schemas.protobuf.stand_ins import as_written, file_as_written, json_name
 from odradek.proto.schemas.schema import CACHED_SCHEMAS, MissingExtraError, Schema, SchemaError
@@ -116,11 +116,6 @@ def with_options(schema: Schema, which: int = -1) -> Any:
         if field.json_name == json_name(field.name):
             field.ClearField("json_name")
     return file
-
-
-def lacks_imports(schema: Schema) -> bool:
-    """Whether the schema's text imports a file that no reference has, and that `parse` therefore leaves out."""
-    return bool(imports_of(schema.text) - dict(schema.references).keys() - built_in_files().keys())
 
 
 def has_entries(schema: Schema) -> bool:
