@@ -134,3 +134,8 @@ def test_the_full_identity_has_what_is_dropped_but_not_its_formatting():
     importers = [proto('import "m.proto";', ("m.proto", proto(one).text)) for one in texts[:2]]
     assert full_identity(importers[0]) != full_identity(importers[1])
     assert render(proto(text), "normalized") == proto(text).text
+
+
+def test_enums_without_zero_or_with_aliases_are_decoded_as_java_does():
+    text = "message M { E e = 1; F f = 2; enum E { A = 1; B = 2; } enum F { X = 0; Y = 1; Z = 1; } }"
+    assert to_json(proto(text), [b"\0\x10\x01"], 1000) == [('{"f":"Y","e":"A"}', "")]

@@ -18,7 +18,7 @@ from odradek.proto.schemas import exact_json
 from odradek.proto.schemas.decoding.avro import SCALE_MAX, AvroData
 from odradek.proto.schemas.protobuf.numbering import places
 from odradek.proto.schemas.protobuf.parsing import MAX_BRACES, has_entries, load, parse
-from odradek.proto.schemas.protobuf.stand_ins import as_written
+from odradek.proto.schemas.protobuf.stand_ins import ZERO, as_written
 from odradek.proto.schemas.schema import Schema
 
 _WITH_DEFAULTS: Final = (
@@ -132,7 +132,11 @@ class _JsonPrinter(json_format._Printer):  # type: ignore[name-defined,misc]
 
     def _FieldToJsonObject(self, field: Any, value: Any) -> Any:
         printed = super()._FieldToJsonObject(field, value)
-        return as_written(printed) if field.enum_type and isinstance(printed, str) else printed
+        if not field.enum_type or not isinstance(printed, str):
+            return printed
+        if as_written(printed) == ZERO:  # Java omits the first value of an enum without 0.
+            return as_written(field.enum_type.values[1].name)
+        return as_written(printed)
 
     def _AnyMessageToJsonObject(self, message: Any) -> Any:
         try:

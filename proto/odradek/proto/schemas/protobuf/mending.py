@@ -46,6 +46,7 @@ class ProtoSources:
             self._drop_unknown_option,
             self._drop_defaults,
             self._add_zeros,
+            self._allow_aliases,
             self._replace_clashing_names,
         ):
             mend(error)
@@ -100,6 +101,11 @@ class ProtoSources:
             for enum in enums(file) if file.syntax == "proto3" else ():
                 if all(value.number for value in enum.value):
                     enum.value.insert(0, EnumValueDescriptorProto(name=stand_in(ZERO, enum.name), number=0))
+
+    def _allow_aliases(self, error: str) -> None:
+        """Connect keeps an enum's aliases, and loses the option that allows them."""
+        if "uses the same enum value as" in error:
+            self._rewrite(lambda text: _replaced(_ENUM, _with_aliases, text))
 
     def _replace_clashing_names(self, error: str) -> None:
         """Java lets fields share a JSON name, and gives each enum a scope of its own."""
@@ -196,6 +202,14 @@ def _with_zero(enum: re.Match[str]) -> str:
     if re.search(r"=\s*0\b", re.sub(f"{COMMENT}|{STRING}", "", enum["body"])):
         return enum[0]
     return f"{enum['head']} {stand_in(ZERO, enum['enum'])} = 0; {enum['body']}"
+
+
+def _with_aliases(enum: re.Match[str]) -> str:
+    body = re.sub(rf"{COMMENT}|{STRING}|\[.*?\]", "", enum["body"])
+    numbers = re.findall(r"=\s*(-?\d+)\b", body)
+    if "allow_alias" in body or len(set(numbers)) == len(numbers):
+        return enum[0]
+    return f"{enum['head']} option allow_alias = true; {enum['body']}"
 
 
 def _without_defaults(text: str) -> str:
