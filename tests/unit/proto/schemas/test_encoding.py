@@ -201,3 +201,13 @@ async def test_a_text_that_the_worker_fails_on_does_not_spoil_the_others():
         assert number.data == b"\0\0\0\0\1" + b"1" and "cannot be checked" in text.error
         with pytest.raises(SchemaError, match="nothing"):
             await encode_all(WriterSchema(1, avro("nothing")), [Unencoded(b"1")], worker)
+
+
+def test_strings_that_another_branch_would_take_come_back_in_their_own():
+    either = ["string", "bytes", "double"]
+    schema = avro(record(a=either, b=either, m={"type": "map", "values": {"type": "array", "items": either}}))
+    payload = b"\2\6\xb5\xeb-" + b"\0\x08test" + b"\2\2k" + b"\4\0\0\0\6NaN\0" + b"\0"
+    line = '{"a":"test","b":"test","m":{"k":["","NaN"]},"@branches":{"a":"bytes","m":{"k":{"1":"string"}}}}'
+    assert to_json(schema, [payload], 1000) == [(line, "")]
+    assert encoded(schema, line).data[5:] == payload
+    assert "a must be string or bytes or double" in stored(schema, line.replace('"bytes"', '"int"'))

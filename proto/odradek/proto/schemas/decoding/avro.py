@@ -25,6 +25,8 @@ _VALUES_PER_BYTE: Final = 10
 _SPARE_VALUES: Final = 10_000
 """A null takes no bytes, so a short record can claim billions of them."""
 SCALE_MAX: Final = 1000
+_LATER_BRANCHES: Final = {"float": 1, "map": 1, "string": 2, "bytes": 3, "fixed": 3}
+_NOT_FINITE: Final = ('"NaN"', '"Infinity"', '"-Infinity"')
 
 _quoted: Final = json.JSONEncoder(ensure_ascii=False).encode
 
@@ -51,6 +53,8 @@ class AvroData:
     def __init__(self, payload: bytes) -> None:
         self._payload, self.at = payload, 0
         self._values_left = _SPARE_VALUES + _VALUES_PER_BYTE * len(payload)
+        self._branches = ""
+        """What `@branches` must say of the value that was read last, as JSON."""
 
     def value(self, schema: Any, shows_type: bool = False) -> str:
         self._values_left -= 1
@@ -58,19 +62,15 @@ class AvroData:
             raise ValueError("it claims too many values for its size")
         match kind := schema.type:
             case "record" | "error":
-                members = [f'"@type":{_quoted(schema.fullname)}'] if shows_type else []
-                members += [f"{_quoted(one.name)}:{self.value(one.type)}" for one in schema.fields]
-                return "{" + ",".join(members) + "}"
-            case "array":
-                return "[" + ",".join([self.value(schema.items) for _ in self._items()]) + "]"
-            case "map":
-                return (
-                    "{"
-                    + ",".join([f"{self._string()}:{self.value(schema.values)}" for _ in self._items()])
-                    + "}"
-                )
+                return self._record(schema, shows_type)
+            case "array" | "map":
+                return self._collection(schema)
             case "union":
-                return self.value(self.one_of(schema.schemas), _has_several_objects(schema))
+                branch = self.one_of(schema.schemas)
+                text = self.value(branch, _has_several_objects(schema))
+                if text[0] == '"' and branch is not _first_for_text(schema, text):
+                    self._branches = _quoted(branch_name(branch))
+                return text
             case "enum":
                 return _quoted(self.one_of(schema.symbols))
             case "string":
@@ -99,6 +99,35 @@ class AvroData:
             raise ValueError(f"it has the index {index} where the schema allows 0 to {len(choices) - 1}")
         return choices[index]
 
+    def _record(self, schema: Any, shows_type: bool) -> str:
+        members = [f'"@type":{_quoted(schema.fullname)}'] if shows_type else []
+        branches = []
+        for field in schema.fields:
+            members.append(f"{_quoted(field.name)}:{self.value(field.type)}")
+            if self._branches:
+                branches.append(self._take_branches(_quoted(field.name)))
+        if branches:
+            members.append(f'"@branches":{_object(branches)}')
+        return _object(members)
+
+    def _collection(self, schema: Any) -> str:
+        is_map = schema.type == "map"
+        members = []
+        branches = []
+        for index, _ in enumerate(self._items()):
+            key = self._string() if is_map else f'"{index}"'
+            members.append(f"{key}:{self.value(schema.values)}" if is_map else self.value(schema.items))
+            if self._branches:
+                branches.append(self._take_branches(key))
+        if branches:
+            self._branches = _object(branches)
+        return _object(members) if is_map else "[" + ",".join(members) + "]"
+
+    def _take_branches(self, key: str) -> str:
+        member = f"{key}:{self._branches}"
+        self._branches = ""
+        return member
+
     def _items(self) -> Iterator[int]:
         while count := self.long():
             if count < 0:
@@ -113,6 +142,40 @@ class AvroData:
             raise ValueError("it ends before the value is complete")
         self.at += size
         return self._payload[self.at - size : self.at]
+
+
+def _object(members: list[str]) -> str:
+    return "{" + ",".join(members) + "}"
+
+
+def branch_name(branch: Any) -> str:
+    return str(branch.fullname if branch.type in (*RECORDS, "enum", "fixed") else branch.type)
+
+
+def lateness(branch: Any) -> int:
+    """Of branches that print alike, a double is taken before a float, an enum before a string, and that before base64."""
+    return 0 if branch.get_prop("logicalType") else _LATER_BRANCHES.get(branch.type, 0)
+
+
+def _first_for_text(union: Any, text: str) -> Any:
+    """Return the branch that the encoder tries first for a JSON string."""
+    branches = union.schemas
+    if len(branches) == 2 and branches[0].type == "null":  # most unions
+        return branches[1]
+    return min((one for one in branches if _may_print(one, text)), key=lateness, default=None)
+
+
+def _may_print(branch: Any, text: str) -> bool:
+    match branch.type:
+        case "float" | "double":
+            return text in _NOT_FINITE
+        case "int" | "long":
+            return bool(branch.get_prop("logicalType"))
+        case "enum":
+            return text[1:-1] in branch.symbols
+        case "bytes" | "fixed":
+            return branch.get_prop("logicalType") not in ("decimal", "big-decimal")
+    return bool(branch.type == "string")
 
 
 def _has_several_objects(union: Any) -> bool:

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from odradek.proto.schemas.avro import parse
-from odradek.proto.schemas.decoding.avro import RECORDS, AvroData
+from odradek.proto.schemas.decoding.avro import RECORDS, AvroData, branch_name, lateness
 from odradek.proto.schemas.encoding import avro_logical, values
 from odradek.proto.schemas.encoding.values import Misfit, inside, listed, wrong, zigzag
 from odradek.proto.schemas.schema import Schema
@@ -20,8 +20,6 @@ Write = Callable[[Any], bytes]
 
 _RANGES: Final = {"int": range(-(2**31), 2**31), "long": range(-(2**63), 2**63)}
 _LAYOUTS: Final = {"float": "<f", "double": "<d"}
-_LATER_BRANCHES: Final = {"float": 1, "map": 1, "string": 2, "bytes": 3, "fixed": 3}
-"""Of branches that print alike, a double is taken before a float, an enum before a string, and that before base64."""
 
 
 def writer(schema: Schema) -> Write:
@@ -86,6 +84,7 @@ class _Record:
     def write(self, value: Any) -> bytes:
         if not values.as_object(value).keys() <= self.fields.keys():
             self._check_names(value)
+            value = inside("@branches", _with_branches, value, value.get("@branches", {}))
         parts = []
         for name, write in self.fields.items():
             parts.append(inside(name, write, value[name]) if name in value else self._default(name))
@@ -96,7 +95,7 @@ class _Record:
         for name, given in value.items():
             if name == "@type" and not values.is_named(own_name, given):
                 raise Misfit(f"must be {own_name}, not {values.shown(given)}", name)
-            if name != "@type" and name not in self.fields:
+            if name not in ("@type", "@branches") and name not in self.fields:
                 raise values.unknown_field(name, own_name, self.fields)
 
     def _default(self, name: str) -> bytes:
@@ -110,6 +109,27 @@ class _Record:
             except Misfit as misfit:
                 raise Misfit(f"is missing, and its default in the schema {misfit.reason}", name) from None
         return self._default_bytes[name]
+
+
+class _InBranch(str):
+    """A string for which `@branches` names the branch of its union. Only a union accepts it."""
+
+    branch: str
+
+
+def _with_branches(value: Any, branches: Any) -> Any:
+    """Return a value with an `_InBranch` for each string that `branches` names. What the value lacks is passed over."""
+    if type(branches) is str:
+        if type(value) is str:
+            value = _InBranch(value)
+            value.branch = branches
+        return value
+    inner = values.as_object(branches)
+    if type(value) is list:
+        return [_with_branches(item, inner.get(str(index), {})) for index, item in enumerate(value)]
+    if type(value) is dict:
+        return value | {key: _with_branches(value[key], inner[key]) for key in inner.keys() & value.keys()}
+    return value
 
 
 class _Union:
@@ -128,6 +148,8 @@ class _Union:
     def write(self, value: Any) -> bytes:
         if value is None and self._null is not None:
             return zigzag(self._null)
+        if type(value) is _InBranch:
+            return self._in_branch(value)
         fits: dict[int, bytes] = {}
         misfits: dict[int, Misfit] = {}
         for index in self._candidates(value):
@@ -139,6 +161,13 @@ class _Union:
             raise self._refusal(value, misfits)
         index = min(fits) if len(fits) == 1 or self._for_defaults else self._best(value, fits)
         return zigzag(index) + fits[index]
+
+    def _in_branch(self, value: _InBranch) -> bytes:
+        names = [branch_name(branch) for branch in self._branches]
+        if value.branch not in names:
+            raise Misfit(f"must be {listed(names)}, and @branches says {values.shown(value.branch)}")
+        index = names.index(value.branch)
+        return zigzag(index) + self._writers[index](str(value))
 
     def _candidates(self, value: Any) -> list[int]:
         if type(value) is dict and "@type" in value and self._records:
@@ -158,9 +187,8 @@ class _Union:
     def _rank(value: Any, branch: Any, data: bytes) -> tuple[bool, bool, int]:
         """Order first the branch that prints the value as it is written, then one that does not round it."""
         printed = values.parsed(AvroData(data).value(branch))
-        lateness = 0 if branch.get_prop("logicalType") else _LATER_BRANCHES.get(branch.type, 0)
         is_as_written = type(printed) is type(value) and str(printed) == str(value)
-        return not is_as_written, printed != value, lateness
+        return not is_as_written, printed != value, lateness(branch)
 
     def _refusal(self, value: Any, misfits: dict[int, Misfit]) -> Misfit:
         if len(misfits) == 1:
