@@ -103,7 +103,7 @@ SAMPLES = [
     (
         PROTO,
         b"\4\2\0\x0a\2\x08\5",
-        '{"@type":"shop.Order.Line","price":{"cents":5}}',
+        '{"@type":"shop.Order.Line","@indexes":[1,0],"price":{"cents":5}}',
     ),  # by a writer that does not count the map's entry
     (PRICES, bytes.fromhex("00 0a080a0207cf10041802 0a00 0a050a01ff1809"), '{"all":[19.99,0,-0.000000001]}'),
     (PRICES, bytes.fromhex("00 0a0418ffff7f"), '{"all":[{"scale":2097151,"value":"","precision":0}]}'),
@@ -176,6 +176,5 @@ def test_a_message_beside_a_map_is_never_shown_as_its_sibling():
     assert "may be E.A or E.B" in second(tags + types)
     assert "may be E.A or E.B" in second(types + tags + "A a = 2; B b = 3;")
     assert second(tags + types, "serialized") == '{"@type":"E.A","a":5}'
-    assert (
-        second(types + tags) == second(tags + types.replace("int32 a", "string a")) == '{"@type":"E.B","b":5}'
-    )
+    assert second(types + tags) == '{"@type":"E.B","b":5}'
+    assert second(tags + types.replace("int32 a", "string a")) == '{"@type":"E.B","@indexes":[0,1],"b":5}'

@@ -211,3 +211,14 @@ def test_strings_that_another_branch_would_take_come_back_in_their_own():
     assert to_json(schema, [payload], 1000) == [(line, "")]
     assert encoded(schema, line).data[5:] == payload
     assert "a must be string or bytes or double" in stored(schema, line.replace('"bytes"', '"int"'))
+
+
+def test_a_message_after_a_map_keeps_the_indexes_that_its_writer_gave_it():
+    schema = Schema(
+        "PROTOBUF", "message A { map<string, string> m = 1; message In { optional int32 n = 1; } }"
+    )
+    of_java, of_go = b"\4\0\0\x08\7", b"\4\0\2\x08\7"
+    lines = [text for text, _ in to_json(schema, [of_java, of_go], 1000)]
+    assert lines == ['{"@type":"A.In","@indexes":[0,0],"n":7}', '{"@type":"A.In","n":7}']
+    assert [encoded(schema, line).data[5:] for line in lines] == [of_java, of_go]
+    assert "does not lead to A.In" in stored(schema, '{"@type":"A.In","@indexes":[0,2]}')

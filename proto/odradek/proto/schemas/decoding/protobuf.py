@@ -7,7 +7,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from decimal import Decimal
 from functools import cache
-from operator import le
 from typing import Any, Final
 
 from google.protobuf import __version__, json_format, message_factory
@@ -65,6 +64,7 @@ def reader(schema: Schema) -> Callable[[bytes], str]:
     counts_entries = has_entries(schema) and file is parse(schema)[-1]
     # A reader expects the only outermost message of a file, and must be told of any other.
     expected = next(places(file)).name if len(file.message_type) == 1 else None
+    own_indexes = {place.name: list(place.indexes) for place in places(file)}
 
     @cache
     def types_at(*indexes: int) -> list[str]:
@@ -72,16 +72,18 @@ def reader(schema: Schema) -> Callable[[bytes], str]:
         return [
             place.name
             for place in places(file)
-            if len(indexes) == len(place.indexes)
-            and all(map(le, place.lowest + indexes, indexes + place.highest))
+            if place.may_have(indexes)
             and (indexes == place.indexes or place.is_field or (place.is_disputed and not counts_entries))
         ]
 
     def read(payload: bytes) -> str:
-        data, names = AvroData(payload), []
+        data = AvroData(payload)
+        indexes = [0]
+        names = []
         with suppress(ValueError):  # Indexes are encoded as Avro's numbers.
             if 0 <= (count := data.long()) <= MAX_BRACES:
-                names = types_at(*[data.long() for _ in range(count)] or [0])
+                indexes = [data.long() for _ in range(count)] or [0]
+                names = types_at(*indexes)
         fits, why = {}, "the schema has no message"
         for name in names or types_at(0):  # kafkajs's client writes no indexes.
             try:
@@ -94,6 +96,8 @@ def reader(schema: Schema) -> Callable[[bytes], str]:
             raise ValueError(as_written(why))
         name, fields = fits.popitem()
         has_fields = isinstance(fields, dict) and not has_own_form(pool.FindMessageTypeByName(name))
+        if has_fields and names and indexes != own_indexes[name]:
+            fields = {"@indexes": indexes} | fields
         if has_fields and name != expected:
             fields = {"@type": as_written(name)} | fields
         return exact_json.dumps(fields)

@@ -67,9 +67,12 @@ class ProtobufWriter:
     def write(self, value: Any) -> bytes:
         """Return the payload. Raises Misfit."""
         names = [self._chosen] if self._chosen else self._outermost
+        indexes = None
         if type(value) is dict and "@type" in value and not has_own_form(self._types[names[0]]):
             names = [self._named(value["@type"])]
             value = _without_type(value)
+            if "@indexes" in value:
+                indexes = inside("@indexes", self._indexes, names[0], value.pop("@indexes"))
         fits: dict[str, bytes] = {}
         misfits: dict[str, Misfit] = {}
         for name in names:
@@ -83,7 +86,14 @@ class ProtobufWriter:
         likely = [name for name in fits if not self._places[name].is_field] or list(fits)
         if len(likely) > 1:
             raise values.ambiguous(likely)
-        return _path(self._places[likely[0]].indexes) + fits[likely[0]]
+        return _path(indexes or self._places[likely[0]].indexes) + fits[likely[0]]
+
+    def _indexes(self, name: str, given: Any) -> tuple[int, ...]:
+        """A copy keeps the indexes of its writer, because the topic's readers count as that one does."""
+        indexes = tuple(values.as_array(given))
+        if not all(type(one) is int for one in indexes) or not self._places[name].may_have(indexes):
+            raise Misfit(f"does not lead to {name} in this schema: remove it")
+        return indexes
 
     def _named(self, given: Any) -> str:
         allowed = [self._chosen] if self._chosen else list(self._places)

@@ -8,6 +8,7 @@ and normalize. If a field has it, they are one schema, and a reader without the 
 """
 
 from collections.abc import Iterator
+from operator import le
 from typing import Any, NamedTuple
 
 from odradek.proto.schemas.protobuf.parsing import messages
@@ -26,6 +27,12 @@ class MessagePlace(NamedTuple):
     def is_disputed(self) -> bool:
         """Whether it is meant for whole records, as no field has it, and clients number it differently."""
         return not self.is_field and self.indexes != self.lowest
+
+    def may_have(self, indexes: tuple[int, ...]) -> bool:
+        """Whether some client may give it these indexes."""
+        if len(indexes) != len(self.indexes):
+            return False
+        return all(map(le, self.lowest, indexes)) and all(map(le, indexes, self.highest))
 
 
 def places(file: Any) -> Iterator[MessagePlace]:
