@@ -81,7 +81,22 @@ class SchemaCandidate:
             # Before the digest, because Java may number Protobuf's messages differently when it normalizes.
             text = await self._run(formats.render, state.resolved(content), "normalized")
             content = content._replace(text=text)
-        return content._replace(digest=await self._run(formats.identity, state.resolved(content), strict))
+        return content._replace(digest=await self._digest(state, state.resolved(content), strict))
+
+    async def _digest(self, state: RegistryState, schema: Schema, strict: bool) -> str:
+        """Return the digest to store. Of Protobuf texts that differ only in what `identity` ignores, the first has
+        that digest, which older releases have stored too. Each other one has its full identity."""
+        digest = await self._run(formats.identity, schema, strict)
+        if schema.format != "PROTOBUF" or schema.is_serialized:
+            return digest
+        full = await self._run(formats.full_identity, schema)
+        if state.with_digest(full):
+            return full
+        holders = state.with_digest(digest)
+        for holder in holders:
+            if await self._run(formats.full_identity, state.resolved(holder)) == full:
+                return digest
+        return full if holders else digest
 
     async def look_up(self, state: RegistryState, deleted: bool = False) -> SubjectVersion | None:
         exact = state.find(self._subject, self._content, deleted)
@@ -163,7 +178,7 @@ class SchemaCandidate:
         if schema_id not in state.ids_of(content) and "warning" not in self.notes:
             try:
                 schema = state.resolved(state.pinned(content, deleted=True))
-                content = content._replace(digest=await self._run(formats.identity, schema, False))
+                content = content._replace(digest=await self._digest(state, schema, strict=False))
             except MissingExtraError:
                 raise
             except SchemaError as error:  # records name it, and their readers may have another parser

@@ -182,6 +182,9 @@ class RegistryState:
         """Yield the subject of each version with this id, also of the soft-deleted ones."""
         return (subject for subject, _ in self._uses[schema_id])
 
+    def with_digest(self, digest: str) -> list[SchemaContent]:
+        return [self.schemas[one] for one in sorted(self._ids.get(digest, ()))]
+
     def uses(self, schema_id: int, deleted: bool = False) -> list[SubjectVersion]:
         found = (self.subjects[subject][version] for subject, version in self._uses.get(schema_id, ()))
         return sorted(one for one in found if deleted or not one.is_deleted)

@@ -51,3 +51,15 @@ def test_a_wrong_default_is_refused_unless_its_schema_is_stored(rest):
     assert rest.add("others", user("string"), "?normalize=true") == 70
     rest.add("users", user(["null", "string"]))
     assert rest("GET /subjects/users/versions") == [1, 2]
+
+
+@pytest.mark.ci
+def test_a_change_of_an_undeclared_option_is_a_new_version(rest):
+    def add(options):
+        text = f'syntax = "proto3"; message M {{ int32 n = 1 {options}; }}'
+        return rest.add("rules", {"schemaType": "PROTOBUF", "schema": text})
+
+    variants = "[(rules).gt = 0]", "[(rules).gt = 1]", ""
+    ids = [add(one) for one in variants]
+    assert len(set(ids)) == 3
+    assert [add(one.replace(" ", "") + " ") for one in variants] == ids
