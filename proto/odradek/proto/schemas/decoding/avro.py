@@ -153,7 +153,7 @@ def branch_name(branch: Any) -> str:
 
 
 def lateness(branch: Any) -> int:
-    """Of branches that print alike, a double is taken before a float, an enum before a string, and that before base64."""
+    """Of branches that print alike, a double is before a float, an enum before a string, and that before base64."""
     return 0 if branch.get_prop("logicalType") else _LATER_BRANCHES.get(branch.type, 0)
 
 
