@@ -77,8 +77,8 @@ are validated before the first record is written, but standard input is written 
 row.
 
 With --encode, keys and values are JSON as `odradek consume --decode` prints it. A line of
-`-f json` keeps the schema that its `value_schema_id` or `key_schema_id` names, if that is a version
-of the subject or there is no subject.
+`-f json` keeps its schema, if that is a version of the subject or there is no subject.
+`value_schema_guid` names that schema, or else `value_schema_id`, and likewise for the key.
 
 Input can be UTF-8, or UTF-16 with a byte-order mark. Lines can end in LF or CRLF.
 

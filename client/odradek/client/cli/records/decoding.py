@@ -48,7 +48,10 @@ class RecordDecoder:
                     complain(f"{record.message_id}: the {name} is {printable(one.error)}")
             texts: dict[str, Any] = {name: one.json.encode() for name, one in parts.items() if one.json}
             shown = record._replace(**texts)
-            printed.append(_json_line(shown, parts) if printer is as_json_line else printer(shown))
+            if printer is as_json_line:
+                printed.append(_json_line(shown, parts, self._schemas.guids))
+            else:
+                printed.append(printer(shown))
         return printed
 
     async def _framed(self, record: ConsumerRecord, name: str) -> Any:
@@ -57,7 +60,7 @@ class RecordDecoder:
         if data is None or len(header) < 17 or header[0] != 1:
             return data
         if not self._ids.get(guid := UUID(bytes=header[1:17])):
-            self._ids[guid] = (await self._schemas.get(f"/schemas/guids/{guid}")).get("id", 0)
+            self._ids[guid] = await self._schemas.id_of_guid(guid) or 0
         if self._ids[guid]:
             return self._ids[guid].to_bytes(5) + header[17:] + data  # the rest is Protobuf's message indexes
         complain(f"{record.message_id}: the {name} is not decoded: the registry has no id for schema {guid}")
@@ -68,11 +71,13 @@ def _prints(printer: RecordPrinter, record: Any, name: str) -> bool:
     return printer(record._replace(**{name: b""})) != printer(record._replace(**{name: b"x"}))
 
 
-def _json_line(record: ConsumerRecord, parts: dict[str, Decoded]) -> bytes:
+def _json_line(record: ConsumerRecord, parts: dict[str, Decoded], guids: dict[int, str]) -> bytes:
     """Format a record for `-f json`. Decoded JSON is put in as text, which keeps all digits of its numbers."""
     encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
     fields = {name: encode(value) for name, value in as_json(record).items()}
     for name, one in parts.items():
         decoded = {name: one.json, f"{name}_schema_id": str(one.schema_id)}
+        if one.schema_id in guids:
+            decoded[f"{name}_schema_guid"] = encode(guids[one.schema_id])
         fields |= decoded if one.json else {f"{name}_error": encode(one.error)}
     return b"{%s}\n" % ",".join(f'"{name}":{text}' for name, text in fields.items()).encode()

@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Callable
 from functools import cache
 from typing import NamedTuple
+from uuid import UUID
 
 from odradek.client.cli import exits
 from odradek.client.cli.arguments.schema_choice import choice_of
@@ -30,6 +31,7 @@ class _Wanted(NamedTuple):
     topic: str
     line_id: int | None = None
     """The schema that a line of `-f json` names."""
+    line_guid: UUID | None = None
     is_plain_copy: bool = False
     """`consume` has printed it without a schema."""
 
@@ -157,9 +159,8 @@ class RecordEncoder:
         if topic == "-" or self._options.format != "json":  # as `PartitionChecker` decides
             topic = record.topic or topic
         if field := _json_field(record, part):
-            return _Wanted(
-                part, topic, field.schema_id, field.is_copy and field.is_string and not field.schema_id
-            )
+            is_plain_copy = field.is_copy and field.is_string and not field.schema_id
+            return _Wanted(part, topic, field.schema_id, field.schema_guid, is_plain_copy)
         return _Wanted(part, topic)
 
     async def _look_up(self, wanted: _Wanted) -> WriterSchema | None:
@@ -172,7 +173,7 @@ class RecordEncoder:
         if choice.names_a_schema:
             schema_id = choice.id or await self._id_of(subject, choice.version or "latest")
         else:
-            schema_id = await self._default_id(subject, wanted.line_id)
+            schema_id = await self._default_id(subject, await self._id_of_line(wanted))
         if schema_id is None:
             self._check_may_be_plain(wanted, subject)
             return None
@@ -184,12 +185,21 @@ class RecordEncoder:
         found = await self._schemas.get(path_of("subjects", subject, "versions", version))
         return found.get("id") if found else None
 
+    async def _id_of_line(self, wanted: _Wanted) -> int | None:
+        """Return this registry's id for a line's schema. In a line from another cluster, the id may mean another."""
+        if wanted.line_id is None or wanted.line_guid is None:
+            return wanted.line_id
+        await self._schemas.schema(wanted.line_id)
+        if self._schemas.guids.get(wanted.line_id) == str(wanted.line_guid):
+            return wanted.line_id
+        return await self._schemas.id_of_guid(wanted.line_guid)
+
     async def _default_id(self, subject: str, line_id: int | None) -> int | None:
         """Return the subject's latest schema. A copy keeps its own, unless the subject has only others."""
         latest = await self._id_of(subject, "latest")
         if line_id is None or latest in (None, line_id):
             return line_id or latest
-        uses = await self._schemas.get(f"/schemas/ids/{line_id}/versions")
+        uses = await self._schemas.get(f"/schemas/ids/{line_id}/versions?deleted=true")
         return line_id if any(one["subject"] == subject for one in uses) else latest
 
     def _check_may_be_plain(self, wanted: _Wanted, subject: str) -> None:

@@ -19,6 +19,7 @@ from codecs import getincrementaldecoder
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache
 from typing import Final, NamedTuple
+from uuid import UUID
 
 from odradek.client.cli.arguments.times import parse_timestamp_ms
 from odradek.client.cli.main import complain
@@ -46,6 +47,8 @@ class LineField(NamedTuple):
     """The line has an offset, so `consume` has printed it."""
     schema_id: int | None
     """The schema with which `consume --decode` has decoded it."""
+    schema_guid: UUID | None
+    """The GUID of that schema. Unlike its id, it means no other schema in another registry."""
 
 
 class InputRecord(NamedTuple):

@@ -5,8 +5,8 @@
 
 Bytes that are no UTF-8 are in `key_base64` and `value_base64` instead of `key` and `value`. `produce` also reads what
 `kcat -J` writes, which has `payload` and `ts` instead of `value` and `timestamp_ms`. A key or value that is
-no string, such as an object, is written as its JSON text. `consume --decode` adds `value_schema_id` or `value_error`,
-and the same for the key, which only `produce --encode` accepts.
+no string, such as an object, is written as its JSON text. `consume --decode` adds `value_schema_id` and
+`value_schema_guid`, or `value_error`, and the same for the key, which only `produce --encode` accepts.
 
 A line with an `offset` is a copied record, whose timestamp is kept exactly. Others go through `arguments/times`."""
 
@@ -19,6 +19,7 @@ from collections.abc import Collection, Iterator
 from decimal import Decimal
 from functools import cache
 from typing import Any, Final
+from uuid import UUID
 
 from odradek.client.cli.arguments.times import LIKE_SECONDS
 from odradek.client.cli.main import complain
@@ -36,7 +37,9 @@ from odradek.common import text_files
 _NAMES: Final = frozenset(
     {"topic", "partition", "offset", "timestamp_ms", "key", "key_base64", "value", "value_base64", "headers"}
 )
-_OF_DECODING: Final = ("key_schema_id", "key_error", "value_schema_id", "value_error")
+_OF_DECODING: Final = frozenset(
+    f"{part}_{name}" for part in ("key", "value") for name in ("schema_id", "schema_guid", "error")
+)
 _HEADER_NAMES: Final = frozenset({"name", "value", "value_base64"})
 _DATA_NAMES: Final = ("key", "value", "payload")
 _NAME: Final = re.compile(r'\s*[{,]\s*("(?:[^"\\]|\\.)*")\s*:\s*')
@@ -109,13 +112,21 @@ def _take_json_fields(line: Any, as_text: list[str], encoded: Collection[str]) -
         given = "payload" if name == "value" and "value" not in line else name
         schema_id = _number(line, f"{name}_schema_id", 1, 2**31)
         line.pop(f"{name}_schema_id", None)
+        guid = _guid(line.pop(f"{name}_schema_guid", None), f"{name}_schema_guid")
         is_undecoded = line.pop(f"{name}_error", None) is not None
         is_string = line.get(given) is not None and given not in as_text
         if schema_id and given in line and line[given] is None:
             line[given] = "null"  # It was decoded from bytes, so it is no tombstone.
         if line.get(given) is not None and not is_undecoded:
-            fields[name] = LineField(is_string, line.get("offset") is not None, schema_id)
+            fields[name] = LineField(is_string, line.get("offset") is not None, schema_id, guid)
     return fields
+
+
+def _guid(given: Any, name: str) -> UUID | None:
+    try:
+        return None if given is None else UUID(str(given))
+    except ValueError:
+        raise ValueError(f"{name} must be a UUID") from None
 
 
 def _members(line: str) -> dict[str, str]:

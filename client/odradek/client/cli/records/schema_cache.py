@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from contextlib import suppress
 from typing import Any
+from uuid import UUID
 
 from odradek.client.cli.connecting.registry import open_registry
 from odradek.client.errors import NodeUnavailableError
@@ -19,6 +20,8 @@ class SchemaCache:
         self._options = options
         self._registry: RegistryClient | None = None
         self._schemas: dict[int, Schema] = {}
+        self.guids: dict[int, str] = {}
+        """The GUIDs of the schemas that have been read, if the registry has any."""
 
     def close(self) -> None:
         if self._registry:
@@ -40,7 +43,13 @@ class SchemaCache:
             own = {one["name"]: one for one in found.get("references") or ()}
             references = tuple(await self._references(found, own))
             self._schemas[schema_id] = Schema(found.get("schemaType", "AVRO"), found["schema"], references)
+            if "guid" in found:
+                self.guids[schema_id] = found["guid"]
         return self._schemas.get(schema_id)
+
+    async def id_of_guid(self, guid: UUID) -> int | None:
+        found = await self.get(f"/schemas/guids/{guid}")
+        return int(found["id"]) if found.get("id") else None
 
     async def _references(self, schema: Any, chosen: dict[str, Any]) -> list[tuple[str, str]]:
         """Return the name and text of all that a schema refers to, each after those that it needs itself.

@@ -198,3 +198,14 @@ def test_the_schema_can_be_chosen(shell):
         shell.produce(f"{arguments} --encode", '{"b":1}', exits.NOT_FOUND)
     for options in "--subject x", "--encode --schema-id 1 --subject x", "--encode -f csv --no-header":
         shell.produce(f"chosen {options}", "", exits.USAGE)
+
+
+def test_a_line_from_another_cluster_does_not_get_the_schema_that_has_its_id_here(shell):
+    own = shell.register("near-value", record(far="int"))
+    other = shell.register("near-value", record(far="double"))
+    shell.produce("near --encode --schema-version 1", '{"far":1}')
+    line = json.loads(shell.decoded("near", "json")[0])
+    shell.produce("far --encode -f json", json.dumps(line | {"value_schema_id": other}))
+    assert json.loads(shell.decoded("far", "json")[0])["value_schema_id"] == own
+    unknown = json.dumps(line | {"value_schema_guid": "00000000-0000-0000-0000-000000000001"})
+    assert "no subject 'far-value'" in shell.produce("far --encode -f json", unknown, exits.NOT_FOUND)
