@@ -162,18 +162,28 @@ def test_the_limits_of_a_subscribers_topic_stop_no_publisher(teams, configs, ref
     assert teams.publish("root", "delayed", body=LARGE, headers=headers) == refusal
 
 
-def test_a_message_that_only_reaches_a_subscribers_topic_and_is_invalid_there_is_unroutable(teams):
+def test_a_message_that_only_a_subscribers_topic_gets_is_not_confirmed_if_it_is_invalid(teams):
     eve = teams.user("eve", "READ events", "ALL alias", f"WRITE /{teams.vhost}")
     eve.declare("alias", teams.topic(VALIDATING))
     eve.bind("alias", "events")
     assert teams.publish("root", "events", mandatory=True) == "ack"
     teams.root.delete("audit")
-    assert teams.publish("root", "events", mandatory=True) == "returned"
+    assert teams.publish("root", "events") == "nack"
     client = StagedClient(teams.stage, virtual_host=teams.vhost, user="root", confirms=False, pause_s=0.05)
-    client.call("Tx.Select")
     client.publish("events", "", b"m", mandatory=True)
-    client.call("Tx.Commit")
-    assert len(client.returned) == 1
+    teams.stage.until(lambda: client.returned)
+    client.call("Tx.Select")
+    client.publish("events", "", b"m")
+    with pytest.raises(Closed, match="refuses a message"):
+        client.call("Tx.Commit")
+
+
+def test_a_publisher_gets_a_nack_from_its_own_alias_without_owning_the_exchange(teams):
+    bob = teams.user("bob", "READ events", "ALL alias", f"WRITE /{teams.vhost}")
+    bob.declare("alias", teams.topic(VALIDATING))
+    bob.bind("alias", "events")
+    assert teams.publish("bob", "", "alias") == "nack"
+    assert teams.publish("bob", "events") == "nack"
 
 
 # Dead letters

@@ -72,7 +72,9 @@ def permitted_for_message(
     routing_keys: Sequence[str],
     reached: Iterable[ReachedQueue],
 ) -> list[ReachedQueue]:
-    """Return the queues that get a client's message. Raises AmqpError, and then none gets it."""
+    """Return the queues that get a client's message. Raises AmqpError, and then none gets it.
+
+    An alias that the publisher has declared is no other team's subscription, so its copy is not optional."""
     if not exchange.name:
         # Also for a queue that does not exist, or a client in the wrong virtual host would get confirms.
         for name in routing_keys:
@@ -92,7 +94,8 @@ def permitted_for_message(
                 raise
             log_left_out(one.queue.topic, str(refusal))
         else:
-            permitted.append(one)
+            is_own_alias = bool(one.queue.target_topic) and one.queue.principal == publisher.principal
+            permitted.append(one._replace(is_optional=False) if is_own_alias else one)
     return permitted
 
 

@@ -52,11 +52,15 @@ class _Uncommitted(NamedTuple):
 
 
 class _Copied(NamedTuple):
-    """A message that is being stored. It is unroutable if all its copies are left out."""
+    """A message that is being stored, and whose copies may all be left out."""
 
     message: AmqpMessage
     copies: list[RecordCopy]
     is_mandatory: bool
+
+    @property
+    def is_refused_everywhere(self) -> bool:
+        return all(copy.is_left_out for copy in self.copies)
 
 
 class ChannelPublisher:
@@ -257,8 +261,15 @@ class ChannelPublisher:
         if not any(one.result() for one in replies):
             self._on_unroutable(message, is_mandatory=True)
 
-    def _return_if_left_out(self, copied: _Copied) -> None:
-        if all(copy.is_left_out for copy in copied.copies):
+    def _end_optional(self, number: int) -> None:
+        """Nack a message that no topic has taken. Without confirms it is unroutable, so the channel stays open."""
+        copied = self._optional.pop(number)
+        if not copied.is_refused_everywhere:
+            return
+        if self.has_confirms and number > self._confirms_from:
+            self._service.counts["failed"] += 1
+            self._failed.add(number)
+        else:
             self._on_unroutable(copied.message, copied.is_mandatory)
 
     def _on_unroutable(self, message: AmqpMessage, is_mandatory: bool) -> None:
@@ -283,7 +294,7 @@ class ChannelPublisher:
                 del unstored[number]
                 done.append(number)
                 if number in self._optional:
-                    self._return_if_left_out(self._optional.pop(number))
+                    self._end_optional(number)
         if isinstance(failure, QueueFull):  # as in RabbitMQ, a publisher without confirms is not told
             self._failed.update(numbers)
         elif failure:
@@ -357,8 +368,9 @@ class ChannelPublisher:
         try:
             if failure := await self._service.queues.writer.write_all(copies):
                 raise precondition_failed(f"partial tx completion: {failure}")
-            for copied in optional:
-                self._return_if_left_out(copied)
+            if refused := next((one for one in optional if one.is_refused_everywhere), None):
+                topic = refused.copies[0].to.topic
+                raise precondition_failed(f"partial tx completion: the topic '{topic}' refuses a message")
             commands_sent = [one.message for one in messages if one.message.exchange.endswith(CONTROL_SUFFIX)]
             await asyncio.gather(*returns, *map(self._revoke, commands_sent))
         finally:
