@@ -4,9 +4,9 @@ When: after a fix, with `odradek topic redrive emails.dlq` or from a program.
 
 How: the group `<dead letter topic>.redrive` stores the progress, so that a letter is sent back only once. `redrive`
 reads the letters that were in the topic when it began. It sends selected letters to `to`, or to the topic in their
-headers, without the headers of their failure. It writes letters that `predicate` does not select to the end of the dead
-letter topic again, with their timestamp, so that the next redrive finds them. After `limit` letters it ends and leaves
-the rest untouched.
+headers, without the headers of their failure. It writes letters that `predicate` does not select, or that their topic
+refuses, to the end of the dead letter topic again, with their timestamp, so that the next redrive finds them. After
+`limit` letters it ends and leaves the rest untouched.
 
 Guaranteed: at least once. A letter that was not sent back is still at or after the group's committed offset.
 
@@ -27,8 +27,10 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable, Iterable
-from typing import TypeAlias
+from dataclasses import dataclass
+from typing import Final, TypeAlias
 
+from odradek.client.errors import InvalidRecordError, OdradekError, RecordTooLargeError
 from odradek.client.patterns.argument_checks import (
     check_name,
     check_number,
@@ -38,9 +40,30 @@ from odradek.client.patterns.argument_checks import (
 from odradek.client.patterns.header_fields import text_of
 from odradek.client.patterns.log_access import Log, Reader, Writer, log_of, read_to
 from odradek.client.patterns.worker.dead_letters import TOPIC, redriven_headers
-from odradek.client.records import ConsumerRecord, RecordMetadata, TopicPartition
+from odradek.client.records import ConsumerRecord, RecordMetadata
 
 Predicate: TypeAlias = Callable[[ConsumerRecord], bool]
+
+_REFUSALS: Final = (InvalidRecordError, RecordTooLargeError)
+"""The errors that concern one letter, and that a repetition would get again."""
+
+
+@dataclass
+class _Counts:
+    moved: int = 0
+    refused: int = 0
+    first_refusal: OdradekError | None = None
+
+    @property
+    def tried(self) -> int:
+        return self.moved + self.refused
+
+    def raise_refusal(self) -> None:
+        if (first := self.first_refusal) is not None:
+            message = (
+                f"{self.moved} sent back, {self.refused} refused and still dead. The first: {first.message}"
+            )
+            raise type(first)(first.reason, message, first.code)
 
 
 async def redrive(
@@ -56,6 +79,9 @@ async def redrive(
     """Publish the dead letters of a consumer group to their original topics again, and return their number.
 
     Every group that reads those topics receives the records again. For a queue, use `Admin.redrive_queue` instead.
+
+    A letter that its topic refuses stays a dead letter, and counts for `limit`. The function publishes the others, and
+    then raises InvalidRecordError or RecordTooLargeError.
 
     * `to`: a topic to publish to instead. Without `to`, the function reads the original topic from each dead letter's
       headers, and raises ValueError if that header is missing.
@@ -82,21 +108,21 @@ async def redrive(
     if not ends or limit == 0:
         return 0
     group = group_id or f"{dead_letter_topic}.redrive"
-    count = 0
+    counts = _Counts()
     async with (
         log.writer() as writer,
         log.reader(partitions=dict.fromkeys(ends), group_id=group, auto_commit=False) as reader,
     ):
         async for records in read_to(reader, ends):
-            left = None if limit is None else limit - count
+            left = None if limit is None else limit - counts.tried
             letters = [letter for letter in records if letter.offset < ends[letter.topic_partition]]
-            moved = await _move(writer, reader, _plan(letters, to, predicate, left))
-            count += moved
+            await _move(writer, reader, _plan(letters, to, predicate, left), counts)
             if on_progress is not None:
-                on_progress(count)
-            if count == limit:
+                on_progress(counts.moved)
+            if counts.tried == limit:
                 break
-    return count
+    counts.raise_refusal()
+    return counts.moved
 
 
 def _plan(
@@ -125,25 +151,33 @@ def _plan(
     return plan
 
 
-async def _move(writer: Writer, reader: Reader, plan: Iterable[tuple[ConsumerRecord, str | None]]) -> int:
-    """Write the letters, and commit their offsets when all are written. Returns how many went to a target topic."""
-    promises: list[asyncio.Future[RecordMetadata]] = []
-    places: dict[TopicPartition, int] = {}
-    moved = 0
-    for letter, target in plan:
-        if target is None:
-            promise = await writer.send(
-                letter.topic,
-                letter.value,
-                letter.key,
-                headers=letter.headers,
-                timestamp_ms=max(letter.timestamp_ms, 0),
-            )
+async def _move(
+    writer: Writer, reader: Reader, plan: list[tuple[ConsumerRecord, str | None]], counts: _Counts
+) -> None:
+    """Write each letter to its target or back to its own topic, and then commit their offsets."""
+    sent = [(letter, await _send(writer, letter, target)) for letter, target in plan if target is not None]
+    outcomes = await asyncio.gather(*(promise for _, promise in sent), return_exceptions=True)
+    staying = [letter for letter, target in plan if target is None]
+    for (letter, _), outcome in zip(sent, outcomes, strict=True):
+        if isinstance(outcome, _REFUSALS):
+            staying.append(letter)
+            counts.refused += 1
+            counts.first_refusal = counts.first_refusal or outcome
+        elif isinstance(outcome, BaseException):
+            raise outcome
         else:
-            promise = await writer.send(target, letter.value, letter.key, headers=redriven_headers(letter))
-            moved += 1
-        promises.append(promise)
-        places[letter.topic_partition] = letter.offset + 1
-    await asyncio.gather(*promises)
-    await reader.commit(places)
-    return moved
+            counts.moved += 1
+    staying.sort(key=lambda letter: letter.offset)
+    await asyncio.gather(*[await _keep(writer, letter) for letter in staying])
+    await reader.commit({letter.topic_partition: letter.offset + 1 for letter, _ in plan})
+
+
+async def _send(writer: Writer, letter: ConsumerRecord, target: str) -> asyncio.Future[RecordMetadata]:
+    return await writer.send(target, letter.value, letter.key, headers=redriven_headers(letter))
+
+
+async def _keep(writer: Writer, letter: ConsumerRecord) -> asyncio.Future[RecordMetadata]:
+    timestamp_ms = max(letter.timestamp_ms, 0)
+    return await writer.send(
+        letter.topic, letter.value, letter.key, headers=letter.headers, timestamp_ms=timestamp_ms
+    )

@@ -1,7 +1,9 @@
-import pytest
-from tests.unit.client.patterns.memory_log import MemoryLog
+import asyncio
 
-from odradek.client.errors import UnknownTopicError
+import pytest
+from tests.unit.client.patterns.memory_log import MemoryLog, MemoryWriter
+
+from odradek.client.errors import InvalidRecordError, UnknownTopicError
 from odradek.client.patterns.header_fields import number_of
 from odradek.client.patterns.worker.dead_letters import REDRIVES, failed_headers
 from odradek.client.patterns.worker.redriving import redrive
@@ -99,3 +101,23 @@ async def test_letters_that_come_meanwhile_wait_for_the_next_time():
     assert log.values("jobs") == [b"a"]
     assert await redrive(log, "jobs.dlq") == 1
     assert log.values("jobs") == [b"a", b"late"]
+
+
+async def test_a_letter_that_its_topic_refuses_stays_and_the_others_go_back_once(monkeypatch):
+    send = MemoryWriter.send
+
+    async def validating(writer, topic, value, *key, **more):
+        if (topic, value) != ("jobs", b"bad"):
+            return await send(writer, topic, value, *key, **more)
+        refusal = asyncio.get_running_loop().create_future()
+        refusal.set_exception(InvalidRecordError("INVALID_RECORD", "no schema"))
+        return refusal
+
+    monkeypatch.setattr(MemoryWriter, "send", validating)
+    log = MemoryLog()
+    dead(log, "a", "bad", "b", "c")
+    for limit, moved in (3, 2), (None, 1), (None, 0):
+        with pytest.raises(InvalidRecordError, match=f"{moved} sent back, 1 refused .* no schema"):
+            await redrive(log, "jobs.dlq", limit=limit)
+    assert log.values("jobs") == [b"a", b"b", b"c"]
+    assert await redrive(log, "jobs.dlq", to="other") == 1
