@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Any, TypeVar, cast
 from uuid import NAMESPACE_OID, uuid5
 
@@ -98,11 +98,14 @@ class SchemaCandidate:
                 return digest
         return full if holders else digest
 
-    async def look_up(self, state: RegistryState, deleted: bool = False) -> SubjectVersion | None:
-        exact = state.find(self._subject, self._content, deleted)
+    async def look_up(
+        self, state: RegistryState, deleted: bool = False, among: Collection[int] | None = None
+    ) -> SubjectVersion | None:
+        """Return the version that has the schema. The arguments are those of `RegistryState.find`."""
+        exact = state.find(self._subject, self._content, deleted, among)
         if exact and not (state.is_shadowed(exact) and state.content(exact.id).digest):
             return exact
-        return state.find(self._subject, await self._parsed(state), deleted) or exact
+        return state.find(self._subject, await self._parsed(state), deleted, among) or exact
 
     async def conflicts(self, state: RegistryState, versions: Sequence[SubjectVersion]) -> list[str]:
         """Return why the subject's level does not let the schema follow these versions, for the newest that objects."""
@@ -131,9 +134,11 @@ class SchemaCandidate:
                 break
         return found
 
-    async def known(self, version: int, state: RegistryState) -> SubjectVersion | None:
+    async def known(
+        self, version: int, state: RegistryState, among: Collection[int] | None = None
+    ) -> SubjectVersion | None:
         """Return the version that makes a registration needless. `version` is as for `registration`."""
-        found = await self.look_up(state)
+        found = await self.look_up(state, among=among)
         if found and version in (0, found.version) and not state.is_shadowed(found):
             return found
         return None

@@ -200,8 +200,17 @@ class RegistryState:
         ids = (one for key in content.identities() for one in sorted(self._ids.get(key, ())))
         return [one for one in ids if self.schemas[one].metadata == content.metadata]
 
-    def find(self, subject: str, content: SchemaContent, deleted: bool = False) -> SubjectVersion | None:
-        """Return the subject's version with this schema. Serializers do not know its metadata, and need not send it."""
+    def find(
+        self,
+        subject: str,
+        content: SchemaContent,
+        deleted: bool = False,
+        among: Collection[int] | None = None,
+    ) -> SubjectVersion | None:
+        """Return the subject's version with this schema. Serializers do not know its metadata, and need not send it.
+
+        With `among`, only the versions with these numbers count."""
+        versions = [one for one in self.versions(subject, deleted) if among is None or one.version in among]
         # Except in JSON Schema, the digest alone finds it whether types are inlined or referenced.
         is_loose = content.format == "PROTOBUF" or (content.format == "AVRO" and not content.references)
         inlined = [content.digest] if content.digest and is_loose else []
@@ -212,7 +221,7 @@ class RegistryState:
                 for one in self._ids.get(key, ())
                 if metadata.matches(content.metadata, self.schemas[one].metadata)
             }
-            for one in reversed(self.versions(subject, deleted)):
+            for one in reversed(versions):
                 matches += [one._replace(id=its) for its in (one.id, *one.other_ids) if its in ids]
         return min(matches, key=self.is_shadowed, default=None)
 

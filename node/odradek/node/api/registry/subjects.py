@@ -207,15 +207,21 @@ async def list_subjects_of_id(call: RegistryCall) -> object:
     return call.page(dict.fromkeys(one.subject for one in await _uses(call)))
 
 
+async def _readable(call: RegistryCall) -> set[int] | None:
+    """Return the numbers of the subject's versions that the client may read, or None if it may read all."""
+    return None if call.may_see(call.subject) else await call.referenced(call.subject)
+
+
 async def look_up(call: RegistryCall) -> object:
     candidate = _candidate(call, await _sent(call))
     state = await call.state()
     state.version(call.subject, LATEST, call.flag("deleted"))
-    found = await candidate.look_up(state, call.flag("deleted"))
-    if not call.may_see(call.subject) and not (found and await call.may_read(found)):
-        # Also for a miss, or the answer would tell what the hidden versions are not.
-        call.require(Operation.DESCRIBE, call.subject)
+    readable = await _readable(call)
+    found = await candidate.look_up(state, call.flag("deleted"), readable)
     if found is None:
+        call.require(
+            Operation.DESCRIBE, call.subject
+        )  # or the answer would tell what hidden versions are not
         raise RegistryError(Code.NO_SCHEMA, "Schema not found")
     # A serializer would go on to find such a referrer, and write records that do not fit its id.
     if state.is_shadowed(found) and state.referrers(found, deleted=True):
@@ -244,8 +250,9 @@ async def _registered(call: RegistryCall, candidate: SchemaCandidate, sent: Sche
     may_reuse = is_guest and (call.may_see(call.subject) or await call.referenced(call.subject))
     if not may_reuse:
         call.require(Operation.WRITE, call.subject)
-    known = await candidate.known(sent.version, await call.state())
-    if may_reuse and not (known and await call.may_read(known)):
+    readable = await _readable(call) if may_reuse else None
+    known = await candidate.known(sent.version, await call.state(), readable)
+    if may_reuse and known is None:
         call.require(Operation.WRITE, call.subject)
     return known or await call.change(partial(candidate.registration, sent.version, sent.inherits_metadata))
 

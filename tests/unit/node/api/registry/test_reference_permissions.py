@@ -92,6 +92,13 @@ async def test_a_reference_opens_one_version_and_nothing_else(broker):
     ]:
         assert await alice.ask(line, body) == DENIED, line
 
+    with_owner = record(name="Cent") | {"metadata": {"properties": {"owner": "bank"}}}
+    await root.ask("PUT /config/cent", {"compatibility": "NONE"})
+    assert (await root.ask("POST /subjects/cent/versions", with_owner))["id"] > 1
+    for path in "subjects/cent", "subjects/cent/versions":
+        assert (await alice.ask(f"POST /{path}", record(name="Cent")))["id"] == 1
+        assert await alice.ask(f"POST /{path}", with_owner) == DENIED
+
     await root.ask("DELETE /subjects/orders-value?permanent=true")
     assert await alice.ask("GET /subjects/money/versions/1") == DENIED
     await revoke(node, "alice")
