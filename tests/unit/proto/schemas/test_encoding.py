@@ -222,3 +222,20 @@ def test_a_message_after_a_map_keeps_the_indexes_that_its_writer_gave_it():
     assert lines == ['{"@type":"A.In","@indexes":[0,0],"n":7}', '{"@type":"A.In","n":7}']
     assert [encoded(schema, line).data[5:] for line in lines] == [of_java, of_go]
     assert "does not lead to A.In" in stored(schema, '{"@type":"A.In","@indexes":[0,2]}')
+
+
+@pytest.mark.parametrize(
+    ("kind", "payload", "line"),
+    [
+        (["string", "bytes"], b"\0\x08test", '"test"'),
+        (["string", "bytes"], b"\2\6\xb5\xeb-", '{"@value":"test","@branches":"bytes"}'),
+        (
+            {"type": "array", "items": ["string", "bytes"]},
+            b"\2\2\6\xb5\xeb-\0",
+            '{"@value":["test"],"@branches":{"0":"bytes"}}',
+        ),
+    ],
+)
+def test_a_union_outside_of_any_record_keeps_its_branch(kind, payload, line):
+    assert to_json(avro(kind), [payload], 1000) == [(line, "")]
+    assert encoded(avro(kind), line).data[5:] == payload

@@ -42,7 +42,7 @@ def reader(schema: Schema) -> Callable[[bytes], str]:
         text = data.value(parsed)
         if data.at < len(payload):
             raise ValueError(f"the value ends after {data.at} of {len(payload)} bytes")
-        return text
+        return data.with_branches(text)
 
     return read
 
@@ -84,6 +84,10 @@ class AvroData:
             case "boolean":
                 return "true" if self._take(1)[0] else "false"
         return "null"
+
+    def with_branches(self, text: str) -> str:
+        """Put a whole payload's JSON into an object if it needs `@branches`, and is no record that could have it."""
+        return f'{{"@value":{text},"@branches":{self._branches}}}' if self._branches else text
 
     def long(self) -> int:
         number = 0

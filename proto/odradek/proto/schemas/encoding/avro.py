@@ -27,7 +27,14 @@ def writer(schema: Schema) -> Write:
     parsed = parse(schema)
     if parsed.type == "bytes":  # Confluent's serializers write these without a length.
         return partial(avro_logical.bytes_of, schema=parsed)
-    return _Writers().of(parsed)
+    return partial(_whole, _Writers().of(parsed))
+
+
+def _whole(write: Write, value: Any) -> bytes:
+    """Write a payload, which is in `@value` if it has `@branches` and is no record."""
+    if type(value) is dict and value.keys() == {"@value", "@branches"}:
+        value = inside("@branches", _with_branches, value["@value"], value["@branches"])
+    return write(value)
 
 
 class _Writers:
