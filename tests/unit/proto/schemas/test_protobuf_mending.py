@@ -7,6 +7,7 @@ import pytest
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
 from odradek.proto.schemas.decoding.wire import to_json
+from odradek.proto.schemas.encoding.wire import Unencoded, WriterSchema, from_json
 from odradek.proto.schemas.formats import full_identity, identity, incompatibilities, render
 from odradek.proto.schemas.schema import Schema, SchemaError
 
@@ -139,3 +140,17 @@ def test_the_full_identity_has_what_is_dropped_but_not_its_formatting():
 def test_enums_without_zero_or_with_aliases_are_decoded_as_java_does():
     text = "message M { E e = 1; F f = 2; enum E { A = 1; B = 2; } enum F { X = 0; Y = 1; Z = 1; } }"
     assert to_json(proto(text), [b"\0\x10\x01"], 1000) == [('{"f":"Y","e":"A"}', "")]
+
+
+def test_an_enum_whose_zero_is_not_first_keeps_apart_the_zero_and_the_default_that_java_omits():
+    schema = proto("message M { E e = 1; enum E { A = 1; Z = 0; } }")
+    payloads = [b"\0", b"\0\x08\0", b"\0\x08\1"]
+    lines = ["{}", '{"e":"Z"}', '{"e":"A"}']
+    serialized = Schema("PROTOBUF", render(schema, "serialized"))
+    for one in schema, serialized:
+        assert [text for text, _ in to_json(one, payloads, 1000)] == lines
+    written = from_json(WriterSchema(1, schema), [Unencoded(line.encode()) for line in lines])
+    assert [one.data[5:] for one in written] == payloads
+    assert identity(serialized) == identity(schema)
+    assert "alias" not in render(serialized)
+    assert not incompatibilities(proto("message M { E e = 1; enum E { A = 1; Z = 0; B = 2; } }"), schema)

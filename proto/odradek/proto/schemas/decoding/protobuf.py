@@ -15,8 +15,9 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from odradek.proto.schemas import exact_json
 from odradek.proto.schemas.decoding.avro import SCALE_MAX, AvroData
+from odradek.proto.schemas.protobuf.late_zeros import late_zero, pool_for_records
 from odradek.proto.schemas.protobuf.numbering import places
-from odradek.proto.schemas.protobuf.parsing import MAX_BRACES, has_entries, load, parse
+from odradek.proto.schemas.protobuf.parsing import MAX_BRACES, has_entries, parse
 from odradek.proto.schemas.protobuf.stand_ins import ZERO, as_written
 from odradek.proto.schemas.schema import Schema
 
@@ -59,7 +60,7 @@ def is_decimal(descriptor: Any) -> bool:
 
 def reader(schema: Schema) -> Callable[[bytes], str]:
     """Return a function from a payload to its JSON, which raises ValueError. Raises SchemaError."""
-    pool = load(schema).pool
+    pool = pool_for_records(schema)
     file = file_of_records(schema)
     counts_entries = has_entries(schema) and file is parse(schema)[-1]
     # A reader expects the only outermost message of a file, and must be told of any other.
@@ -139,7 +140,7 @@ class _JsonPrinter(json_format._Printer):  # type: ignore[name-defined,misc]
         if not field.enum_type or not isinstance(printed, str):
             return printed
         if as_written(printed) == ZERO:  # Java omits the first value of an enum without 0.
-            return as_written(field.enum_type.values[1].name)
+            return as_written((late_zero(field.enum_type) or field.enum_type.values[1]).name)
         return as_written(printed)
 
     def _AnyMessageToJsonObject(self, message: Any) -> Any:

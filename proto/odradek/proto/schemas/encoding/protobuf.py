@@ -15,8 +15,8 @@ from google.protobuf.message_factory import GetMessageClass
 from odradek.proto.schemas.decoding.protobuf import file_of_records, has_own_form, is_decimal, is_wrapper
 from odradek.proto.schemas.encoding import values
 from odradek.proto.schemas.encoding.values import Misfit, inside, listed, shown, wrong, zigzag
+from odradek.proto.schemas.protobuf.late_zeros import pool_for_records
 from odradek.proto.schemas.protobuf.numbering import places
-from odradek.proto.schemas.protobuf.parsing import load
 from odradek.proto.schemas.protobuf.stand_ins import as_written, valid_name
 from odradek.proto.schemas.schema import Schema, SchemaError
 
@@ -54,7 +54,7 @@ class ProtobufWriter:
     The constructor raises SchemaError."""
 
     def __init__(self, schema: Schema, chosen: str) -> None:
-        pool = load(schema).pool
+        pool = pool_for_records(schema)
         self._places = {as_written(place.name): place for place in places(file_of_records(schema))}
         if not self._places:
             raise SchemaError("the schema has no message")

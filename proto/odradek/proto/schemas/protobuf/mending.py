@@ -93,13 +93,15 @@ class ProtoSources:
                 each.ClearField("default_value")
 
     def _add_zeros(self, error: str) -> None:
-        """Connect writes every enum in proto3, also one from proto2 that has no value 0."""
+        """Connect writes every enum in proto3, also one from proto2 that does not begin with the value 0."""
         if "first enum value must be zero" not in error:
             return
         self._rewrite(lambda text: _replaced(_ENUM, _with_zero, text) if is_proto3(text) else text)
         for file in self.compiled.values():
             for enum in enums(file) if file.syntax == "proto3" else ():
-                if all(value.number for value in enum.value):
+                if enum.value and enum.value[0].number:
+                    if not all(value.number for value in enum.value):
+                        enum.options.allow_alias = True
                     enum.value.insert(0, EnumValueDescriptorProto(name=stand_in(ZERO, enum.name), number=0))
 
     def _allow_aliases(self, error: str) -> None:
@@ -198,16 +200,20 @@ def is_proto3(text: str) -> bool:
     return bool(re.search(r"""\bsyntax\s*=\s*["']proto3""", text))
 
 
+def _numbers_in(enum_body: str) -> list[str]:
+    values = re.sub(rf"{COMMENT}|{STRING}|\[.*?\]|\boption\b[^;\"']*", "", enum_body)
+    return re.findall(r"=\s*(-?\d+)\b", values)
+
+
 def _with_zero(enum: re.Match[str]) -> str:
-    if re.search(r"=\s*0\b", re.sub(f"{COMMENT}|{STRING}", "", enum["body"])):
+    if _numbers_in(enum["body"])[:1] == ["0"]:
         return enum[0]
     return f"{enum['head']} {stand_in(ZERO, enum['enum'])} = 0; {enum['body']}"
 
 
 def _with_aliases(enum: re.Match[str]) -> str:
-    body = re.sub(rf"{COMMENT}|{STRING}|\[.*?\]", "", enum["body"])
-    numbers = re.findall(r"=\s*(-?\d+)\b", body)
-    if "allow_alias" in body or len(set(numbers)) == len(numbers):
+    numbers = _numbers_in(enum["body"])
+    if "allow_alias" in re.sub(f"{COMMENT}|{STRING}", "", enum["body"]) or len(set(numbers)) == len(numbers):
         return enum[0]
     return f"{enum['head']} option allow_alias = true; {enum['body']}"
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 ZERO = "0"
-"""The name of the value that is added to an enum without the number 0."""
+"""The name of the value that is added to an enum that does not begin with the number 0."""
 _MARK = "Z9standin"
 _STAND_IN = re.compile(rf"{_MARK}((?:[0-9a-f]{{2}})+)x[0-9a-f]*z")
 _NAME_FIELDS = ("name", "package", "type_name", "extendee", "input_type", "output_type")
@@ -40,8 +40,16 @@ def file_as_written(file: Any) -> Any:
         rename(copy, as_written)
         for enum in enums(copy):
             if enum.value[0].name == ZERO:
-                del enum.value[0]
+                _remove_zero(enum)
     return copy
+
+
+def _remove_zero(enum: Any) -> None:
+    del enum.value[0]
+    if len({value.number for value in enum.value}) == len(enum.value):
+        enum.options.ClearField("allow_alias")
+        if not enum.options.ByteSize():
+            enum.ClearField("options")
 
 
 def enums(scope: Any) -> Iterator[Any]:
