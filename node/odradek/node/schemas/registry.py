@@ -107,6 +107,16 @@ class SchemaCandidate:
             return exact
         return state.find(self._subject, await self._parsed(state), deleted, among) or exact
 
+    async def look_up_alike(
+        self, state: RegistryState, deleted: bool, among: Collection[int] | None
+    ) -> SubjectVersion | None:
+        """Return a version that differs at most in what `identity` ignores, and so encodes records in the same way.
+
+        Older releases have answered the schema's registration with that version, and stored nothing."""
+        content = await self._parsed(state)
+        digest = await self._run(formats.identity, state.resolved(content), False)
+        return state.find(self._subject, content._replace(digest=digest), deleted, among)
+
     async def conflicts(self, state: RegistryState, versions: Sequence[SubjectVersion]) -> list[str]:
         """Return why the subject's level does not let the schema follow these versions, for the newest that objects."""
         config = state.effective("config", self._subject)

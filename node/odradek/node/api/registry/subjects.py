@@ -218,6 +218,7 @@ async def look_up(call: RegistryCall) -> object:
     state.version(call.subject, LATEST, call.flag("deleted"))
     readable = await _readable(call)
     found = await candidate.look_up(state, call.flag("deleted"), readable)
+    found = found or await candidate.look_up_alike(state, call.flag("deleted"), readable)
     if found is None:
         call.require(
             Operation.DESCRIBE, call.subject

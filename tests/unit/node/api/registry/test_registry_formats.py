@@ -63,3 +63,16 @@ def test_a_change_of_an_undeclared_option_is_a_new_version(rest):
     ids = [add(one) for one in variants]
     assert len(set(ids)) == 3
     assert [add(one.replace(" ", "") + " ") for one in variants] == ids
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("query", ["", "?normalize=true"])
+def test_a_look_up_finds_a_version_that_was_stored_without_its_undeclared_options(rest, query):
+    def schema(options):
+        return {
+            "schemaType": "PROTOBUF",
+            "schema": f'syntax = "proto3"; message L {{ int32 n = 1 {options}; }}',
+        }
+
+    stored = rest.add("dropped", schema(""))
+    assert rest(f"POST /subjects/dropped{query}", schema("[(rules).gt = 0]"))["id"] == stored
