@@ -32,6 +32,8 @@ from tests.support.places import ROOT
 
 WHOLE = (
     "docs/use/groups.md",
+    "docs/use/schema-json.md",
+    "docs/use/schema-validation.md",
     "docs/use/schemas.md",
     "README.md",
     "docs/use/queues.md",

@@ -37,6 +37,7 @@ FOR_READING = [
     "docs/README.md",
     "docs/benchmarks.md",
     "docs/operate/production.md",
+    "docs/operate/schema-registry.md",
     "docs/operate/upgrades.md",
     "docs/reference/anomalies.md",
     "docs/reference/cli.md",
