@@ -173,12 +173,19 @@ def test_a_transaction_ends_after_a_refusal_and_the_next_may_skip_its_numbers(st
         )
         fields = {"txn": topic, "attributes": TRANSACTIONAL, "version": 11, **producer}
         errors = [stage.send(topic, one, base_sequence=at, **fields) for at, one in enumerate(values, first)]
+        if not is_commit:
+            batch = batch_of(stage, good, base_sequence=len(values), attributes=TRANSACTIONAL, **producer)
+            data = [{"name": topic, "partition_data": [{"index": 0, "records": batch}]}]
+            later = stage.ask(
+                "PRODUCE", 11, transactional_id=topic, acks=-1, timeout_ms=2000, topic_data=data
+            )
+            assert f"Topic '{topic}' validates" in later.responses[0].partition_responses[0].error_message
         assert not stage.ask("END_TXN", 3, transactional_id=topic, committed=is_commit, **producer).error_code
         stage.wait(0.5)
         return errors
 
     assert transact(0, [good, JSON, good], False) == ["NONE", "INVALID_RECORD", "INVALID_RECORD"]
-    assert transact(3, [good], True) == ["NONE"]
+    assert transact(4, [good], True) == ["NONE"]
     assert [header.is_control for header, _ in stage.batches(topic)] == [False, True, False, True]
 
 
