@@ -50,6 +50,8 @@ _REFUSALS: Final = (InvalidRecordError, RecordTooLargeError)
 
 @dataclass
 class _Counts:
+    """What became of the letters that a redrive has sent."""
+
     moved: int = 0
     refused: int = 0
     first_refusal: OdradekError | None = None
