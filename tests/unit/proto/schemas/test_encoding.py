@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from odradek.proto.schemas.decoding.wire import to_json
-from odradek.proto.schemas.encoding.wire import TextForm, Unencoded, WriterSchema, encode_all, from_json
+from odradek.proto.schemas.encoding.wire import InputForm, Unencoded, WriterSchema, encode_all, from_json
 from odradek.proto.schemas.schema import Schema, SchemaError
 from odradek.proto.schemas.worker import SchemaWorker
 
@@ -28,11 +28,11 @@ def with_default(kind, default):
     return avro({"type": "record", "name": "R", "fields": [{"name": "a", "type": kind, "default": default}]})
 
 
-def encoded(schema, text, form=TextForm.JSON, message=""):
+def encoded(schema, text, form=InputForm.JSON, message=""):
     return from_json(WriterSchema(1, schema, message), [Unencoded(text.encode(), form)])[0]
 
 
-def stored(schema, text, form=TextForm.JSON, message=""):
+def stored(schema, text, form=InputForm.JSON, message=""):
     """Return the JSON of what is written, or else the refusal."""
     one = encoded(schema, text, form, message)
     return one.error or to_json(schema, [one.data[5:]], 1 << 20)[0][0]
@@ -184,13 +184,13 @@ def test_cells_and_keys_are_read_as_their_types_demand():
     )
     row = {"zip": "01067", "n": "7", "ok": "TRUE", "note": "", "s": "", "p": "1.50"}
     expected = '{"zip":"01067","n":7,"ok":true,"note":null,"s":"","p":1.50}'
-    assert stored(schema, json.dumps(row), TextForm.ROW) == expected
-    assert 'p must be a number, not "1,50"' in stored(schema, json.dumps(row | {"p": "1,50"}), TextForm.ROW)
-    assert stored(CLOSED, '{"n":"1.50","name":""}', TextForm.ROW) == '{"n":1.50}'
-    keys = [stored(avro("string"), key, TextForm.KEY) for key in ("anna", '"anna"', "42")]
+    assert stored(schema, json.dumps(row), InputForm.ROW) == expected
+    assert 'p must be a number, not "1,50"' in stored(schema, json.dumps(row | {"p": "1,50"}), InputForm.ROW)
+    assert stored(CLOSED, '{"n":"1.50","name":""}', InputForm.ROW) == '{"n":1.50}'
+    keys = [stored(avro("string"), key, InputForm.KEY) for key in ("anna", '"anna"', "42")]
     assert keys == ['"anna"', '"anna"', '"42"']
-    assert stored(avro(["string", "long"]), "42", TextForm.KEY) == "42"
-    assert "not JSON" in stored(avro("string"), '"anna', TextForm.KEY)
+    assert stored(avro(["string", "long"]), "42", InputForm.KEY) == "42"
+    assert "not JSON" in stored(avro("string"), '"anna', InputForm.KEY)
 
 
 @pytest.mark.ci

@@ -19,7 +19,7 @@ from odradek.client.schemas.registry import path_of
 from odradek.client.wording import printable
 from odradek.common import text_files
 from odradek.proto.schemas import exact_json
-from odradek.proto.schemas.encoding.wire import Encoded, TextForm, Unencoded, WriterSchema, encode_all
+from odradek.proto.schemas.encoding.wire import Encoded, InputForm, Unencoded, WriterSchema, encode_all
 from odradek.proto.schemas.schema import SchemaError
 from odradek.proto.schemas.worker import SchemaWorker
 
@@ -142,7 +142,7 @@ class RecordEncoder:
         if field := _json_field(record, part):
             if field.is_string and field.schema_id:
                 return Unencoded(exact_json.dumps(data.decode()).encode())
-            return Unencoded(data, TextForm.CELL if field.is_string else TextForm.JSON)
+            return Unencoded(data, InputForm.CELL if field.is_string else InputForm.JSON)
         is_option = (
             part == "key" and options.key is not None and data == options.key.encode(errors="surrogateescape")
         )
@@ -150,9 +150,9 @@ class RecordEncoder:
             return None
         if options.format == "csv" and not is_option:
             return Unencoded(
-                data, TextForm.ROW if part == "value" and options.value_column is None else TextForm.CELL
+                data, InputForm.ROW if part == "value" and options.value_column is None else InputForm.CELL
             )
-        return Unencoded(data, TextForm.KEY if part == "key" else TextForm.JSON)
+        return Unencoded(data, InputForm.KEY if part == "key" else InputForm.JSON)
 
     def _wanted(self, part: str, record: InputRecord) -> _Wanted:
         topic = self._options.topic

@@ -20,14 +20,14 @@ from odradek.node.node import Node
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.schemas.errors import RegistryError
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.schemas.encoding.wire import Encoded, TextForm, Unencoded, WriterSchema, encode_all
+from odradek.proto.schemas.encoding.wire import Encoded, InputForm, Unencoded, WriterSchema, encode_all
 from odradek.proto.schemas.schema import SchemaError
 
 _BODY_BYTES_MAX: Final = 2 * 1024 * 1024
 _COMMAS_MAX: Final = 100
 """A body with more is not parsed, because that would hold the event loop."""
 _TIMEOUT_S: Final = 25
-_FORMS: Final = {"key": TextForm.KEY, "value": TextForm.JSON}
+_FORMS: Final = {"key": InputForm.KEY, "value": InputForm.JSON}
 
 
 class _EncodeRequest(NamedTuple):

@@ -19,7 +19,7 @@ from odradek.proto.schemas.worker import SchemaWorker
 _WriteText = Callable[[str], bytes]
 
 
-class TextForm(Enum):
+class InputForm(Enum):
     """How a text stands for a value. Where it has several readings, the first that fits the schema is taken."""
 
     JSON = auto()
@@ -35,7 +35,7 @@ class Unencoded(NamedTuple):
     """A key or value as the user has given it, in UTF-8."""
 
     text: bytes
-    form: TextForm = TextForm.JSON
+    form: InputForm = InputForm.JSON
 
 
 class Encoded(NamedTuple):
@@ -104,13 +104,13 @@ def _checked(validate: Callable[[Any], None], text: str) -> bytes:
     return as_utf8(re.sub(r"[\r\n]\s*", "", text.strip()))
 
 
-def _payload(write: _WriteText, text: str, form: TextForm) -> bytes:
-    if form is TextForm.ROW:
+def _payload(write: _WriteText, text: str, form: InputForm) -> bytes:
+    if form is InputForm.ROW:
         return _row(write, parsed(text))
-    if form is TextForm.JSON or (form is TextForm.KEY and text.lstrip().startswith(("{", "[", '"'))):
+    if form is InputForm.JSON or (form is InputForm.KEY and text.lstrip().startswith(("{", "[", '"'))):
         return write(text)
     readings = _readings(text)
-    for reading in reversed(readings) if form is TextForm.KEY else readings:
+    for reading in reversed(readings) if form is InputForm.KEY else readings:
         with suppress(Misfit):
             return write(reading)
     # This raises the most helpful refusal: that of the JSON, if the text is JSON or begins as an object.
