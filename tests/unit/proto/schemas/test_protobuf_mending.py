@@ -154,3 +154,13 @@ def test_an_enum_whose_zero_is_not_first_keeps_apart_the_zero_and_the_default_th
     assert identity(serialized) == identity(schema)
     assert "alias" not in render(serialized)
     assert not incompatibilities(proto("message M { E e = 1; enum E { A = 1; Z = 0; B = 2; } }"), schema)
+
+
+def test_fields_share_a_json_name_in_proto2_too_where_protoc_only_warns():
+    text = (
+        'syntax = "proto2"; message M { optional int32 line1 = 1; required int32 line_1 = 2 [default = 3]; }'
+    )
+    schema = Schema("PROTOBUF", text)
+    for one in schema, serialized(descriptor(schema)):
+        assert identity(one) == identity(schema)
+        assert to_json(one, [b"\0\x08\1\x10\2"], 1000) == [('{"line1":1,"line_1":2}', "")]

@@ -1,16 +1,26 @@
 """Rewrites what Confluent's registry accepts and protoc refuses, without changing how records are encoded.
 
-Kafka Connect writes much of it. Only sources that protoc has refused are mended, so the identity of others holds.
+Kafka Connect writes much of it. Only sources that protoc or the library refuses are mended, so the identity of
+others holds.
 """
 
 import re
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
 from google.protobuf.descriptor_pb2 import EnumValueDescriptorProto
 
-from odradek.proto.schemas.protobuf.stand_ins import ZERO, enums, rename, rename_field, stand_in, valid_name
+from odradek.proto.schemas.protobuf.stand_ins import (
+    ZERO,
+    enums,
+    json_name,
+    rename,
+    rename_field,
+    stand_in,
+    valid_name,
+)
 
 STRING = r""""(?:\\.|[^"\\\n])*+"?|'(?:\\.|[^'\\\n])*+'?"""
 COMMENT = r"//.*|/\*(?s:.*?)(?:\*/|\Z)"
@@ -53,6 +63,17 @@ class ProtoSources:
             if self._snapshot() != before:
                 return True
         return False
+
+    def mend_json_names(self, files: Iterable[Any]) -> bool:
+        """Renames the fields that share a JSON name in protoc's result. Returns False if there are none to rename.
+
+        In proto2 protoc only warns of them, but the library does not load them."""
+        names = {name for message in messages(_outermost(files)) for name in _sharing_json_name(message)}
+        if not names:
+            return False
+        before = self._snapshot()
+        self._replace(_Clashes(fields=names, values=set()))
+        return self._snapshot() != before
 
     def _snapshot(self) -> list[object]:
         return [*self.texts.values(), *(file.SerializeToString() for file in self.compiled.values())]
@@ -111,7 +132,9 @@ class ProtoSources:
 
     def _replace_clashing_names(self, error: str) -> None:
         """Java lets fields share a JSON name, and gives each enum a scope of its own."""
-        clashes = _Clashes(_names_in(_SAME_JSON_NAME, error), _names_in(_SAME_VALUE_NAME, error))
+        self._replace(_Clashes(_names_in(_SAME_JSON_NAME, error), _names_in(_SAME_VALUE_NAME, error)))
+
+    def _replace(self, clashes: "_Clashes") -> None:
         self._rewrite(clashes.replace_in_text)
         for file in self.compiled.values():
             clashes.replace_in_descriptor(file)
@@ -166,6 +189,15 @@ def messages(outermost: Iterable[Any]) -> Iterator[Any]:
 
 def _outermost(files: Iterable[Any]) -> list[Any]:
     return [message for file in files for message in file.message_type]
+
+
+def _sharing_json_name(message: Any) -> list[str]:
+    """The fields whose JSON name follows from their name, and is another field's too."""
+    if message.options.deprecated_legacy_json_field_conflicts:
+        return []
+    uses = Counter(each.json_name for each in message.field)
+    shared = [each for each in message.field if uses[each.json_name] > 1]
+    return [each.name for each in shared if each.json_name == json_name(each.name)]
 
 
 def _replaced(pattern: str, replace: Callable[[re.Match[str]], str], text: str) -> str:

@@ -79,7 +79,10 @@ def parse(schema: Schema) -> tuple[FileDescriptorProto, ...]:
 def _compile_mended(sources: ProtoSources) -> tuple[FileDescriptorProto, ...]:
     while True:
         try:
-            return _compile([_ROOT], sources.texts, sources.compiled.values(), built_in_files().values())
+            files = _compile([_ROOT], sources.texts, sources.compiled.values(), built_in_files().values())
+            if sources.mend_json_names(files):
+                continue
+            return files
         except SchemaError as error:
             if sources.mend(str(error)):
                 continue
