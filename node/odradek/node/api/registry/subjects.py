@@ -220,9 +220,8 @@ async def look_up(call: RegistryCall) -> object:
     found = await candidate.look_up(state, call.flag("deleted"), readable)
     found = found or await candidate.look_up_alike(state, call.flag("deleted"), readable)
     if found is None:
-        call.require(
-            Operation.DESCRIBE, call.subject
-        )  # or the answer would tell what hidden versions are not
+        # A 404 would tell what the hidden versions are not.
+        call.require(Operation.DESCRIBE, call.subject)
         raise RegistryError(Code.NO_SCHEMA, "Schema not found")
     # A serializer would go on to find such a referrer, and write records that do not fit its id.
     if state.is_shadowed(found) and state.referrers(found, deleted=True):
