@@ -75,7 +75,7 @@ def failed_headers(
 def as_first_read(record: ConsumerRecord) -> ConsumerRecord:
     """Restore the original topic, partition, offset and timestamp of a record from a retry topic; keep its attempts.
 
-    A record without the headers, which somebody else wrote there, stays as it is.
+    A record that another producer wrote to that topic lacks these headers, and is returned unchanged.
     """
     headers = record.headers
     topic, partition = text_of(headers, TOPIC), number_of(headers, PARTITION)

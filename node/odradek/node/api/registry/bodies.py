@@ -37,7 +37,7 @@ def parse_object(body: bytes) -> dict[str, Any]:
 
 
 def parse_schema(body: bytes) -> SchemaRequest:
-    """Raises SchemaError."""
+    """Read the body of a request that sends a schema. Raises SchemaError."""
     fields = parse_object(body)
     if any(field(fields, "ruleSet", dict).values()) or fields.get("schemaTagsToAdd"):
         raise SchemaError("this registry supports neither a ruleSet nor schemaTagsToAdd")
