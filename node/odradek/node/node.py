@@ -397,7 +397,7 @@ class Node:
 
     @property
     def schema_gate(self) -> SchemaGate:
-        """It is loaded with the first batch for a topic that validates schema ids."""
+        """The validation of schema ids, which is loaded with the first batch of a topic that needs it."""
         if self.loaded_schema_gate is None:
             from odradek.node.schemas.validation.gate import SchemaGate
 

@@ -67,7 +67,7 @@ def _is_due() -> bool:
 
 @contextmanager
 def _set_up_at_failure() -> Iterator[None]:
-    """If the block fails while the setup is due, make the setup and suppress the error.
+    """Make the setup and suppress the error, if the block fails while the setup is due.
 
     Any error counts: the settings may extend `sys.path`, and a cycle of imports may work only from the models' end.
     """
