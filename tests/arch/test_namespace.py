@@ -38,7 +38,7 @@ def test_each_folder_brings_only_its_own_part() -> None:
         parts = {path.name for path in (ROOT / folder / "odradek").iterdir() if path.is_dir()} - {
             "__pycache__"
         }
-        own = {"node": {"testing"}, "proto": {"v1", "common"}}.get(folder, set())
+        own = {"node": {"testing", "migrate"}, "proto": {"v1", "common"}}.get(folder, set())
         assert parts <= {PART.get(folder, folder)} | own
 
 

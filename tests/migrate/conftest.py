@@ -5,7 +5,7 @@ import itertools
 import pytest
 from tests.migrate.moving import Move, Side
 
-from odradek.node.migrate import migration
+from odradek.migrate import migration
 
 _numbers = itertools.count(100)
 

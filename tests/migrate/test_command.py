@@ -11,7 +11,7 @@ from tests.support.processes.servers import HOST, free_port
 from tests.support.waiting import wait_until
 
 from odradek.client import OdradekError, sync
-from odradek.node.migrate.migration import Migration
+from odradek.migrate.migration import Migration
 from odradek.v1 import backup_service_pb2 as pb
 
 

@@ -10,8 +10,8 @@ from tests.support.clients import confluent
 from tests.support.processes.servers import free_port
 from tests.support.waiting import wait_until
 
-from odradek.node.migrate.records import RecordCopier
-from odradek.node.migrate.tombstones import TombstoneWatch
+from odradek.migrate.records import RecordCopier
+from odradek.migrate.tombstones import TombstoneWatch
 
 pytestmark = pytest.mark.ci
 

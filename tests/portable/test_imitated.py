@@ -12,7 +12,7 @@ pytestmark = pytest.mark.ci
 #: Imports all that a command or the test broker may import later.
 IMPORT_ALL = """
 import importlib, pathlib, sys
-for top in "client/odradek/client", "node/odradek/testing", "node/odradek/node/api", "node/odradek/node/migrate":
+for top in "client/odradek/client", "node/odradek/testing", "node/odradek/node/api", "node/odradek/migrate":
     for path in pathlib.Path(top).rglob("*.py"):
         importlib.import_module(".".join(path.with_suffix("").parts[1:]).removesuffix(".__init__"))
 """

@@ -167,7 +167,7 @@ def _fill_secrets(parser: CommandParser) -> None:
 
 
 def _fill_migrate(parser: CommandParser) -> None:
-    from odradek.node.migrate.command import fill
+    from odradek.migrate.command import fill
 
     fill(parser)
 

@@ -18,7 +18,7 @@ from odradek.client.wording import counted, few, printable
 from odradek.common.addresses import split_address
 
 if TYPE_CHECKING:
-    from odradek.node.migrate.migration import Migration
+    from odradek.migrate.migration import Migration
 
 
 def fill(parser: CommandParser) -> None:
@@ -96,12 +96,12 @@ def _addresses(text: str) -> list[tuple[str, int]]:
 
 @asynccontextmanager
 async def _migration(options: argparse.Namespace) -> AsyncIterator[Migration]:
+    from odradek.migrate.client_properties import SourceDialer, read_client_properties
+    from odradek.migrate.migration import Migration
+    from odradek.migrate.schemas import MovingSchemas
+    from odradek.migrate.source import KafkaSource
+    from odradek.migrate.topics import MigrationScope
     from odradek.node.config import ConfigError
-    from odradek.node.migrate.client_properties import SourceDialer, read_client_properties
-    from odradek.node.migrate.migration import Migration
-    from odradek.node.migrate.schemas import MovingSchemas
-    from odradek.node.migrate.source import KafkaSource
-    from odradek.node.migrate.topics import MigrationScope
 
     try:
         settings = {} if options.source_config is None else read_client_properties(options.source_config)

@@ -19,9 +19,9 @@ from odradek.client.backup.calls import Calls, for_each
 from odradek.client.backup.restore import create_topic, host_count
 from odradek.client.backup.settings import MIGRATION, RESTORE_ID, TOPIC, is_true, restored_settings
 from odradek.client.errors import OdradekError
+from odradek.migrate.batches import PRODUCER_IDS
+from odradek.migrate.source import LATEST, KafkaSource, Key, check
 from odradek.node.config import ConfigError
-from odradek.node.migrate.batches import PRODUCER_IDS
-from odradek.node.migrate.source import LATEST, KafkaSource, Key, check
 from odradek.node.runtime.clock import wall_ms
 from odradek.proto.kafka.messages.configs import DescribeConfigsRequest
 from odradek.storage.log_config import BY_TOPIC_NAME, SUBJECT_STRATEGIES, parse_topic_configs

@@ -2,7 +2,7 @@
 
 import pytest
 
-from odradek.node.migrate.batches import PRODUCER_IDS, CopyError, contradicts, split, translated
+from odradek.migrate.batches import PRODUCER_IDS, CopyError, contradicts, split, translated
 from odradek.proto.kafka.record_batch import Record, build_batch, iter_headers
 
 

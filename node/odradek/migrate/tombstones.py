@@ -12,9 +12,9 @@ from collections.abc import Mapping
 from typing import Final
 
 from odradek.client.backup.calls import Calls
-from odradek.node.migrate.comparing import PartitionCopy, deleted_key_count
-from odradek.node.migrate.source import KafkaSource, Key
-from odradek.node.migrate.topics import COMPLETE, MovingTopics, copy_again
+from odradek.migrate.comparing import PartitionCopy, deleted_key_count
+from odradek.migrate.source import KafkaSource, Key
+from odradek.migrate.topics import COMPLETE, MovingTopics, copy_again
 from odradek.node.runtime.clock import wall_ms
 
 _CHECK_MS: Final = 60_000

@@ -11,7 +11,7 @@ from collections import deque
 from typing import Any, Final
 
 from odradek.client.backup.calls import Calls, for_each
-from odradek.node.migrate.batches import (
+from odradek.migrate.batches import (
     Batch,
     CopyError,
     abort_at_next_markers,
@@ -21,8 +21,8 @@ from odradek.node.migrate.batches import (
     split,
     translated,
 )
-from odradek.node.migrate.comparing import PartitionCopy, batch_at, open_transactions, stable_offsets
-from odradek.node.migrate.source import (
+from odradek.migrate.comparing import PartitionCopy, batch_at, open_transactions, stable_offsets
+from odradek.migrate.source import (
     EARLIEST,
     LATEST,
     KafkaSource,
@@ -31,8 +31,8 @@ from odradek.node.migrate.source import (
     TryAgainError,
     check,
 )
-from odradek.node.migrate.tombstones import TombstoneWatch, missed
-from odradek.node.migrate.topics import MovingTopics, copy_again
+from odradek.migrate.tombstones import TombstoneWatch, missed
+from odradek.migrate.topics import MovingTopics, copy_again
 from odradek.node.runtime.clock import wall_ms
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import BatchHeader

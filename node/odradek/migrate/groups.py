@@ -12,9 +12,9 @@ from typing import Final
 from odradek.client.backup.calls import Calls, for_each, is_transient
 from odradek.client.backup.settings import GROUP
 from odradek.client.errors import OdradekError
+from odradek.migrate.source import LATEST, KafkaSource, Key, SourceRefusalError, check
+from odradek.migrate.topics import MovingTopics, describe_configs, matches
 from odradek.node.groups.consumer.conversion import read_subscription
-from odradek.node.migrate.source import LATEST, KafkaSource, Key, SourceRefusalError, check
-from odradek.node.migrate.topics import MovingTopics, describe_configs, matches
 from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import RestoreShareGroupRequest, SharePartitionUpdate

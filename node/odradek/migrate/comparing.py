@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from odradek.client.backup.calls import Calls
 from odradek.client.errors import OdradekError, from_proto
-from odradek.node.migrate.batches import Batch, split
-from odradek.node.migrate.source import KafkaSource, Key, TryAgainError, check
+from odradek.migrate.batches import Batch, split
+from odradek.migrate.source import KafkaSource, Key, TryAgainError, check
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import BatchHeader, Record, iter_records
 from odradek.v1 import log_service_pb2 as pb

@@ -13,7 +13,7 @@ from typing import Any, Final
 from odradek.client.cli import exits
 from odradek.client.cli.exits import CommandError
 from odradek.common.addresses import format_address
-from odradek.node.migrate.client_properties import SourceDialer
+from odradek.migrate.client_properties import SourceDialer
 from odradek.node.net.peer import PeerConnection, PeerUnavailableError, api_key_of
 from odradek.node.security.authentication.sasl import LoginError
 from odradek.proto.kafka.api import ApiKey

@@ -3,8 +3,8 @@
 import pytest
 
 from odradek.common.addresses import split_address
-from odradek.node.migrate.client_properties import SourceDialer
-from odradek.node.migrate.source import KafkaSource, TryAgainError
+from odradek.migrate.client_properties import SourceDialer
+from odradek.migrate.source import KafkaSource, TryAgainError
 from odradek.proto.kafka.messages.metadata import MetadataRequest
 from odradek.testing import Broker
 

@@ -10,7 +10,7 @@ from typing import Final
 from odradek.client.cli.connecting.registry import open_registry
 from odradek.client.schemas.importing import import_schemas
 from odradek.client.schemas.registry import RegistryClient
-from odradek.node.migrate.client_properties import tls_context
+from odradek.migrate.client_properties import tls_context
 
 _PREFIX: Final = "schema.registry."
 _REPEAT_S: Final = 30

@@ -13,8 +13,8 @@ from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 from odradek.client.backup.calls import Calls, for_each
-from odradek.node.migrate.source import KafkaSource, SourceRefusalError, check
-from odradek.node.migrate.topics import AT_ONCE, MOVED, MovingTopics
+from odradek.migrate.source import KafkaSource, SourceRefusalError, check
+from odradek.migrate.topics import AT_ONCE, MOVED, MovingTopics
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.acls import DescribeAclsRequest
 from odradek.proto.kafka.messages.quotas import DescribeClientQuotasRequest

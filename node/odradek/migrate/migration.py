@@ -23,13 +23,13 @@ from odradek.client.cli.main import complain
 from odradek.client.errors import OdradekError
 from odradek.client.quantities import format_size
 from odradek.client.wording import few, printable
-from odradek.node.migrate.access import MovingAccess
-from odradek.node.migrate.batches import CopyError
-from odradek.node.migrate.comparing import batch_at, stable_offsets
-from odradek.node.migrate.groups import MovingGroups
-from odradek.node.migrate.records import RecordCopier
-from odradek.node.migrate.schemas import MovingSchemas
-from odradek.node.migrate.source import (
+from odradek.migrate.access import MovingAccess
+from odradek.migrate.batches import CopyError
+from odradek.migrate.comparing import batch_at, stable_offsets
+from odradek.migrate.groups import MovingGroups
+from odradek.migrate.records import RecordCopier
+from odradek.migrate.schemas import MovingSchemas
+from odradek.migrate.source import (
     EARLIEST,
     LATEST,
     KafkaSource,
@@ -37,7 +37,7 @@ from odradek.node.migrate.source import (
     SourceRefusalError,
     TryAgainError,
 )
-from odradek.node.migrate.topics import MOVED, MigrationScope, MovingTopics, copy_again, matches, moved_note
+from odradek.migrate.topics import MOVED, MigrationScope, MovingTopics, copy_again, matches, moved_note
 
 PASS_S = 4.0
 """For how long a pass copies records, at least."""
