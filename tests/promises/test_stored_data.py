@@ -89,7 +89,7 @@ def test_the_data_of_a_release_comes_back(release, form, tmp_path, monkeypatch):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("number", [11, 13, 14, 16, 17, 18, 19])
+@pytest.mark.parametrize("number", [11, 13, 14, 16, 17, 18, 19, 20])
 def test_the_sample_data_of_a_format_opens_whole(number, tmp_path):
     """These archives have only what `sample_data` wrote, after a kill. In format 13, Raft's log ends with zeros."""
     unpack(f"format-{number}", tmp_path)
@@ -104,6 +104,8 @@ def test_the_sample_data_of_a_format_opens_whole(number, tmp_path):
             sample_data.check_format_18(broker)
         if number >= 19:
             sample_data.check_format_19(broker)
+        if number >= 20:
+            sample_data.check_format_20(broker)
 
 
 @pytest.mark.ci

@@ -77,6 +77,9 @@ queue may have a length limit, a single active consumer or order by key. An earl
 VALIDATION_LEVEL: Final = 20
 """From this level of `odradek.data.version` on, a topic may require its records to have the id of a registered schema.
 An earlier release would accept any record."""
+MOVES_LEVEL: Final = 21
+"""From this level of `odradek.data.version` on, a restored or migrated partition may continue its source's leader
+epochs, and a transactional id may have come from another cluster. An earlier release would know neither."""
 _DATA_LEVELS: Final = {GROUP_VERSION: GROUPS_LEVEL, STREAMS_VERSION: GROUPS_LEVEL, SHARE_VERSION: SHARE_LEVEL}
 
 
@@ -96,7 +99,7 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
         GROUP_VERSION: FeatureRange(0, 1),
         STREAMS_VERSION: FeatureRange(0, 1),
         SHARE_VERSION: FeatureRange(0, 2),
-        DATA_VERSION: FeatureRange(0, VALIDATION_LEVEL),
+        DATA_VERSION: FeatureRange(0, MOVES_LEVEL),
     }
 )
 """Every feature that this release knows. Level 0 is 'switched off'."""
@@ -109,7 +112,7 @@ BOOTSTRAP_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
         GROUP_VERSION: 1,
         STREAMS_VERSION: 1,
         SHARE_VERSION: 2,
-        DATA_VERSION: VALIDATION_LEVEL,
+        DATA_VERSION: MOVES_LEVEL,
     }
 )
 
