@@ -51,6 +51,7 @@ OWN_APIS = {
     10024: "CountQueues",
     10028: "ReadShareGroups",
     10026: "WakeShareMember",
+    10029: "RaiseEpochs",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 

@@ -357,6 +357,26 @@ class RestoreRecordsResponse(_message.Message):
     log_end_offset: int
     def __init__(self, log_end_offset: _Optional[int] = ...) -> None: ...
 
+class RaiseLeaderEpochsRequest(_message.Message):
+    __slots__ = ("topics",)
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    topics: _containers.RepeatedCompositeFieldContainer[RestoredTopicEpoch]
+    def __init__(self, topics: _Optional[_Iterable[_Union[RestoredTopicEpoch, _Mapping]]] = ...) -> None: ...
+
+class RestoredTopicEpoch(_message.Message):
+    __slots__ = ("name", "restore_id", "source_leader_epoch")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    RESTORE_ID_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    restore_id: str
+    source_leader_epoch: int
+    def __init__(self, name: _Optional[str] = ..., restore_id: _Optional[str] = ..., source_leader_epoch: _Optional[int] = ...) -> None: ...
+
+class RaiseLeaderEpochsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class RestoreGroupRequest(_message.Message):
     __slots__ = ("group", "omitted_letters", "only_while_restoring")
     GROUP_FIELD_NUMBER: _ClassVar[int]

@@ -39,6 +39,11 @@ class BackupServiceStub:
                 request_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreRecordsRequest.SerializeToString,
                 response_deserializer=odradek_dot_v1_dot_backup__service__pb2.RestoreRecordsResponse.FromString,
                 _registered_method=True)
+        self.RaiseLeaderEpochs = channel.unary_unary(
+                '/odradek.v1.BackupService/RaiseLeaderEpochs',
+                request_serializer=odradek_dot_v1_dot_backup__service__pb2.RaiseLeaderEpochsRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_backup__service__pb2.RaiseLeaderEpochsResponse.FromString,
+                _registered_method=True)
         self.RestoreGroup = channel.unary_unary(
                 '/odradek.v1.BackupService/RestoreGroup',
                 request_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreGroupRequest.SerializeToString,
@@ -106,6 +111,21 @@ class BackupServiceServicer:
         """Writes batches of records from a backup to a partition, where the records keep their original offsets. The call
         responds when all in-sync replicas have the batches. Call the partition's leader. Fails with FAILED_PRECONDITION
         (POLICY_VIOLATION) if the request's `restore_id` differs from the topic's setting `internal.restore.id`.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RaiseLeaderEpochs(self, request, context):
+        """Raises the leader epochs of topics that are being restored above those that the topics had at their source. A leader
+        epoch is a partition's count of leader changes, and Kafka's consumers can store it with their position. After this
+        call, a consumer with an earlier epoch continues at its position, or at the present end of the partition if its
+        position lies beyond that. Make the call twice: before the first RestoreRecords, and after the last one.
+
+        The call changes all topics or none. It fails with FAILED_PRECONDITION (POLICY_VIOLATION) if a `restore_id` differs
+        from the topic's setting `internal.restore.id`. It raises the feature level `odradek.data.version` to at least 21,
+        after which you cannot go back to a release before 0.5.0. While a node runs such a release, the call fails with
+        UNSUPPORTED_VERSION.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -190,6 +210,11 @@ def add_BackupServiceServicer_to_server(servicer, server):
                     servicer.RestoreRecords,
                     request_deserializer=odradek_dot_v1_dot_backup__service__pb2.RestoreRecordsRequest.FromString,
                     response_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreRecordsResponse.SerializeToString,
+            ),
+            'RaiseLeaderEpochs': grpc.unary_unary_rpc_method_handler(
+                    servicer.RaiseLeaderEpochs,
+                    request_deserializer=odradek_dot_v1_dot_backup__service__pb2.RaiseLeaderEpochsRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_backup__service__pb2.RaiseLeaderEpochsResponse.SerializeToString,
             ),
             'RestoreGroup': grpc.unary_unary_rpc_method_handler(
                     servicer.RestoreGroup,
@@ -311,6 +336,33 @@ class BackupService:
             '/odradek.v1.BackupService/RestoreRecords',
             odradek_dot_v1_dot_backup__service__pb2.RestoreRecordsRequest.SerializeToString,
             odradek_dot_v1_dot_backup__service__pb2.RestoreRecordsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RaiseLeaderEpochs(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.BackupService/RaiseLeaderEpochs',
+            odradek_dot_v1_dot_backup__service__pb2.RaiseLeaderEpochsRequest.SerializeToString,
+            odradek_dot_v1_dot_backup__service__pb2.RaiseLeaderEpochsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -426,6 +426,10 @@ def restore_records(target: Target) -> None:
     )
 
 
+def raise_leader_epochs(target: Target) -> None:
+    target.clients.grpc("RaiseLeaderEpochs", topics=[{"name": target.topic}])
+
+
 def restore_consumer_group(target: Target) -> None:
     group = {"group_id": target.group, "partitions": [_partition(target, offset=3)]}
     target.clients.grpc("RestoreGroup", group=group)

@@ -227,6 +227,7 @@ TABLE = (
     Row("DeletePolicy", "", calls.rpc("DeletePolicy", lambda it: {"name": it.topic}), *["RESOURCE_NOT_FOUND"] * 3),
     # gRPC: restores and migrations
     Row("RestoreRecords", "", calls.restore_records,                            POLICY, POLICY, POLICY),
+    Row("RaiseLeaderEpochs", "", calls.raise_leader_epochs,                     POLICY, POLICY, POLICY),
     Row("RestoreGroup", "consumers", calls.restore_consumer_group,              NO_GROUP, NO_GROUP, CLASSIC),
     Row("RestoreGroup", "own state", calls.restore_share_group,                 SAME, SAME, SHARE),
     Row("RestoreGroup", "migration", calls.migrate_share_group,                 POLICY, POLICY, POLICY),
@@ -277,7 +278,7 @@ ONLY_CREATE_MISSING_TOPICS = "METADATA"
 ONLY_OF_NODES = """
     ALLOCATE_PRODUCER_IDS ALTER_PARTITION ANSWER_CONTROLLER APPEND_RESTORED ASSIGN_REPLICAS_TO_DIRS AWAIT_METADATA
     BROKER_HEARTBEAT BROKER_REGISTRATION CHANGE_AMQP CLOSE_CONNECTIONS COMPACT_QUEUE ENVELOPE EXPORT_SHARD FIND_QUORUM
-    COUNT_QUEUES FORWARD_REPLIES READ_SHARE_GROUPS
+    COUNT_QUEUES FORWARD_REPLIES RAISE_EPOCHS READ_SHARE_GROUPS
     MANAGE_SHARE_PARTITION POLL_CONTROLLER READ_INDEX REPORT_OFFSETS REPORT_TRAFFIC RESTORE_METADATA
     RESTORE_SHARE_GROUP REVOKE_TASKS SHARE_ROSTER UPDATE_RAFT_VOTER UPDATE_SHARE_STATE
     UPDATE_SHARE_STATES WAKE_SHARE_MEMBER WATCH_QUEUES

@@ -145,6 +145,7 @@ ROWS = [
     ),
     ("SetMigrationNotes", "ALTER CLUSTER", {}),
     ("RestoreQueueNotes", "ALTER CLUSTER", {}),
+    ("RaiseLeaderEpochs", "ALTER CLUSTER", {}),
     ("RestoreAmqp", "ALTER CLUSTER", {}),
     ("RestoreUsers", "ALTER CLUSTER", {}),
     ("ListUsers", "DESCRIBE CLUSTER", {}),

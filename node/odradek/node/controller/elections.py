@@ -209,6 +209,7 @@ def next_state(
         removing,
         elr,
         last_known,
+        before.opening_epoch,
     )
     return before if after == before else after._replace(partition_epoch=after.partition_epoch + 1)
 

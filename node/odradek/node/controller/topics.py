@@ -443,10 +443,9 @@ def _grow(
         for index, replicas in enumerate(placements, start=before):
             yield
             _check_replicas(image, index, replicas, factor)
-    record = PartitionsRecord(
-        topic_id=existing.topic_id, first_partition=before, partitions=(yield from _runs(image, placements))
-    )
-    return record, added
+    # The source of a restored topic may have had these partitions, and its consumers their epochs.
+    runs = yield from _runs(image, placements, existing.partitions[0].opening_epoch)
+    return PartitionsRecord(topic_id=existing.topic_id, first_partition=before, partitions=runs), added
 
 
 def load_of(image: MetadataImage) -> BrokerLoad:
@@ -457,12 +456,21 @@ def load_of(image: MetadataImage) -> BrokerLoad:
     return load
 
 
-def _runs(image: MetadataImage, placements: Sequence[tuple[int, ...]]) -> Steps[list[PartitionRun]]:
+def _runs(
+    image: MetadataImage, placements: Sequence[tuple[int, ...]], opening_epoch: int = 0
+) -> Steps[list[PartitionRun]]:
     partitions = {}
     for replicas in dict.fromkeys(placements):
         in_sync = tuple(broker for broker in replicas if image.brokers[broker].is_active)
         directories = tuple(_directory(image, broker) for broker in replicas)
-        partitions[replicas] = PartitionImage(replicas, in_sync, in_sync[0], directories=directories)
+        partitions[replicas] = PartitionImage(
+            replicas,
+            in_sync,
+            in_sync[0],
+            leader_epoch=opening_epoch,
+            directories=directories,
+            opening_epoch=opening_epoch,
+        )
     return (yield from runs_of(map(partitions.__getitem__, placements)))
 
 

@@ -193,7 +193,8 @@ class FetchReader:
             if preferred >= 0:
                 return PartitionRead(asked, _NONE, _offsets(partition), preferred_read_replica=preferred)
         if last_epoch >= 0:
-            epoch, end_offset = partition.end_of_epoch(last_epoch)
+            end_of_epoch = partition.end_of_epoch_for_consumer if is_consumer else partition.end_of_epoch
+            epoch, end_offset = end_of_epoch(last_epoch)
             if end_offset < 0:
                 return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE)
             if epoch < last_epoch or end_offset < offset:

@@ -127,6 +127,8 @@ class PartitionImage(NamedTuple):
     removing_replicas: tuple[int, ...] = ()
     eligible_leader_replicas: tuple[int, ...] = ()
     last_known_elr: tuple[int, ...] = ()
+    opening_epoch: int = 0
+    """The leader epoch in which a restored topic was opened (`controller/opening_epochs`); 0 for any other topic."""
 
     @property
     def is_reassigning(self) -> bool:

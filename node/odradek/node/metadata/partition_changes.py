@@ -1,10 +1,10 @@
 """Encodes changes of partitions as compact metadata records, and decodes and applies them.
 
 Each distinct change is written once, with the partitions that it applies to, so a failover needs few bytes. Epochs are
-not written: they grow by one. Partition numbers are delta-encoded, one byte each for small gaps.
+not written, except an opening epoch: they grow by one. Partition numbers are delta-encoded, one byte for a small gap.
 
 Invariants: `apply_change(before, change_between(before, after)) == after` for every change that the controller makes;
-the leader epoch grows exactly when the leader changes or a replica is removed.
+the leader epoch grows exactly when the leader changes, a replica is removed or the opening epoch is raised.
 """
 
 from __future__ import annotations
@@ -36,6 +36,8 @@ class PartitionChange(NamedTuple):
     adding_replicas: Ids | None = None
     removing_replicas: Ids | None = None
     directories: tuple[bytes, ...] | None = None
+    opening_epoch: int = 0
+    """The new opening epoch and leader epoch, or 0."""
 
 
 def change_between(before: PartitionImage, after: PartitionImage) -> PartitionChange:
@@ -48,6 +50,7 @@ def change_between(before: PartitionImage, after: PartitionImage) -> PartitionCh
         _changed(before.adding_replicas, after.adding_replicas),
         _changed(before.removing_replicas, after.removing_replicas),
         None if after.directories == before.directories else after.directories,
+        0 if after.opening_epoch == before.opening_epoch else after.opening_epoch,
     )
 
 
@@ -57,13 +60,14 @@ def apply_change(before: PartitionImage, change: PartitionChange) -> PartitionIm
         replicas=before.replicas if change.replicas is None else change.replicas,
         isr=before.isr if change.isr is None else change.isr,
         leader=change.leader if moved else before.leader,
-        leader_epoch=before.leader_epoch + moved,
+        leader_epoch=change.opening_epoch or before.leader_epoch + moved,
         partition_epoch=before.partition_epoch + 1,
         directories=before.directories if change.directories is None else change.directories,
         adding_replicas=_after(before.adding_replicas, change.adding_replicas),
         removing_replicas=_after(before.removing_replicas, change.removing_replicas),
         eligible_leader_replicas=_after(before.eligible_leader_replicas, change.eligible_leader_replicas),
         last_known_elr=_after(before.last_known_elr, change.last_known_elr),
+        opening_epoch=change.opening_epoch or before.opening_epoch,
     )
 
 
@@ -134,6 +138,7 @@ def decoded(change: PartitionChangesRecord.Change) -> PartitionChange:
         _ids(change.adding_replicas),
         _ids(change.removing_replicas),
         None if change.directories is None else tuple(change.directories),
+        change.opening_epoch,
     )
 
 
@@ -168,6 +173,7 @@ def _encoded(change: PartitionChange) -> PartitionChangesRecord.Change:
         adding_replicas=_list(change.adding_replicas),
         removing_replicas=_list(change.removing_replicas),
         directories=None if change.directories is None else list(change.directories),
+        opening_epoch=change.opening_epoch,
     )
 
 

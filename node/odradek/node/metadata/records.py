@@ -186,6 +186,7 @@ class PartitionRun(Message, versions="0", flexible="0+"):
     removing_replicas: list[int] = array(int32, "0+", tag=1)
     eligible_leader_replicas: list[int] = array(int32, "0+", tag=2)
     last_known_elr: list[int] = array(int32, "0+", tag=3)
+    opening_epoch: int = int32("0+", tag=4)
 
     @classmethod
     def of(cls, count: int, partition: PartitionImage) -> Self:
@@ -201,6 +202,7 @@ class PartitionRun(Message, versions="0", flexible="0+"):
             removing_replicas=list(partition.removing_replicas),
             eligible_leader_replicas=list(partition.eligible_leader_replicas),
             last_known_elr=list(partition.last_known_elr),
+            opening_epoch=partition.opening_epoch,
         )
 
     def image(self) -> PartitionImage:
@@ -216,6 +218,7 @@ class PartitionRun(Message, versions="0", flexible="0+"):
             removing_replicas=tuple(self.removing_replicas),
             eligible_leader_replicas=tuple(self.eligible_leader_replicas),
             last_known_elr=tuple(self.last_known_elr),
+            opening_epoch=self.opening_epoch,
         )
 
 
@@ -260,6 +263,8 @@ class PartitionChangesRecord(Message, versions="0", flexible="0+"):
         adding_replicas: list[int] | None = array(int32, "0+", nullable="0+", default=None, tag=3)
         removing_replicas: list[int] | None = array(int32, "0+", nullable="0+", default=None, tag=4)
         directories: list[bytes] | None = array(uuid, "0+", nullable="0+", default=None, tag=5)
+        opening_epoch: int = int32("0+", tag=6)
+        """Unless it is 0, the leader epoch jumps to it. It needs `MOVES_LEVEL`, because older nodes would ignore it."""
 
     class Partitions(Struct):
         topic_id: bytes = uuid("0+")

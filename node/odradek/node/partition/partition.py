@@ -123,3 +123,14 @@ class LocalPartition:
             if epoch > latest:
                 return (latest if latest >= 0 else epoch), replica.epoch_start_offset
         return self.log.end_offset_for_epoch(epoch)
+
+    def end_of_epoch_for_consumer(self, epoch: int) -> tuple[int, int]:
+        """Like `end_of_epoch`, but every epoch before a restored topic was opened ends with the restored records.
+
+        A consumer's epoch may be the source's. The elections while the topic was filled say nothing about that one."""
+        opening_epoch = 0 if self.image is None else self.image.opening_epoch
+        if not 0 <= epoch < opening_epoch:
+            return self.end_of_epoch(epoch)
+        if self.log.latest_epoch < opening_epoch:
+            return epoch, self.log.log_end_offset
+        return epoch, self.log.end_offset_for_epoch(opening_epoch - 1).end_offset

@@ -182,6 +182,7 @@ TABLE: Final = (
     Api(Key.EXPORT_SHARD, 0, 0, backup.export_shard, COORDINATOR, CLUSTER, Op.CLUSTER_ACTION, by.shard),
     Api(Key.RESTORE_SHARE_GROUP, 0, 0, share_offsets.restore, COORDINATOR, CLUSTER, Op.CLUSTER_ACTION, by.group_id),
     Api(Key.RESTORE_METADATA, 0, 0, backup.restore_metadata, CONTROLLER, CLUSTER, Op.CLUSTER_ACTION),
+    Api(Key.RAISE_EPOCHS, 0, 0, backup.raise_epochs, CONTROLLER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.APPEND_RESTORED, 0, 0, backup.append_restored, LEADER, CLUSTER, Op.CLUSTER_ACTION, by.managed_partition),
     Api(Key.CHANGE_AMQP, 0, 0, amqp.change, CONTROLLER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.AWAIT_METADATA, 0, 0, amqp.await_metadata, BROKER, CLUSTER, Op.CLUSTER_ACTION),

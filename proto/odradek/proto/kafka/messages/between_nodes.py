@@ -590,6 +590,23 @@ class RestoreMetadataResponse(Message, key=10009, versions="0", flexible="0+"):
     first_producer_id: int = int64("0+")
 
 
+class RaiseEpochsRequest(Message, key=10029, versions="0", flexible="0+"):
+    """Asks the active controller to raise the leader epochs of topics that are being restored: of all, or of none."""
+
+    class Topic(Struct):
+        name: str = string("0+")
+        restore_id: str = string("0+")
+        source_epoch: int = int32("0+")
+        """The highest leader epoch that the topic is known to have had at its source."""
+
+    topics: list[Topic] = array("Topic", "0+")
+
+
+class RaiseEpochsResponse(Message, key=10029, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+    error_message: str | None = string("0+", nullable="0+", default=None)
+
+
 class AmqpChange(IntEnum):
     """What a `ChangeAmqpRequest` does. Any row but a queue's says itself if it is removed."""
 

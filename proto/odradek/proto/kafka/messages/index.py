@@ -127,6 +127,7 @@ class ApiKey(IntEnum):
     COUNT_QUEUES = 10024
     READ_SHARE_GROUPS = 10028
     WAKE_SHARE_MEMBER = 10026
+    RAISE_EPOCHS = 10029
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -249,4 +250,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10024: ("CountQueues", "between_nodes", 0, 0, 0, False),
     10028: ("ReadShareGroups", "between_nodes", 0, 0, 0, False),
     10026: ("WakeShareMember", "between_nodes", 0, 0, 0, False),
+    10029: ("RaiseEpochs", "between_nodes", 0, 0, 0, False),
 }

@@ -6,6 +6,7 @@ node then acts with its own permissions: no topic or group is left out of a snap
 
 from __future__ import annotations
 
+import asyncio
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any
@@ -20,9 +21,9 @@ from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.queues.amqp_policies import policy_statuses
 from odradek.node.api.grpc.refusal import check, invalid, refused
 from odradek.node.controller.configs import ConfigOperation
-from odradek.node.controller.features import AMQP_LEVEL, RULES_LEVEL, SCHEMAS_LEVEL
+from odradek.node.controller.features import AMQP_LEVEL, MOVES_LEVEL, RULES_LEVEL, SCHEMAS_LEVEL
 from odradek.node.controller.operations import ControllerError
-from odradek.node.gateway.admin.leader_offsets import Listed, list_offsets
+from odradek.node.gateway.admin.leader_offsets import Listed, list_offsets, look_up_deadline_s
 from odradek.node.gateway.consume.subscription import LATEST
 from odradek.node.metadata.amqp_policies import AmqpPolicyRecord
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, AmqpQueueRecord
@@ -39,6 +40,8 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     AmqpChange,
     AppendRestoredRequest,
+    AwaitMetadataRequest,
+    RaiseEpochsRequest,
     RestoreMetadataRequest,
     RestoreShareGroupRequest,
     SharePartitionUpdate,
@@ -96,6 +99,38 @@ async def restore_records(call: GrpcCall, request: pb.RestoreRecordsRequest) -> 
     response = await (own.forward_to_leader if call.is_for_other_leader else own.handle_locally)(asked)
     check(response.error_code, response.error_message, topic=request.topic, partition=str(request.partition))
     return pb.RestoreRecordsResponse(log_end_offset=response.log_end_offset)
+
+
+async def raise_leader_epochs(
+    call: GrpcCall, request: pb.RaiseLeaderEpochsRequest
+) -> pb.RaiseLeaderEpochsResponse:
+    own = _as_node(call, "RaiseLeaderEpochs", count=len(request.topics))
+    topics = await run(collect(map(_raised_topic, request.topics)))
+    await _require_level(call, MOVES_LEVEL)  # here too, because an older controller does not know the request
+    response = await own.send(RaiseEpochsRequest(topics=topics))
+    check(response.error_code, response.error_message)
+    await _await_brokers(own)
+    return pb.RaiseLeaderEpochsResponse()
+
+
+def _raised_topic(topic: pb.RestoredTopicEpoch) -> RaiseEpochsRequest.Topic:
+    return RaiseEpochsRequest.Topic(
+        name=short_id(topic.name, "name"),
+        restore_id=short_id(topic.restore_id, "restore_id"),
+        source_epoch=topic.source_leader_epoch,
+    )
+
+
+async def _await_brokers(own: GrpcCall) -> None:
+    """Give the brokers a moment to apply the newest metadata, so that the next batches get the new leader epoch."""
+    await own.node.current()
+    image = own.node.image
+    request = AwaitMetadataRequest(index=image.applied_index)
+    deadline_s = look_up_deadline_s(own)
+    send = own.node.router.send
+    await asyncio.gather(
+        *(send(own.context, request, deadline_s, to=one.broker_id) for one in image.live_brokers)
+    )
 
 
 async def restore_group(call: GrpcCall, request: pb.RestoreGroupRequest) -> pb.RestoreGroupResponse:

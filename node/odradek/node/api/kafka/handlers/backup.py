@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from odradek.common.slices import Steps, collect, run
-from odradek.node.controller import amqp_authorization
-from odradek.node.controller.features import AMQP_LEVEL
+from odradek.node.controller import amqp_authorization, opening_epochs
+from odradek.node.controller.features import AMQP_LEVEL, MOVES_LEVEL
 from odradek.node.controller.operations import ControllerError
 from odradek.node.controller.producer_ids import allocate_block
 from odradek.node.coordinator.runtime import Shard
@@ -35,6 +35,8 @@ from odradek.proto.kafka.messages.between_nodes import (
     AppendRestoredResponse,
     ExportShardRequest,
     ExportShardResponse,
+    RaiseEpochsRequest,
+    RaiseEpochsResponse,
     RestoreMetadataRequest,
     RestoreMetadataResponse,
     ShardExport,
@@ -60,6 +62,18 @@ async def append_restored(
     return AppendRestoredResponse(
         error_code=result.error, error_message=result.error_message, log_end_offset=result.last_offset + 1
     )
+
+
+async def raise_epochs(
+    node: Node, context: RequestContext, request: RaiseEpochsRequest, version: int
+) -> RaiseEpochsResponse:
+    await node.data_format.require_level(MOVES_LEVEL)
+
+    def change(image: MetadataImage) -> Steps[ControllerResult[RaiseEpochsResponse]]:
+        records = yield from opening_epochs.raise_epochs(image, request.topics, node.wall_ms())
+        return ControllerResult(records, RaiseEpochsResponse())
+
+    return await node.controller.run(change)
 
 
 async def export_shard(
