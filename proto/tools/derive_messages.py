@@ -52,6 +52,7 @@ OWN_APIS = {
     10028: "ReadShareGroups",
     10026: "WakeShareMember",
     10029: "RaiseEpochs",
+    10031: "RestoreCommits",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 

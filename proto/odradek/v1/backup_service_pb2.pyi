@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ClusterSnapshot(_message.Message):
-    __slots__ = ("cluster_id", "time_ms", "topics", "topic_defaults", "settings", "groups", "queue_notes", "amqp", "users", "acls", "quotas", "next_producer_id", "last_transactions", "host_count", "has_authorizer", "producer_expiration_ms", "offline_topics", "migration_notes")
+    __slots__ = ("cluster_id", "time_ms", "topics", "topic_defaults", "settings", "groups", "queue_notes", "amqp", "users", "acls", "quotas", "next_producer_id", "last_transactions", "packed_commits", "host_count", "has_authorizer", "producer_expiration_ms", "offline_topics", "migration_notes")
     class TopicDefaultsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -43,6 +43,7 @@ class ClusterSnapshot(_message.Message):
     QUOTAS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
     LAST_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    PACKED_COMMITS_FIELD_NUMBER: _ClassVar[int]
     HOST_COUNT_FIELD_NUMBER: _ClassVar[int]
     HAS_AUTHORIZER_FIELD_NUMBER: _ClassVar[int]
     PRODUCER_EXPIRATION_MS_FIELD_NUMBER: _ClassVar[int]
@@ -61,12 +62,13 @@ class ClusterSnapshot(_message.Message):
     quotas: _containers.RepeatedCompositeFieldContainer[_security_service_pb2.Quota]
     next_producer_id: int
     last_transactions: _containers.ScalarMap[int, int]
+    packed_commits: _containers.RepeatedScalarFieldContainer[bytes]
     host_count: int
     has_authorizer: bool
     producer_expiration_ms: int
     offline_topics: _containers.RepeatedCompositeFieldContainer[TopicSnapshot]
     migration_notes: _containers.ScalarMap[str, str]
-    def __init__(self, cluster_id: _Optional[str] = ..., time_ms: _Optional[int] = ..., topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ..., topic_defaults: _Optional[_Mapping[str, str]] = ..., settings: _Optional[_Iterable[_Union[ResourceSettings, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupSnapshot, _Mapping]]] = ..., queue_notes: _Optional[_Union[QueueNotes, _Mapping]] = ..., amqp: _Optional[_Union[AmqpSnapshot, _Mapping]] = ..., users: _Optional[_Iterable[_Union[UserSnapshot, _Mapping]]] = ..., acls: _Optional[_Iterable[_Union[_security_service_pb2.Acl, _Mapping]]] = ..., quotas: _Optional[_Iterable[_Union[_security_service_pb2.Quota, _Mapping]]] = ..., next_producer_id: _Optional[int] = ..., last_transactions: _Optional[_Mapping[int, int]] = ..., host_count: _Optional[int] = ..., has_authorizer: _Optional[bool] = ..., producer_expiration_ms: _Optional[int] = ..., offline_topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ..., migration_notes: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., time_ms: _Optional[int] = ..., topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ..., topic_defaults: _Optional[_Mapping[str, str]] = ..., settings: _Optional[_Iterable[_Union[ResourceSettings, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupSnapshot, _Mapping]]] = ..., queue_notes: _Optional[_Union[QueueNotes, _Mapping]] = ..., amqp: _Optional[_Union[AmqpSnapshot, _Mapping]] = ..., users: _Optional[_Iterable[_Union[UserSnapshot, _Mapping]]] = ..., acls: _Optional[_Iterable[_Union[_security_service_pb2.Acl, _Mapping]]] = ..., quotas: _Optional[_Iterable[_Union[_security_service_pb2.Quota, _Mapping]]] = ..., next_producer_id: _Optional[int] = ..., last_transactions: _Optional[_Mapping[int, int]] = ..., packed_commits: _Optional[_Iterable[bytes]] = ..., host_count: _Optional[int] = ..., has_authorizer: _Optional[bool] = ..., producer_expiration_ms: _Optional[int] = ..., offline_topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ..., migration_notes: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class TopicSnapshot(_message.Message):
     __slots__ = ("name", "topic_id", "replication_factor", "configs", "partitions")
@@ -436,6 +438,38 @@ class RestoreUsersRequest(_message.Message):
     def __init__(self, users: _Optional[_Iterable[_Union[UserSnapshot, _Mapping]]] = ...) -> None: ...
 
 class RestoreUsersResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class TransactionCommit(_message.Message):
+    __slots__ = ("transactional_id", "producer_id", "producer_epoch", "number", "may_be_bumped")
+    TRANSACTIONAL_ID_FIELD_NUMBER: _ClassVar[int]
+    PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
+    PRODUCER_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    MAY_BE_BUMPED_FIELD_NUMBER: _ClassVar[int]
+    transactional_id: str
+    producer_id: int
+    producer_epoch: int
+    number: int
+    may_be_bumped: bool
+    def __init__(self, transactional_id: _Optional[str] = ..., producer_id: _Optional[int] = ..., producer_epoch: _Optional[int] = ..., number: _Optional[int] = ..., may_be_bumped: _Optional[bool] = ...) -> None: ...
+
+class TransactionCommits(_message.Message):
+    __slots__ = ("commits",)
+    COMMITS_FIELD_NUMBER: _ClassVar[int]
+    commits: _containers.RepeatedCompositeFieldContainer[TransactionCommit]
+    def __init__(self, commits: _Optional[_Iterable[_Union[TransactionCommit, _Mapping]]] = ...) -> None: ...
+
+class RestoreCommitsRequest(_message.Message):
+    __slots__ = ("commits", "replaces")
+    COMMITS_FIELD_NUMBER: _ClassVar[int]
+    REPLACES_FIELD_NUMBER: _ClassVar[int]
+    commits: _containers.RepeatedCompositeFieldContainer[TransactionCommit]
+    replaces: bool
+    def __init__(self, commits: _Optional[_Iterable[_Union[TransactionCommit, _Mapping]]] = ..., replaces: _Optional[bool] = ...) -> None: ...
+
+class RestoreCommitsResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 

@@ -69,6 +69,11 @@ class BackupServiceStub:
                 request_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreUsersRequest.SerializeToString,
                 response_deserializer=odradek_dot_v1_dot_backup__service__pb2.RestoreUsersResponse.FromString,
                 _registered_method=True)
+        self.RestoreCommits = channel.unary_unary(
+                '/odradek.v1.BackupService/RestoreCommits',
+                request_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreCommitsRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_backup__service__pb2.RestoreCommitsResponse.FromString,
+                _registered_method=True)
         self.SetMigrationNotes = channel.unary_unary(
                 '/odradek.v1.BackupService/SetMigrationNotes',
                 request_serializer=odradek_dot_v1_dot_backup__service__pb2.SetMigrationNotesRequest.SerializeToString,
@@ -184,6 +189,17 @@ class BackupServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RestoreCommits(self, request, context):
+        """Tells the cluster which transactions of another cluster the copied topics contain completely. If a producer repeats
+        the commit of such a transaction, as Flink does when it starts from a savepoint, the cluster answers that it is
+        done. Any other commit with an unknown producer id then fails with PRODUCER_FENCED. Both rules last for
+        `transactional.id.expiration.ms`, and neither changes a transactional id that is in use. The call raises the feature
+        level `odradek.data.version` to at least 21, after which you cannot go back to a release before 0.5.0.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def SetMigrationNotes(self, request, context):
         """Saves how far `odradek migrate` has come in copying a Kafka cluster, so that its next run can continue from there.
         GetSnapshot returns the saved values as `migration_notes`. The call raises the feature level `odradek.data.version`
@@ -240,6 +256,11 @@ def add_BackupServiceServicer_to_server(servicer, server):
                     servicer.RestoreUsers,
                     request_deserializer=odradek_dot_v1_dot_backup__service__pb2.RestoreUsersRequest.FromString,
                     response_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreUsersResponse.SerializeToString,
+            ),
+            'RestoreCommits': grpc.unary_unary_rpc_method_handler(
+                    servicer.RestoreCommits,
+                    request_deserializer=odradek_dot_v1_dot_backup__service__pb2.RestoreCommitsRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreCommitsResponse.SerializeToString,
             ),
             'SetMigrationNotes': grpc.unary_unary_rpc_method_handler(
                     servicer.SetMigrationNotes,
@@ -498,6 +519,33 @@ class BackupService:
             '/odradek.v1.BackupService/RestoreUsers',
             odradek_dot_v1_dot_backup__service__pb2.RestoreUsersRequest.SerializeToString,
             odradek_dot_v1_dot_backup__service__pb2.RestoreUsersResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RestoreCommits(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.BackupService/RestoreCommits',
+            odradek_dot_v1_dot_backup__service__pb2.RestoreCommitsRequest.SerializeToString,
+            odradek_dot_v1_dot_backup__service__pb2.RestoreCommitsResponse.FromString,
             options,
             channel_credentials,
             insecure,

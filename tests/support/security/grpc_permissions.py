@@ -147,6 +147,7 @@ ROWS = [
     ("RestoreQueueNotes", "ALTER CLUSTER", {}),
     ("RaiseLeaderEpochs", "ALTER CLUSTER", {}),
     ("RestoreAmqp", "ALTER CLUSTER", {}),
+    ("RestoreCommits", "ALTER CLUSTER", {}),
     ("RestoreUsers", "ALTER CLUSTER", {}),
     ("ListUsers", "DESCRIBE CLUSTER", {}),
     ("SetUser", "ALTER CLUSTER", {"name": "bob", "password": "secret"}),

@@ -32,6 +32,8 @@ class TransactionRecord(Message, key=5, versions="0", flexible="0+"):
     update_ms: int = int64("0+")
     has_timed_out: bool = boolean("0+")
     next_topics: list[TransactionRecord.Topic] = array(Topic, "0+")
+    is_first_of_epoch: bool = boolean("0+", tag=0)
+    """Releases before 0.5.0 drop it. A backup then lacks the transaction's commit."""
 
 
 class TransactionTombstone(Message, key=6, versions="0", flexible="0+"):
@@ -55,6 +57,7 @@ def record_of(transactional_id: str, transaction: TxnMetadata) -> TransactionRec
         update_ms=transaction.update_ms,
         has_timed_out=transaction.has_timed_out,
         next_topics=_topics(transaction.next_partitions),
+        is_first_of_epoch=transaction.is_first_of_epoch,
     )
 
 
@@ -70,6 +73,7 @@ def transaction_of(record: TransactionRecord) -> TxnMetadata:
         record.update_ms,
         record.has_timed_out,
         _partitions(record.next_topics),
+        record.is_first_of_epoch,
     )
 
 

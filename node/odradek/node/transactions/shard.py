@@ -26,6 +26,7 @@ from odradek.node.coordinator.records import encode_pieces
 from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.coordinator.timers import Timers
 from odradek.node.transactions import states
+from odradek.node.transactions.copied_commits import NEVER, CopiedCommits, CopiedCommitsRecord
 from odradek.node.transactions.records import (
     TransactionRecord,
     TransactionTombstone,
@@ -45,6 +46,7 @@ from odradek.node.transactions.states import (
     TxnState,
 )
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import RestoreCommitsRequest
 from odradek.proto.kafka.schema import Message
 
 PARKED_MS_MAX: Final = 1_000
@@ -56,7 +58,7 @@ _FIRST_EXPIRY_MS: Final = 30_000
 """A new leader expires no id for so long: its node may not have read the expiry time that the brokers registered."""
 
 # The kinds of timers. Separate kinds keep each deadline moving only forward, which is the cheap case in `Timers`.
-_MARKERS, _PARKED, _TIMEOUT, _COMPLETE, _EXPIRY = range(5)
+_MARKERS, _PARKED, _TIMEOUT, _COMPLETE, _EXPIRY, _COPIED_EXPIRY = range(6)
 
 
 class TxnResponse(NamedTuple):
@@ -95,12 +97,13 @@ class TransactionShard(Machine):
 
     It calls `send_markers` for each prepared transaction, again after a failover. The sender then calls `complete`."""
 
-    RECORD_TYPES = (TransactionRecord, TransactionTombstone)
+    RECORD_TYPES = (TransactionRecord, TransactionTombstone, CopiedCommitsRecord)
 
     def __init__(self, config: CoordinatorConfig, send_markers: Callable[[str, TxnMetadata], None]) -> None:
         self._config = config
         self._send_markers = send_markers
         self.stored: dict[str, TxnMetadata] = {}
+        self.copied = CopiedCommits()
         self._reset_leader_state()
 
     def _reset_leader_state(self) -> None:
@@ -116,12 +119,14 @@ class TransactionShard(Machine):
     def apply(self, record: Message) -> None:
         if isinstance(record, TransactionRecord):
             self.stored[record.transactional_id] = transaction_of(record)
+        elif isinstance(record, CopiedCommitsRecord):
+            self.copied.apply(record)
         else:
             assert isinstance(record, TransactionTombstone), record
             self.stored.pop(record.transactional_id, None)
 
     def snapshot(self) -> Iterator[bytes]:
-        return encode_pieces(starmap(record_of, self.stored.copy().items()))
+        return encode_pieces(chain(starmap(record_of, self.stored.copy().items()), self.copied.records()))
 
     def discard(self) -> Steps[None]:
         return _emptied(self.stored)
@@ -138,6 +143,9 @@ class TransactionShard(Machine):
                 self._inherited[transactional_id] = transaction.next_partitions
                 self._timers.set((_MARKERS, transactional_id), now.monotonic_ms)
             yield
+        if self.copied.time_ms != NEVER:
+            left_ms = self._config.transactional_id_expiration_ms - max(0, now.wall_ms - self.copied.time_ms)
+            self._timers.set((_COPIED_EXPIRY, ""), max(now.monotonic_ms + left_ms, expiry_ms))
         return Result()
 
     def resign(self) -> Iterator[None]:
@@ -155,6 +163,9 @@ class TransactionShard(Machine):
         if key is None:
             return out
         kind, transactional_id = key
+        if kind == _COPIED_EXPIRY:
+            out.records.append(CopiedCommitsRecord(time_ms=NEVER, replaces=True))
+            return out
         transaction = self.describe(transactional_id)
         if kind == _MARKERS and transaction.is_prepared:
             self._send_markers(transactional_id, transaction)
@@ -206,6 +217,17 @@ class TransactionShard(Machine):
             self._schedule(transactional_id, now)
             self._advance(transactional_id, now, out)
         out.reply(token, None)
+        return out
+
+    def restore_commits(
+        self, request: RestoreCommitsRequest, token: Token, now: MachineContext
+    ) -> Result[ErrorCode]:
+        out: Result[ErrorCode] = Result()
+        out.records.append(
+            CopiedCommitsRecord(time_ms=now.wall_ms, replaces=request.replaces, commits=request.commits)
+        )
+        out.reply(token, ErrorCode.NONE)
+        self._timers.set((_COPIED_EXPIRY, ""), now.monotonic_ms + self._config.transactional_id_expiration_ms)
         return out
 
     def describe(self, transactional_id: str) -> TxnMetadata:
@@ -298,6 +320,8 @@ class TransactionShard(Machine):
 
     def on_refused(self, result: Result[object], error: ErrorCode, now: MachineContext) -> Result[None]:
         """Handle a record that the log rejected. Parked requests are retried after a pause, to avoid a busy loop."""
+        if not result.then:
+            return Result()  # copied commits: their sender repeats them, and the next leader their expiry
         stored: Any = result.then[0]
         transactional_id, again_ms = stored[0], now.monotonic_ms + _REFUSED_MS
         self._writing.remove(transactional_id)

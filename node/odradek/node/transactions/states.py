@@ -70,6 +70,8 @@ class TxnMetadata(NamedTuple):
     has_timed_out: bool = False
     next_partitions: Partitions = NO_PARTITIONS
     """Partitions reserved for the next transaction. They are logged while the markers are written, to save latency."""
+    is_first_of_epoch: bool = False
+    """Whether the latest transaction is the first since InitProducerId."""
 
     @property
     def is_prepared(self) -> bool:
@@ -261,9 +263,15 @@ def completed(before: TxnMetadata, now_ms: int) -> TxnMetadata:
 
 
 def _begun(before: TxnMetadata, partitions: Partitions, now_ms: int) -> TxnMetadata:
-    number, timeout_ms = before.number + 1, before.timeout_ms
     return TxnMetadata(
-        before.producer, NO_PRODUCER, TxnState.ONGOING, number, partitions, timeout_ms, now_ms, now_ms
+        before.producer,
+        state=TxnState.ONGOING,
+        number=before.number + 1,
+        partitions=partitions,
+        timeout_ms=before.timeout_ms,
+        start_ms=now_ms,
+        update_ms=now_ms,
+        is_first_of_epoch=before.state is TxnState.EMPTY,
     )
 
 

@@ -180,6 +180,7 @@ TABLE: Final = (
     Api(Key.REPORT_OFFSETS, 0, 0, offset_report.report_offsets, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.REPORT_TRAFFIC, 0, 0, cluster.report_traffic, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.EXPORT_SHARD, 0, 0, backup.export_shard, COORDINATOR, CLUSTER, Op.CLUSTER_ACTION, by.shard),
+    Api(Key.RESTORE_COMMITS, 0, 0, backup.restore_commits, COORDINATOR, CLUSTER, Op.CLUSTER_ACTION, by.shard),
     Api(Key.RESTORE_SHARE_GROUP, 0, 0, share_offsets.restore, COORDINATOR, CLUSTER, Op.CLUSTER_ACTION, by.group_id),
     Api(Key.RESTORE_METADATA, 0, 0, backup.restore_metadata, CONTROLLER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.RAISE_EPOCHS, 0, 0, backup.raise_epochs, CONTROLLER, CLUSTER, Op.CLUSTER_ACTION),

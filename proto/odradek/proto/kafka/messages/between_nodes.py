@@ -497,9 +497,21 @@ class ShardExport(IntEnum):
     TRANSACTIONS = 0
     """Fills `numbers` with each producer's last decided transaction, and waits until the markers of all are written."""
     PRODUCERS = 1
-    """Fills `numbers` with each producer's last decided transaction, without waiting for markers."""
+    """Fills `numbers` with each producer's last decided transaction, without waiting for markers, and `commits`."""
     GROUPS = 2
     """Fills `groups`, and `numbers` with each producer's last transaction whose offsets they show."""
+
+
+class CopiedCommit(Struct):
+    """A committed transaction, by what a producer says when it repeats the commit."""
+
+    transactional_id: str = string("0+")
+    producer_id: int = int64("0+")
+    producer_epoch: int = int16("0+")
+    number: int = int32("0+")
+    """That of the transaction's markers, or 0 if the transaction is of another cluster."""
+    may_be_bumped: bool = boolean("0+")
+    """Whether the epoch is the coordinator's after the commit, which in protocol V2 is one above the producer's."""
 
 
 class ExportShardRequest(Message, key=10011, versions="0", flexible="0+"):
@@ -538,6 +550,19 @@ class ExportShardResponse(Message, key=10011, versions="0", flexible="0+"):
     groups: list[Group] = array("Group", "0+")
     deleted_queues: list[Group] = array("Group", "0+", tag=5)
     """Their `offsets` are where they ended, by topic id."""
+    commits: list[CopiedCommit] = array(CopiedCommit, "0+", tag=6)
+
+
+class RestoreCommitsRequest(Message, key=10031, versions="0", flexible="0+"):
+    """Asks the leader of a coordinator shard to store commits of another cluster. It needs data format 21."""
+
+    shard: int = int32("0+")
+    replaces: bool = boolean("0+")
+    commits: list[CopiedCommit] = array(CopiedCommit, "0+")
+
+
+class RestoreCommitsResponse(Message, key=10031, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
 
 
 class RestoreShareGroupRequest(Message, key=10008, versions="0", flexible="0+"):

@@ -128,6 +128,7 @@ class ApiKey(IntEnum):
     READ_SHARE_GROUPS = 10028
     WAKE_SHARE_MEMBER = 10026
     RAISE_EPOCHS = 10029
+    RESTORE_COMMITS = 10031
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -251,4 +252,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10028: ("ReadShareGroups", "between_nodes", 0, 0, 0, False),
     10026: ("WakeShareMember", "between_nodes", 0, 0, 0, False),
     10029: ("RaiseEpochs", "between_nodes", 0, 0, 0, False),
+    10031: ("RestoreCommits", "between_nodes", 0, 0, 0, False),
 }

@@ -17,6 +17,7 @@ NOT_READING = """
     DeleteGroup SetGroupOffsets DeleteGroupOffsets RemoveGroupMember
     AlterReassignments ElectLeaders UnregisterNode AddVoter RemoveVoter RetireNode UnregisterController UpgradeFeatures
     GetSnapshot ReserveProducerIds RestoreRecords RestoreGroup RestoreQueueNotes RestoreSettings RestoreUsers
+    RestoreCommits
     SetMigrationNotes
     RaiseLeaderEpochs RestoreAmqp DisconnectUser
     SetUser DeleteUser CreateToken ListTokens RenewToken DeleteToken CreateAcls DeleteAcls UpdateQuotas

@@ -14,6 +14,7 @@ from typing import Any
 from odradek.common.slices import Steps, collect, run
 from odradek.node.amqp.arguments import is_consistent_hash
 from odradek.node.api.grpc.admin.amqp_snapshot import encoded_rows, policy_row, restored_vhost
+from odradek.node.api.grpc.admin.copied_commits import requests_by_shard, store_commits
 from odradek.node.api.grpc.admin.queue_notes import store_queue_notes
 from odradek.node.api.grpc.admin.snapshot_message import take_snapshot
 from odradek.node.api.grpc.arguments import required, short_id
@@ -301,6 +302,14 @@ async def restore_users(call: GrpcCall, request: pb.RestoreUsersRequest) -> pb.R
     response = await own.send(asked)
     check(response.error_code, response.error_message)
     return pb.RestoreUsersResponse()
+
+
+async def restore_commits(call: GrpcCall, request: pb.RestoreCommitsRequest) -> pb.RestoreCommitsResponse:
+    own = _as_node(call, "RestoreCommits", count=len(request.commits), replaces=request.replaces)
+    requests = await requests_by_shard(call, request)
+    await _require_level(call, MOVES_LEVEL)
+    await store_commits(own, requests)
+    return pb.RestoreCommitsResponse()
 
 
 async def set_migration_notes(

@@ -8,6 +8,7 @@ from typing import Any, Final
 from odradek.common.slices import Steps, in_order, run
 from odradek.common.task_throttle import THROTTLE, stored_throttle
 from odradek.node.api.grpc.admin.amqp_snapshot import add_amqp, is_orphan, is_transient
+from odradek.node.api.grpc.admin.copied_commits import add_commits
 from odradek.node.api.grpc.admin.queue_notes import add_queue_notes
 from odradek.node.api.grpc.admin.security_service import all_acls, all_quotas
 from odradek.node.api.grpc.methods import GrpcCall
@@ -35,6 +36,7 @@ async def take_snapshot(own: GrpcCall, snapshot: pb.ClusterSnapshot, *, allow_of
     image = parts.image
     snapshot.time_ms = parts.time_ms
     await run(_add_numbers(snapshot, parts))
+    await run(add_commits(snapshot, parts.producers))
     await run(_add_topics(snapshot, parts))
     await run(_add_groups(snapshot, image, parts.groups))
     await run(_add_settings(own, snapshot, image))

@@ -26,6 +26,7 @@ from odradek.node.node import Node
 from odradek.node.queues.letters.dead_letter_limits import inheriting_record
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
+from odradek.node.transactions.copied_commits import commits_for_backup
 from odradek.node.transactions.shard import TransactionShard
 from odradek.node.transactions.states import TxnState
 from odradek.proto.kafka.codec import DecodeError, decode_exactly
@@ -37,6 +38,8 @@ from odradek.proto.kafka.messages.between_nodes import (
     ExportShardResponse,
     RaiseEpochsRequest,
     RaiseEpochsResponse,
+    RestoreCommitsRequest,
+    RestoreCommitsResponse,
     RestoreMetadataRequest,
     RestoreMetadataResponse,
     ShardExport,
@@ -108,7 +111,20 @@ async def _transactions(node: Node, shard: Shard, request: ExportShardRequest) -
     decided = (
         (one.producer.producer_id, one.number - (one.state is TxnState.ONGOING)) for one in found.values()
     )
-    return ExportShardResponse(numbers=await run(_numbers(decided)))
+    response = ExportShardResponse(numbers=await run(_numbers(decided)))
+    if request.part == ShardExport.PRODUCERS:
+        response.commits = await run(commits_for_backup(found, shard.machine(TransactionShard).copied))
+    return response
+
+
+async def restore_commits(
+    node: Node, context: RequestContext, request: RestoreCommitsRequest, version: int
+) -> RestoreCommitsResponse:
+    shards = node.coordinators.state_machines()
+    if not 0 <= request.shard < len(shards):
+        return RestoreCommitsResponse(error_code=ErrorCode.INVALID_REQUEST)
+    stored = shards[request.shard].write(TransactionShard, TransactionShard.restore_commits, request)
+    return RestoreCommitsResponse(error_code=await stored.wait())
 
 
 async def _groups(shard: Shard) -> ExportShardResponse:

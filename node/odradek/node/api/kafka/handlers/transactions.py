@@ -20,6 +20,7 @@ from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.regex import compile_pattern
 from odradek.node.transactions.shard import TransactionShard, TxnResponse
 from odradek.node.transactions.states import (
+    EPOCH_MAX,
     UNKNOWN,
     Delay,
     ProducerIdAndEpoch,
@@ -68,7 +69,9 @@ async def _ask(node: Node, request: TxnRequest) -> tuple[ErrorCode, TxnResponse]
         if isinstance(answer.outcome, Delay):
             if (spare := await node.producer_id_allocator.take()) is None:
                 return _NOT_YET, answer
-            request = request._replace(spare_producer_id=spare)
+            # With the producer id that it had in another cluster, a commit from there would look like one from here.
+            if not shard.machine(TransactionShard).copied.has(request.transactional_id, spare):
+                request = request._replace(spare_producer_id=spare)
         elif is_confirmed or not _needs_confirmation(request, answer):
             return answer.outcome, answer
         elif error := await shard.confirm():
@@ -224,10 +227,27 @@ async def end_txn(
         else (TxnEvent.ABORT_V1, TxnEvent.COMMIT_V1)
     )
     error, answer = await _ask(node, _of_client(context, events[request.committed], request))
+    if error is ErrorCode.INVALID_PRODUCER_ID_MAPPING and request.committed:
+        return _commit_of_other_cluster(node, request, version)
     if error:
         return EndTxnResponse(error_code=error)
     given = answer.transaction.producer
     return EndTxnResponse(producer_id=given.producer_id, producer_epoch=given.epoch)
+
+
+def _commit_of_other_cluster(node: Node, request: EndTxnRequest, version: int) -> EndTxnResponse:
+    copied = node.coordinators.shard(request.transactional_id).machine(TransactionShard).copied
+    error = copied.answer(
+        request.transactional_id,
+        request.producer_id,
+        request.producer_epoch,
+        bumps_epoch=version >= _FIRST_OF_V2,
+    )
+    if error:
+        return EndTxnResponse(error_code=error)
+    return EndTxnResponse(
+        producer_id=request.producer_id, producer_epoch=min(request.producer_epoch + 1, EPOCH_MAX)
+    )
 
 
 async def describe_transactions(
