@@ -7,14 +7,15 @@ the target keeps its own, and those of applications that have moved.
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from contextlib import suppress
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
-from odradek.client.backup.calls import Calls, for_each
+from odradek.client.filling.calls import Calls
+from odradek.client.filling.cluster import create_acls, delete_acls, lacking_quotas, set_quotas
 from odradek.migrate.source import KafkaSource, SourceRefusalError, check
-from odradek.migrate.topics import AT_ONCE, MOVED, MovingTopics
+from odradek.migrate.topics import MOVED, MovingTopics
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.acls import DescribeAclsRequest
 from odradek.proto.kafka.messages.quotas import DescribeClientQuotasRequest
@@ -41,6 +42,9 @@ class _CopiedAcl(NamedTuple):
     deny: bool
     host: str
 
+    def message(self) -> pb.Acl:
+        return pb.Acl(**self._asdict())
+
     def overlaps(self, other: _CopiedAcl) -> bool:
         operations = {self.operation, other.operation} - {pb.ACL_OPERATION_ALL}
         if self.operation in (pb.ACL_OPERATION_DESCRIBE, pb.ACL_OPERATION_DESCRIBE_CONFIGS):
@@ -61,7 +65,7 @@ class MovingAccess:
     def __init__(self, source: KafkaSource, target: Calls, topics: MovingTopics) -> None:
         self._source, self._target, self._topics = source, target, topics
         self.acls: set[_CopiedAcl] = set()
-        self.quotas: list[pb.UpdateQuotasRequest] = []
+        self.quotas: list[pb.Quota] = []
 
     async def read_acls(self, is_skipped: bool) -> list[str]:
         """Read the ACLs, and return notes for the operator."""
@@ -102,7 +106,7 @@ class MovingAccess:
         if not topics.snapshot.has_authorizer:
             return
         present = {_CopiedAcl(*attrgetter(*_CopiedAcl._fields)(one)) for one in topics.snapshot.acls}
-        in_use = {name for name in topics.present if not topics.restore_id(name)}
+        in_use = {name for name in topics.present if topics.is_open(name)}
         moved = {name for name in in_use if topics.note(MOVED, name)}
         lacking = self.acls - present
         grants = [
@@ -119,11 +123,11 @@ class MovingAccess:
             for its in widened
             if one.deny and one.overlaps(its)
         }
-        await self._send(pb.CreateAclsRequest, narrowing)
+        await create_acls(self._target, map(_CopiedAcl.message, narrowing))
         await topics.set_notes(dict.fromkeys(map(self._note, added), "copied"))
-        await self._send(pb.CreateAclsRequest, added)
-        revoked = sorted(self._marked() - self.acls, key=lambda one: one.deny)
-        await self._send(pb.DeleteAclsRequest, revoked)
+        await create_acls(self._target, map(_CopiedAcl.message, added))
+        revoked = self._marked() - self.acls
+        await delete_acls(self._target, map(_CopiedAcl.message, revoked))
         await topics.set_notes(dict.fromkeys(map(self._note, revoked), ""))
 
     async def release_acls(self) -> None:
@@ -134,11 +138,6 @@ class MovingAccess:
             if one.deny or one.is_for(self._topics.moving) or not one.is_for(self._source.topics)
         )
         await self._topics.set_notes(dict.fromkeys(map(self._note, due), ""))
-
-    async def _send(self, request: Any, acls: Iterable[_CopiedAcl]) -> None:
-        rows = [pb.Acl(**one._asdict()) for one in acls]
-        for first in range(0, len(rows), AT_ONCE):
-            await self._target.send(request(acls=rows[first : first + AT_ONCE]))
 
     async def read_quotas(self) -> list[str]:
         """Read the quotas of the entities that have none at the target, and return notes for the operator."""
@@ -152,18 +151,17 @@ class MovingAccess:
                     names = {
                         part.entity_type.replace("-", "_"): part.entity_name or "" for part in one.entity
                     }
-                    quota = pb.UpdateQuotasRequest(
+                    quota = pb.Quota(
                         entity=pb.QuotaEntity(**names), values={its.key: its.value for its in one.values}
                     )
                     found[str(quota.entity)] = quota
         except SourceRefusalError as error:
             return [f"quotas are not copied: {error}"]
-        limited = {str(one.entity) for one in self._topics.snapshot.quotas}
-        self.quotas = [quota for entity, quota in found.items() if quota.values and entity not in limited]
+        self.quotas = lacking_quotas(found.values(), self._topics.snapshot)
         return []
 
     async def write_quotas(self) -> None:
-        await for_each(self.quotas, self._target.send)
+        await set_quotas(self._target, self.quotas)
 
     async def missing_users(self) -> list[str]:
         """Return a note on the SCRAM users that the target lacks."""

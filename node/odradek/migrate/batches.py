@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Final
 
-from odradek.client.backup.plan import UNNUMBERED, gaps
+from odradek.client.filling.batches import PRODUCER_IDS, Renumbering, gaps, marker_like
 from odradek.proto.kafka.record_batch import (
     HEADER_SIZE,
     MAGIC,
     BatchHeader,
-    assemble,
-    build_end_txn_marker,
     compute_crc,
     iter_records,
     parse_end_txn_marker,
@@ -19,9 +17,6 @@ from odradek.proto.kafka.record_batch import (
 )
 from odradek.proto.kafka.schema import Buffer
 
-PRODUCER_IDS: Final = 2**40
-"""How many ids the target sets aside. Both clusters count from 0, and a new producer with the id of a copied one would
-have its records dropped as duplicates."""
 _MAGIC_AT: Final = 16
 
 Batch = tuple[BatchHeader, memoryview]
@@ -52,6 +47,7 @@ def split(data: Buffer | None) -> Iterator[Batch]:
 
 def translated(batches: list[Batch], offsets: range, first_producer_id: int) -> Iterator[Buffer]:
     """Yield the batches that cover `offsets` in the copy, with empty ones for holes. Raises CopyError."""
+    renumbering = Renumbering(first_producer_id=first_producer_id, count=PRODUCER_IDS)
     offset = offsets.start
     for header, batch in batches:
         marker = parse_end_txn_marker(batch) if header.is_control else None
@@ -59,18 +55,17 @@ def translated(batches: list[Batch], offsets: range, first_producer_id: int) -> 
             continue
         if offset < header.base_offset:
             yield from gaps(offset, header.base_offset)
-        offset, producer_id = header.last_offset + 1, first_producer_id + header.producer_id
-        if header.producer_id < 0:
-            yield batch
-        elif header.producer_id >= PRODUCER_IDS:
+        offset = header.last_offset + 1
+        if header.producer_id >= PRODUCER_IDS:
             raise CopyError(
                 f"offset {header.base_offset} has the producer id {header.producer_id}, which is too high to be"
                 " renumbered: move this topic with MirrorMaker"
             )
-        elif marker:
-            yield _marker(header._replace(producer_id=producer_id), is_commit=marker.is_commit)
+        if marker:
+            unnumbered = marker_like(header, is_commit=marker.is_commit)
+            yield renumbering.apply(parse_header(unnumbered), unnumbered)
         else:
-            yield assemble(header._replace(producer_id=producer_id), batch[HEADER_SIZE:])
+            yield renumbering.apply(header, batch)
     yield from gaps(offset, offsets.stop)
 
 
@@ -82,12 +77,6 @@ def first_hole(batches: list[Batch], offsets: range) -> range:
             return range(offset, header.base_offset)
         offset = header.last_offset + 1
     return range(offset, offsets.stop)
-
-
-def aborts(unfinished: Mapping[int, BatchHeader], offset: int) -> list[Buffer]:
-    """Return a marker for each open transaction of the copy, from `offset` on."""
-    numbered = enumerate(unfinished.values(), offset)
-    return [_marker(header._replace(base_offset=at), is_commit=False) for at, header in numbered]
 
 
 def abort_at_next_markers(
@@ -102,18 +91,7 @@ def abort_at_next_markers(
     for producer_id, at in firsts.items():
         if (header := batches[at][0]).is_control and first_producer_id + producer_id in unfinished:
             del unfinished[first_producer_id + producer_id]
-            batches[at] = header, memoryview(_marker(header, is_commit=False))
-
-
-def _marker(like: BatchHeader, *, is_commit: bool) -> Buffer:
-    return build_end_txn_marker(
-        is_commit=is_commit,
-        producer_id=like.producer_id,
-        producer_epoch=like.producer_epoch,
-        coordinator_epoch=UNNUMBERED,
-        timestamp=like.max_timestamp,
-        base_offset=like.base_offset,
-    )
+            batches[at] = header, memoryview(marker_like(header, is_commit=False))
 
 
 def contradicts(original: Batch, copy: Batch, offset: int) -> bool:

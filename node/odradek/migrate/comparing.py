@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any, Final
 
-from odradek.client.backup.calls import Calls
-from odradek.client.errors import OdradekError, from_proto
+from odradek.client.errors import OdradekError
+from odradek.client.filling.calls import Calls
 from odradek.migrate.batches import Batch, split
 from odradek.migrate.source import KafkaSource, Key, TryAgainError, check
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import BatchHeader, Record, iter_records
 from odradek.v1 import log_service_pb2 as pb
-from odradek.v1.record_pb2 import EDGE_LATEST, ISOLATION_LEVEL_READ_COMMITTED, Position
+from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_COMMITTED
 
 Side = KafkaSource | Calls
 _READ_BYTES: Final = 1024 * 1024
@@ -73,29 +73,10 @@ async def batch_at(side: Side, key: Key, offset: int) -> Batch | None:
         return None
 
 
-async def stable_offsets(target: Calls, keys: Iterable[Key]) -> dict[Key, int]:
-    """Return the last stable offsets of the copy."""
-    request = pb.ListOffsetsRequest(isolation_level=ISOLATION_LEVEL_READ_COMMITTED, ask_leaders=True)
-    for topic, index in keys:
-        request.partitions.add(topic=topic, partition=index, position=Position(edge=EDGE_LATEST))
-    listed = (await target.send(request)).partitions
-    for one in listed:
-        if one.HasField("error"):
-            raise from_proto(one.error)
-    return {(one.topic, one.partition): one.offset for one in listed}
-
-
-async def open_transactions(side: Side, key: Key, offset: int, end: int) -> dict[int, BatchHeader]:
-    """Return by producer id the last batch of each transaction that has no marker between two offsets."""
-    found: dict[int, BatchHeader] = {}
-    while offset < end and (batches := (await _fetch(side, key, offset, _READ_BYTES))[0]):
-        for header in (header for header, _ in batches if header.base_offset < end):
-            if header.is_control:
-                found.pop(header.producer_id, None)
-            elif header.is_transactional:
-                found[header.producer_id] = header
-        offset = batches[-1][0].last_offset + 1
-    return found
+async def source_headers(source: KafkaSource, key: Key, offset: int) -> list[BatchHeader]:
+    """Return the headers of some batches, of which the first ends at `offset` or later."""
+    batches, _ = await _fetch(source, key, offset, _READ_BYTES)
+    return [header for header, _ in batches]
 
 
 async def _committed(side: Side, key: Key, offset: int) -> AsyncIterator[Record]:

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from odradek.client.backup.calls import Calls, for_each, is_transient
-from odradek.client.backup.settings import GROUP
 from odradek.client.errors import OdradekError
+from odradek.client.filling.calls import Calls, for_each, is_transient
+from odradek.client.filling.settings import GROUP
 from odradek.migrate.source import LATEST, KafkaSource, Key, SourceRefusalError, check
 from odradek.migrate.topics import MovingTopics, describe_configs, matches
 from odradek.node.groups.consumer.conversion import read_subscription

@@ -14,18 +14,18 @@ from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Final
 
-from odradek.client.backup.calls import PATIENCE_S, Calls, for_each, is_transient
-from odradek.client.backup.restore import host_count
-from odradek.client.backup.settings import RESTORE_ID, is_migrating
 from odradek.client.cli import exits
 from odradek.client.cli.exits import CommandError
 from odradek.client.cli.main import complain
 from odradek.client.errors import OdradekError
+from odradek.client.filling.calls import PATIENCE_S, Calls, for_each, is_transient
+from odradek.client.filling.partition import FillingPartition, stable_offsets
+from odradek.client.filling.topics import host_count
 from odradek.client.quantities import format_size
 from odradek.client.wording import few, printable
 from odradek.migrate.access import MovingAccess
 from odradek.migrate.batches import CopyError
-from odradek.migrate.comparing import batch_at, stable_offsets
+from odradek.migrate.comparing import batch_at
 from odradek.migrate.groups import MovingGroups
 from odradek.migrate.records import RecordCopier
 from odradek.migrate.schemas import MovingSchemas
@@ -50,6 +50,7 @@ _OF_RACES: Final = (
     "INVALID_RECORD",
     "TOPIC_ALREADY_EXISTS",
     "INVALID_PARTITIONS",
+    "OFFSET_OUT_OF_RANGE",
     "UNKNOWN_TOPIC_OR_PARTITION",
 )
 """The target's errors if another run or a failure has changed a topic during a pass."""
@@ -351,8 +352,9 @@ class Migration:
         topics = self.topics
         await topics.read_target()
         chosen = filter(self._scope.has_topic, topics.present)
-        names = [name for name in chosen if is_migrating(topics.present[name].configs)]
-        if len(sources := {topics.restore_id(name).split()[1] for name in names}) != 1:
+        origins = {name: origin for name in chosen if (origin := topics.copied_origin(name))}
+        names = list(origins)
+        if len(sources := {one.cluster_id for one in origins.values()}) != 1:
             raise CommandError(
                 f"topics of {len(sources)} sources are being copied: choose those of one with --topic"
             )
@@ -362,13 +364,9 @@ class Migration:
         self._refuse([f"topic {one.name} is offline at the target" for one in copies if not one.partitions])
         keys = [(one.name, index) for one in copies for index in range(len(one.partitions))]
         ends = {one.name: [its.high_watermark for its in one.partitions] for one in copies}
-        await topics.write_notes(
-            MOVED, {name: moved_note(topics.restore_id(name), ends[name]) for name in names}
-        )
-        await for_each(keys, self._records.abort_transactions)
-        await topics.set(
-            {one.name: dict(its for its in one.configs.items() if its[0] != RESTORE_ID) for one in copies}
-        )
+        await topics.write_notes(MOVED, {name: moved_note(origins[name], ends[name]) for name in names})
+        await for_each(map(topics.partition, keys), FillingPartition.abort_transactions)
+        await topics.open_as_they_are(names)
         return names
 
 

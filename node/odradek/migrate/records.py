@@ -8,20 +8,23 @@ from __future__ import annotations
 
 import time
 from collections import deque
+from functools import partial
 from typing import Any, Final
 
-from odradek.client.backup.calls import Calls, for_each
+from odradek.client.filling.batches import aborts
+from odradek.client.filling.calls import Calls, for_each
+from odradek.client.filling.partition import open_transactions
+from odradek.client.filling.topics import trim
 from odradek.migrate.batches import (
     Batch,
     CopyError,
     abort_at_next_markers,
-    aborts,
     contradicts,
     first_hole,
     split,
     translated,
 )
-from odradek.migrate.comparing import PartitionCopy, batch_at, open_transactions, stable_offsets
+from odradek.migrate.comparing import PartitionCopy, batch_at, source_headers
 from odradek.migrate.source import (
     EARLIEST,
     LATEST,
@@ -35,10 +38,6 @@ from odradek.migrate.tombstones import TombstoneWatch, missed
 from odradek.migrate.topics import MovingTopics, copy_again
 from odradek.node.runtime.clock import wall_ms
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import BatchHeader
-from odradek.proto.kafka.schema import Buffer
-from odradek.v1.backup_service_pb2 import RestoreRecordsRequest
-from odradek.v1.topic_service_pb2 import DeleteRecordsRequest
 
 _FETCH_BYTES: Final = 2 * 1024 * 1024
 _FETCH_PARTITIONS: Final = 100
@@ -115,13 +114,12 @@ class RecordCopier:
                 self.failures.append(error)
 
         await for_each(queues * _FETCHES_PER_LEADER, drain)
-        trim = DeleteRecordsRequest()
+        starts = {}
         for one in usable:
             name, index = one.key
             if self._topics.present[name].partitions[index].log_start_offset < one.start <= one.position:
-                trim.before.add(topic=name, partition=index, offset=one.start)
-        if trim.before:
-            await self._target.send(trim)
+                starts[one.key] = one.start
+        await trim(self._target, starts)
         await self._tombstones.end_pass(is_final)
 
     async def _fetch_some(self, queue: deque[PartitionCopy]) -> None:
@@ -180,7 +178,8 @@ class RecordCopier:
     async def _extend(self, one: PartitionCopy, batches: list[Batch], end: int) -> None:
         """Append the batches up to `end`, or only those before a hole that needs markers."""
         name, markers = one.key[0], []
-        first_producer_id = int(self._topics.restore_id(name).split()[-1])
+        log = self._topics.partition(one.key)
+        first_producer_id = log.restore_id.first_producer_id
         one.may_have_holes |= sum(header.record_count for header, _ in batches) < end - one.position
         if is_overtaken := 0 < one.position < one.start:
             self.overtaken.add(name)
@@ -188,36 +187,19 @@ class RecordCopier:
         if hole and (is_overtaken or self._tombstones.is_late(name)):
             # The hole may have had the marker of a transaction that is open in the copy, whose producer's next marker
             # would then decide it. But a marker goes only after all its records, so those can be aborted.
-            unfinished, stable = await self._unfinished(one.key, one.position)
-            for kept in await open_transactions(self._source, one.key, max(stable, one.start), one.position):
+            stable = await log.stable_offset()
+            unfinished = await open_transactions(log.headers_from, stable, one.position)
+            of_source = partial(source_headers, self._source, one.key)
+            for kept in await open_transactions(of_source, max(stable, one.start), one.position):
                 unfinished.pop(first_producer_id + kept, None)
             if unfinished and hole.start > one.position:
                 batches, end = [its for its in batches if its[0].base_offset < hole.start], hole.start
             else:
                 abort_at_next_markers(unfinished, batches, first_producer_id)
-                if len(markers := aborts(unfinished, one.position)) > len(hole):
+                if len(markers := aborts(unfinished.values(), one.position)) > len(hole):
                     raise CopyError(missed(name, "the end of a transaction"))
         offsets = range(one.position + len(markers), end)
-        await self._append(one.key, [*markers, *translated(batches, offsets, first_producer_id)])
+        copied = [*markers, *translated(batches, offsets, first_producer_id)]
+        await log.append(copied)
+        self.copied_bytes += sum(map(len, copied))
         one.position = end
-
-    async def _unfinished(self, key: Key, end: int) -> tuple[dict[int, BatchHeader], int]:
-        """Return the open transactions of the copy, and its last stable offset."""
-        stable = (await stable_offsets(self._target, [key]))[key]
-        return await open_transactions(self._target, key, stable, end), stable
-
-    async def abort_transactions(self, key: Key) -> None:
-        end = await self._append(key, [])
-        if unfinished := (await self._unfinished(key, end))[0]:
-            await self._append(key, aborts(unfinished, end))
-
-    async def _append(self, key: Key, batches: list[Buffer]) -> int:
-        request = RestoreRecordsRequest(
-            topic=key[0],
-            partition=key[1],
-            restore_id=self._topics.restore_id(key[0]),
-            record_batches=b"".join(batches),
-        )
-        end: int = (await self._target.send_to_leader(*key, request)).log_end_offset
-        self.copied_bytes += sum(map(len, batches))
-        return end

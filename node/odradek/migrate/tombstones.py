@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from typing import Final
 
-from odradek.client.backup.calls import Calls
+from odradek.client.filling.calls import Calls
 from odradek.migrate.comparing import PartitionCopy, deleted_key_count
 from odradek.migrate.source import KafkaSource, Key
 from odradek.migrate.topics import COMPLETE, MovingTopics, copy_again

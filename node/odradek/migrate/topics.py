@@ -15,12 +15,29 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Any, Final, NamedTuple
 
-from odradek.client.backup.calls import Calls, for_each
-from odradek.client.backup.restore import create_topic, host_count
-from odradek.client.backup.settings import MIGRATION, RESTORE_ID, TOPIC, is_true, restored_settings
 from odradek.client.errors import OdradekError
-from odradek.migrate.batches import PRODUCER_IDS
-from odradek.migrate.source import LATEST, KafkaSource, Key, check
+from odradek.client.filling.batches import PRODUCER_IDS
+from odradek.client.filling.calls import Calls, for_each
+from odradek.client.filling.cluster import set_notes
+from odradek.client.filling.opening import FilledTopic, open_topics
+from odradek.client.filling.partition import FillingPartition
+from odradek.client.filling.restore_id import (
+    RESTORE_ID,
+    Follower,
+    RestoreId,
+    TopicOrigin,
+    followed_topic,
+    restore_id_of,
+)
+from odradek.client.filling.settings import TOPIC, is_true, restored_settings
+from odradek.client.filling.topics import (
+    create_topic,
+    host_count,
+    reserve_producer_ids,
+    set_topics,
+    validate_topic,
+)
+from odradek.migrate.source import LATEST, KafkaSource, Key, TryAgainError, check
 from odradek.node.config import ConfigError
 from odradek.node.runtime.clock import wall_ms
 from odradek.proto.kafka.messages.configs import DescribeConfigsRequest
@@ -39,7 +56,7 @@ _INTERNAL: Final = (
 )
 _TIME_LIMIT: Final = "message.timestamp.difference.max.ms"
 _SET_FOR_TOPIC: Final = 1
-AT_ONCE: Final = 200
+_AT_ONCE: Final = 200
 _SETTINGS_MS: Final = 30_000
 
 
@@ -60,8 +77,8 @@ def matches(name: str, patterns: Iterable[str]) -> bool:
     return any(fnmatchcase(name, one) for one in patterns)
 
 
-def moved_note(restore_id: str, ends: Iterable[int]) -> str:
-    return f"{restore_id.rpartition(' ')[0]} {sum(ends)}"
+def moved_note(origin: TopicOrigin, ends: Iterable[int]) -> str:
+    return f"{origin} {sum(ends)}"
 
 
 def copy_again(name: str) -> str:
@@ -101,8 +118,23 @@ class MovingTopics:
     def keys(self, names: Iterable[str]) -> list[Key]:
         return [(name, one.partition_index) for name in names for one in self._source.topics[name].partitions]
 
-    def restore_id(self, name: str) -> str:
-        return self.present[name].configs.get(RESTORE_ID, "")
+    def is_open(self, name: str) -> bool:
+        return not self.present[name].configs.get(RESTORE_ID)
+
+    def copied_origin(self, name: str) -> TopicOrigin | None:
+        """Return the topic of which a topic of the target is a copy, if a migration fills it."""
+        return followed_topic(self.present[name].configs, Follower.MIGRATION)
+
+    def restore_id(self, name: str) -> RestoreId:
+        """Return the id of a copy."""
+        found = restore_id_of(self.present[name].configs)
+        if found is None:
+            raise TryAgainError(f"topic {name} was opened at the target meanwhile")
+        return found
+
+    def partition(self, key: Key) -> FillingPartition:
+        name, index = key
+        return FillingPartition(self._target, name, index, self.restore_id(name))
 
     async def read_target(self) -> None:
         self.snapshot = await self._target.snapshot()
@@ -127,10 +159,8 @@ class MovingTopics:
             )
 
     async def set_notes(self, notes: Mapping[str, str]) -> None:
-        rows = list(notes.items())
-        for first in range(0, len(rows), AT_ONCE):
-            await self._target.send(pb.SetMigrationNotesRequest(notes=dict(rows[first : first + AT_ONCE])))
-        self.snapshot.migration_notes.update({key: value for key, value in rows if value})
+        await set_notes(self._target, notes)
+        self.snapshot.migration_notes.update({key: value for key, value in notes.items() if value})
 
     async def read(self) -> None:
         """Look at both sides, and change nothing."""
@@ -140,16 +170,16 @@ class MovingTopics:
         self.moved &= self.present.keys()
         for name in filter(self._scope.has_topic, sorted({*source.topics, *self.present} - self.moved)):
             if name not in source.topics:
-                if self.restore_id(name).startswith(f"{MIGRATION}{source.cluster_id} "):
+                if self._is_of_source(name):
                     self.problems[name] = (
                         "the source no longer has it, or hides it: delete the copy, or --exclude it"
                     )
             elif source.topics[name].is_internal or name in _INTERNAL or name in self._refused:
                 continue
-            elif name not in self.present or self.restore_id(name).startswith(self._origin(name)):
+            elif name not in self.present or self.copied_origin(name) == self._origin(name):
                 check(source.topics[name].error_code, f"topic {name}")
                 names.append(name)
-            elif self.restore_id(name):
+            elif not self.is_open(name):
                 self.problems[name] = f"it was made again, or is of another cluster: {copy_again(name)}"
             elif not (note := self.note(MOVED, name)):
                 self.problems[name] = (
@@ -161,8 +191,8 @@ class MovingTopics:
                 self.problems[name] = "it has moved, and the source has later records: is a producer left?"
         fresh = {name: one for name, one in self.moving.items() if wall_ms() < one.read_ms + _SETTINGS_MS}
         stale = [name for name in names if name not in fresh or name not in self.present]
-        for first in range(0, len(stale), AT_ONCE):
-            described = await describe_configs(source, TOPIC, stale[first : first + AT_ONCE])
+        for first in range(0, len(stale), _AT_ONCE):
+            described = await describe_configs(source, TOPIC, stale[first : first + _AT_ONCE])
             fresh |= {
                 name: with_settings(name, its, self.snapshot.topic_defaults)
                 for name, its in described.items()
@@ -175,8 +205,20 @@ class MovingTopics:
                     f"the copy is compacted, and the source no longer is: {copy_again(name)}"
                 )
 
-    def _origin(self, name: str) -> str:
-        return f"{MIGRATION}{self._source.cluster_id} {self._source.topics[name].topic_id.hex()} "
+    def _origin(self, name: str) -> TopicOrigin:
+        return TopicOrigin(
+            Follower.MIGRATION, self._source.cluster_id, bytes(self._source.topics[name].topic_id)
+        )
+
+    def _is_of_source(self, name: str) -> bool:
+        origin = self.copied_origin(name)
+        return origin is not None and origin.cluster_id == self._source.cluster_id
+
+    async def _first_producer_id(self) -> int:
+        """Return where the target's ids for the source's producers begin. All copies share them."""
+        for name in filter(self._is_of_source, self.present):
+            return self.restore_id(name).first_producer_id
+        return await reserve_producer_ids(self._target, PRODUCER_IDS)
 
     def _moved_note(self, name: str, ends: Mapping[Key, int]) -> str:
         return moved_note(self._origin(name), (ends[key] for key in self.keys([name])))
@@ -198,9 +240,9 @@ class MovingTopics:
 
         async def ask(name: str) -> None:
             request = self.creation(name, hosts)
-            request.validate_only, request.partition_count = True, 1
+            request.partition_count = 1
             try:
-                await self._target.send(request)
+                await validate_topic(self._target, request)
             except OdradekError as error:
                 if error.status != "INVALID_ARGUMENT":
                     raise
@@ -220,20 +262,21 @@ class MovingTopics:
                 {f"brokers {self._source.cluster_id}": json.dumps([*self._source.brokers.values()])}
             )
             hosts = await host_count(self._target)
-            prefix = f"{MIGRATION}{self._source.cluster_id} "
-            known = [one for one in map(self.restore_id, self.present) if one.startswith(prefix)]
-            reserve = pb.ReserveProducerIdsRequest(count=PRODUCER_IDS)
-            first_id = known[0].split()[-1] if known else (await self._target.send(reserve)).first_producer_id
+            first_producer_id = await self._first_producer_id()
 
             async def create(name: str) -> None:
                 request = self.creation(name, hosts)
-                request.configs[RESTORE_ID] = f"{self._origin(name)}{first_id}"
+                request.configs[RESTORE_ID] = str(RestoreId(self._origin(name), first_producer_id))
                 await create_topic(self._target, request, counts.get(name, 0))
 
             await for_each(short, create)
             await self.read()
-        copies = {name: self.restore_id(name) for name in self.moving if name in self.present}
-        await self.set({name: self.moving[name].settings | {RESTORE_ID: its} for name, its in copies.items()})
+        changed = {}
+        for name in self.moving.keys() & self.present.keys():
+            wanted = self.moving[name].settings | {RESTORE_ID: str(self.restore_id(name))}
+            if wanted != dict(self.present[name].configs):
+                changed[name] = wanted
+        await set_topics(self._target, changed)
 
     async def note_moved(self, ends: Mapping[Key, int]) -> None:
         await self.write_notes(MOVED, {name: self._moved_note(name, ends) for name in self.moving})
@@ -250,15 +293,21 @@ class MovingTopics:
 
     async def open(self) -> None:
         """Take the restore id from the moving topics, in one change."""
-        await self.set({name: one.settings for name, one in self.moving.items()})
+        await open_topics(
+            self._target, [self._filled(name, one.settings) for name, one in self.moving.items()]
+        )
 
-    async def set(self, settings: Mapping[str, Mapping[str, str]]) -> None:
-        request = pb.RestoreSettingsRequest()
-        for name, values in settings.items():
-            if values != dict(self.present[name].configs):
-                request.resources.add(resource_type=TOPIC, name=name, values=values)
-        if request.resources:
-            await self._target.send(request)
+    async def open_as_they_are(self, names: Iterable[str]) -> None:
+        """Open copies without asking the source."""
+        filled = []
+        for name in names:
+            settings = dict(self.present[name].configs)
+            del settings[RESTORE_ID]
+            filled.append(self._filled(name, settings))
+        await open_topics(self._target, filled)
+
+    def _filled(self, name: str, settings: Mapping[str, str]) -> FilledTopic:
+        return FilledTopic(name=name, restore_id=self.restore_id(name), settings=settings)
 
 
 async def describe_configs(

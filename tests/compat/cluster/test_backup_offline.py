@@ -7,8 +7,9 @@ from confluent_kafka import Producer
 from tests.support.processes.grpc_cluster import GrpcCluster
 
 from odradek.client import sync
-from odradek.client.backup import calls, create
+from odradek.client.backup import create
 from odradek.client.cli import exits
+from odradek.client.filling import calls
 from odradek.node.cli import main
 from odradek.testing import BrokerThread
 

@@ -22,10 +22,10 @@ from odradek.client import (
     QueueConsumer,
     TransactionAbortedError,
 )
-from odradek.client.backup.calls import Calls
 from odradek.client.connection import ClusterConnection
 from odradek.client.descriptions import Acl
 from odradek.client.errors import from_rpc
+from odradek.client.filling.calls import Calls
 from odradek.client.patterns import Cluster as PatternCluster
 from odradek.client.patterns import WorkQueue, running
 from odradek.client.schemas.registry import RegistryClient

@@ -2,7 +2,8 @@
 
 import pytest
 
-from odradek.migrate.batches import PRODUCER_IDS, CopyError, contradicts, split, translated
+from odradek.client.filling.batches import PRODUCER_IDS
+from odradek.migrate.batches import CopyError, contradicts, split, translated
 from odradek.proto.kafka.record_batch import Record, build_batch, iter_headers
 
 

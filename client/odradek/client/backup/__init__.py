@@ -2,6 +2,6 @@
 
 `create` copies a cluster into an `archive`, whose files are in a `store`. `plan` reads a backup and decides which
 batches a restore writes, and `restore` sends them. `amqp` has its queues and exchanges, and `rules` finds what an
-earlier release would ignore. `calls` reaches the nodes. A store is a folder or a `bucket`. Commands that change it hold
-its `lock`.
+earlier release would ignore. A store is a folder or a `bucket`. Commands that change it hold its `lock`.
+`client/filling` has the steps that a restore shares with a migration.
 """

@@ -20,8 +20,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from odradek.client.backup.archive import BackupError
-from odradek.client.backup.calls import Calls
-from odradek.client.backup.settings import BROKER, GROUP, group_settings
+from odradek.client.backup.settings import group_settings
+from odradek.client.filling.calls import Calls
+from odradek.client.filling.settings import BROKER, GROUP
 from odradek.proto.amqp.names import resource_name
 from odradek.v1 import backup_service_pb2 as pb
 

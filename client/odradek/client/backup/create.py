@@ -29,9 +29,9 @@ from typing import Final
 
 from odradek.client.backup.amqp import queue_topics
 from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError, describe, name_of
-from odradek.client.backup.calls import Calls, Progress, for_each
-from odradek.client.backup.settings import RESTORE_ID, is_migrating
 from odradek.client.errors import OdradekError, UnknownTopicError
+from odradek.client.filling.calls import Calls, Progress, for_each
+from odradek.client.filling.restore_id import RESTORE_ID, is_migrating
 from odradek.client.wording import few
 from odradek.proto.kafka.record_batch import compute_crc, iter_headers
 from odradek.proto.schemas import SCHEMAS_TOPIC

@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from odradek.client.backup.plan import PartitionPlan, RestorePlan
-from odradek.client.backup.settings import QUEUE_ENABLE, group_settings, is_true
+from odradek.client.backup.settings import group_settings
+from odradek.client.filling.settings import QUEUE_ENABLE, is_true
 from odradek.client.wording import counted, few
 from odradek.proto.kafka.codec import decode_exactly
 from odradek.proto.kafka.messages.between_nodes import RestoreShareGroupRequest

@@ -11,10 +11,10 @@ from typing import Any
 
 from odradek.client.backup.amqp import queue_topics
 from odradek.client.backup.archive import BackupError
-from odradek.client.backup.calls import Calls, for_each
 from odradek.client.backup.plan import RestorePlan
 from odradek.client.backup.settings import bindings_of, group_settings, limited_topics_of
 from odradek.client.errors import OdradekError
+from odradek.client.filling.calls import Calls, for_each
 from odradek.proto.queue_configs import BINDINGS, LIMITED_TOPICS, RULES, has_limit, is_queue
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import config_service_pb2 as config_pb

@@ -8,8 +8,7 @@ A restored log has the backup's batches at their offsets, and differs only in th
 * A transaction that is not there as a whole is aborted: its commit markers become abort markers, and one that is still
   open gets a marker after the last record.
 * If the operator keeps what would expire, the messages that are overdue lose their ttl.
-* Producer ids move to a range that the new cluster has set aside. Old batches of named producers lose their id, or
-  the new cluster would remember the name, and drop its next records as duplicates.
+* Producers are renumbered.
 """
 
 from __future__ import annotations
@@ -20,9 +19,10 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from odradek.client.backup.archive import Archive, with_previous_ends
-from odradek.client.backup.calls import Progress, for_each
 from odradek.client.backup.history import common_end
 from odradek.client.backup.settings import takes_dead_letters
+from odradek.client.filling.batches import UNNUMBERED, Renumbering, aborts, gaps, marker_like
+from odradek.client.filling.calls import Progress, for_each
 from odradek.proto.kafka.record_batch import (
     DELETE_HORIZON,
     HEADER_SIZE,
@@ -30,8 +30,6 @@ from odradek.proto.kafka.record_batch import (
     Record,
     assemble,
     build_batch,
-    build_end_txn_marker,
-    gap_batch,
     iter_headers,
     iter_records,
     parse_end_txn_marker,
@@ -42,10 +40,6 @@ from odradek.proto.queue_headers import EXPIRES_AT, TTL_MS
 from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest, GroupSnapshot, OmittedDeadLetter
 
-UNNUMBERED: Final = -1
-"""The coordinator epoch of a marker that came from Kafka. Odradek's markers have their transaction's number there, and
-Kafka repeats one value. So each partition decides on such a transaction by itself."""
-_GAP_MAX: Final = 2**30
 _LETTER: Final = "__dlq.errors."
 
 
@@ -59,8 +53,8 @@ class PartitionPlan:
     cut_offset: int
     chunks: list[BackupChunk] = field(default_factory=list)
     letters: set[int] = field(default_factory=set)
-    open_epochs: dict[int, int] = field(default_factory=dict)
-    """The epoch of each producer whose transaction is open at `cut_offset`."""
+    unfinished: dict[int, BatchHeader] = field(default_factory=dict)
+    """By producer id, the last batch of each transaction that is open at `cut_offset`."""
     newest_ms: int = -1
     overdue: set[int] = field(default_factory=set)
     """The offsets of waiting messages whose ttl has ended since the backup, or ends soon."""
@@ -173,10 +167,10 @@ class RestorePlan:
         if header.base_offset < partition.cut_offset:
             partition.newest_ms = max(partition.newest_ms, header.written_ms)
             if header.is_control:
-                partition.open_epochs.pop(producer, None)
+                partition.unfinished.pop(producer, None)
                 return
             if header.is_transactional:
-                partition.open_epochs[producer] = header.producer_epoch
+                partition.unfinished[producer] = header
             kept = range(partition.start_offset, partition.cut_offset)
             is_whole = header.base_offset in kept and header.last_offset in kept
             self.record_count += (
@@ -217,23 +211,12 @@ class RestorePlan:
         return False
 
     async def batches(
-        self, partition: PartitionPlan, offset: int, first_producer_id: int, forgotten_ms: int
+        self, partition: PartitionPlan, offset: int, renumbering: Renumbering
     ) -> AsyncIterator[Buffer]:
-        """Yield a partition's batches from `offset` on, which is where one of them begins. Raises BackupError.
-
-        The old cluster would have forgotten the producers of batches from before `forgotten_ms`."""
+        """Yield a partition's batches from `offset` on, which is where one of them begins. Raises BackupError."""
 
         def renumbered(batch: Buffer) -> Buffer:
-            header = parse_header(batch)
-            # The id of a named producer is a hash of its name, and above those of the controller.
-            is_named = header.producer_id >= self.snapshot.next_producer_id
-            if is_named and header.written_ms < forgotten_ms and not header.is_transactional:
-                header = header._replace(producer_id=-1, producer_epoch=-1, base_sequence=-1)
-            elif first_producer_id and header.producer_id >= 0 and not is_named:
-                header = header._replace(producer_id=first_producer_id + header.producer_id)
-            else:
-                return batch
-            return assemble(header, batch[HEADER_SIZE:])
+            return renumbering.apply(parse_header(batch), batch)
 
         end = partition.end_offset
         for chunk in partition.chunks:
@@ -251,9 +234,12 @@ class RestorePlan:
                     offset = (header if kept is batch else parse_header(kept)).last_offset + 1
         for gap in gaps(offset, end):
             yield gap
-        for at, (producer_id, epoch) in enumerate(partition.open_epochs.items(), end):
+        unfinished = (
+            one._replace(max_timestamp=partition.newest_ms) for one in partition.unfinished.values()
+        )
+        for at, marker in enumerate(aborts(unfinished, end, number=0), end):
             if at >= offset:
-                yield renumbered(_abort(at, producer_id, epoch, 0, partition.newest_ms))
+                yield renumbered(marker)
 
     def _kept(self, partition: PartitionPlan, batch: Buffer, header: BatchHeader) -> Buffer | None:
         """Return as much of a batch as is restored."""
@@ -270,9 +256,7 @@ class RestorePlan:
             if number > self._last_transactions.get(producer, number) or (
                 number != UNNUMBERED and (producer, number) in self._cut_transactions
             ):
-                return _abort(
-                    header.base_offset, producer, header.producer_epoch, number, header.max_timestamp
-                )
+                return marker_like(header, is_commit=False, number=number)
         return batch
 
 
@@ -282,21 +266,6 @@ def _batches(data: bytes, start_offset: int) -> Iterator[tuple[memoryview, Batch
     for position, header in iter_headers(data):
         if header.record_count and header.last_offset >= start_offset:
             yield view[position : position + header.size], header
-
-
-def gaps(start: int, end: int) -> Iterator[bytearray]:
-    return (gap_batch(first, min(first + _GAP_MAX, end), -1) for first in range(start, end, _GAP_MAX))
-
-
-def _abort(offset: int, producer_id: int, epoch: int, number: int, time_ms: int) -> bytearray:
-    return build_end_txn_marker(
-        is_commit=False,
-        producer_id=producer_id,
-        producer_epoch=epoch,
-        coordinator_epoch=number,
-        timestamp=time_ms,
-        base_offset=offset,
-    )
 
 
 def _without_ttls(batch: Buffer, offsets: set[int]) -> Buffer:

@@ -9,43 +9,51 @@ from __future__ import annotations
 import zlib
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import suppress
 from typing import Final, NamedTuple
 
 from odradek.client.backup.amqp import RestoredAmqp, queue_topics
 from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError
-from odradek.client.backup.calls import Calls, Progress, for_each
 from odradek.client.backup.create import is_continued
 from odradek.client.backup.expiry import TopicExpiry, expiries_of
 from odradek.client.backup.groups import RestoredGroups
 from odradek.client.backup.plan import PartitionPlan, RestorePlan
 from odradek.client.backup.rules import amqp_rules, native_rules
 from odradek.client.backup.selection import TopicSelection
-from odradek.client.backup.settings import (
-    MIGRATION,
-    QUEUE_ENABLE,
+from odradek.client.backup.settings import group_settings, has_policy
+from odradek.client.errors import OdradekError
+from odradek.client.filling.batches import Renumbering
+from odradek.client.filling.calls import Calls, Progress, for_each
+from odradek.client.filling.cluster import add_users, create_acls, lacking_quotas, set_notes, set_quotas
+from odradek.client.filling.opening import FilledTopic, open_topics
+from odradek.client.filling.partition import FillingPartition
+from odradek.client.filling.restore_id import (
     RESTORE_ID,
-    TOPIC,
+    BackupOrigin,
+    RestoreId,
+    is_migrating,
+    restore_id_of,
+)
+from odradek.client.filling.settings import (
+    QUEUE_ENABLE,
     UNLIMITED,
     filling_settings,
-    group_settings,
-    has_policy,
     restored_settings,
 )
-from odradek.client.errors import OdradekError, TopicExistsError
+from odradek.client.filling.topics import (
+    create_topic,
+    host_count,
+    reserve_producer_ids,
+    set_topics,
+    trim,
+    validate_topic,
+)
 from odradek.client.wording import few
 from odradek.proto.definitions import LOADED_NOTE
 from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.v1 import backup_service_pb2 as pb
-from odradek.v1 import security_service_pb2 as security_pb
 from odradek.v1 import topic_service_pb2 as topic_pb
-from odradek.v1.cluster_service_pb2 import GetClusterRequest, ListNodesRequest
+from odradek.v1.cluster_service_pb2 import ListNodesRequest
 
-_REQUEST_BYTES: Final = 1024 * 1024
-_ACLS_AT_ONCE: Final = 200
-_USERS_AT_ONCE: Final = 1_000
-_NOTES_AT_ONCE: Final = 500
-_PARTITIONS_AT_ONCE: Final = 10_000
 _OLD_RELEASES: Final = ("", "0.3.0")
 """They assign a topic to members while it is being restored, and take no `QueueNotes`."""
 _RELEASES_WITHOUT_RULES: Final = (*_OLD_RELEASES, "0.4.0")
@@ -126,24 +134,6 @@ async def prepare_restore(
     return job
 
 
-async def host_count(calls: Calls) -> int:
-    """Count the machines with brokers, also those that are down."""
-    brokers = (await calls.send(GetClusterRequest())).nodes
-    return len({min([one.node_id, *one.same_host_ids]) for one in brokers})
-
-
-async def create_topic(calls: Calls, request: topic_pb.CreateTopicRequest, count: int) -> None:
-    """Create a topic that has `count` of its partitions so far. The caller must check its restore id afterwards."""
-    wanted = request.partition_count
-    if not count:
-        count = request.partition_count = min(wanted, _PARTITIONS_AT_ONCE)
-        with suppress(TopicExistsError):  # by an attempt without an answer
-            await calls.send(request)
-    while count < wanted:
-        count = min(count + _PARTITIONS_AT_ONCE, wanted)
-        await calls.send(topic_pb.CreatePartitionsRequest(topic=request.name, partition_count=count))
-
-
 class Restore:
     """One restore into the cluster whose snapshot is `target`. Its methods raise BackupError and OdradekError."""
 
@@ -173,9 +163,7 @@ class Restore:
         """What the restored cluster will have otherwise than the backup, for an operator."""
         asked = set(options.topics.values()) or self._names
         content = zlib.crc32(b"".join(topic.topic_id for topic in plan.topics if topic.name in asked))
-        self._identity = (
-            f"{options.backup_id} {'all' if options.until_ms is None else options.until_ms} {content:x}"
-        )
+        self._origin = BackupOrigin(options.backup_id, options.until_ms, content)
         self._sent_bytes = 0
 
     async def check(self) -> None:
@@ -207,10 +195,9 @@ class Restore:
             )
 
     async def _validate(self, topic: pb.TopicSnapshot) -> None:
-        request = self._creation(topic, self._settings(topic) | {RESTORE_ID: self._identity})
-        request.validate_only = True
+        request = self._creation(topic, self._settings(topic) | {RESTORE_ID: str(self._origin)})
         try:
-            await self._calls.send(request)
+            await validate_topic(self._calls, request)
         except OdradekError as error:
             if error.reason == "INVALID_REPLICATION_FACTOR" and not self._options.replicas:
                 error.message += " (uncordon the nodes, or choose fewer with --replicas)"
@@ -239,29 +226,25 @@ class Restore:
         self._lifted = {name: dict.fromkeys(one.exceeded, "-1") for name, one in self._expiries.items()}
         return [line for one in self._expiries.values() for line in one.remedies()]
 
-    def _restore_id(self, snapshot: pb.ClusterSnapshot) -> str:
-        """Return the id that an interrupted run has given to its topics, or "". Refuses topics that are not its own."""
-        found = {
-            one.name: one.configs.get(RESTORE_ID, "")
-            for one in (*snapshot.topics, *snapshot.offline_topics)
-            if one.name in self._names
-        }
-        for name, restore_id in found.items():
-            if not restore_id or restore_id.startswith(MIGRATION):
+    def _restore_id(self, snapshot: pb.ClusterSnapshot) -> RestoreId | None:
+        """Return the id that an interrupted run has given to its topics. Refuses topics that are not its own."""
+        found = [one for one in (*snapshot.topics, *snapshot.offline_topics) if one.name in self._names]
+        first = restore_id_of(found[0].configs) if found else None
+        for topic in found:
+            if not topic.configs.get(RESTORE_ID) or is_migrating(topic.configs):
                 others = f", and {len(found) - 1} more of the backup" if len(found) > 1 else ""
                 raise BackupError(
-                    f"topic {name} exists{others}. A restore overwrites nothing: stop the clients and delete"
+                    f"topic {topic.name} exists{others}. A restore overwrites nothing: stop the clients and delete"
                     " such topics, choose others with --topic, or restore beside one with --topic NAME --as NEW"
                     + self._advice_on_definitions()
                 )
-            if restore_id.rpartition(" ")[0] != self._identity or restore_id != next(iter(found.values())):
-                backup_id, until, *_ = *restore_id.split(), "all"
-                options = f"--backup {backup_id}" + ("" if until == "all" else f" --until {until}")
+            restore_id = restore_id_of(topic.configs)
+            if restore_id is None or restore_id.origin != self._origin or restore_id != first:
                 raise BackupError(
-                    f"topic {name} is left from another restore: repeat that one with {options} and the same"
-                    " topics, or delete them"
+                    f"topic {topic.name} is left from another restore: repeat that one with"
+                    f" {_options_of(restore_id)} and the same topics, or delete them"
                 )
-        return next(iter(found.values()), "")
+        return first
 
     def _advice_on_definitions(self) -> str:
         if self._options.topics:
@@ -327,8 +310,8 @@ class Restore:
             await self._groups.restore_settings()
         self._target = await calls.snapshot(self._names)
         if not (restore_id := self._restore_id(self._target)):
-            reserved = await calls.send(pb.ReserveProducerIdsRequest(count=self._source.next_producer_id))
-            restore_id = f"{self._identity} {reserved.first_producer_id}"
+            first_producer_id = await reserve_producer_ids(calls, self._source.next_producer_id)
+            restore_id = RestoreId(self._origin, first_producer_id)
         counts = {topic.name: len(topic.partitions) for topic in self._target.topics}
         await for_each(topics, lambda topic: self._create(topic, counts.get(topic.name, 0), restore_id))
         self._target = await calls.snapshot(self._names)
@@ -339,31 +322,25 @@ class Restore:
         async def fill(partition: PartitionPlan) -> None:
             await self._fill(partition, restore_id, progress)
             if partition.start_offset > present[partition.topic][partition.index].log_start_offset:
-                trim = topic_pb.DeleteRecordsRequest()
-                trim.before.add(
-                    topic=partition.topic, partition=partition.index, offset=partition.start_offset
-                )
-                await calls.send(trim)
+                await trim(calls, {(partition.topic, partition.index): partition.start_offset})
 
         await for_each((one for one in self.plan.partitions.values() if one.end_offset), fill)
         # A queue's state needs the topic's index.
-        await self._set_topics(UNLIMITED | {RESTORE_ID: restore_id})
+        hidden = UNLIMITED | {RESTORE_ID: str(restore_id)}
+        await set_topics(calls, {one.name: self._settings(one) | hidden for one in topics})
         await self._groups.restore_states()
         if (notes := self._groups.queue_notes()).ByteSize() and not self._has_old_nodes:
             await calls.send(pb.RestoreQueueNotesRequest(notes=notes))
-        await self._set_topics({})
+        await open_topics(calls, [self._filled(one, restore_id) for one in topics])
+
+    def _filled(self, topic: pb.TopicSnapshot, restore_id: RestoreId) -> FilledTopic:
+        return FilledTopic(name=topic.name, restore_id=restore_id, settings=self._settings(topic))
 
     async def _restore_access(self) -> None:
-        calls, source = self._calls, self._source
-        acls = sorted(source.acls if self._target.has_authorizer else (), key=lambda one: not one.deny)
-        for first in range(0, len(acls), _ACLS_AT_ONCE):
-            await calls.send(security_pb.CreateAclsRequest(acls=acls[first : first + _ACLS_AT_ONCE]))
-        limited = {one.entity.SerializeToString() for one in self._target.quotas}
-        for quota in source.quotas:
-            if quota.entity.SerializeToString() not in limited:
-                await calls.send(security_pb.UpdateQuotasRequest(entity=quota.entity, values=quota.values))
-        for first in range(0, len(source.users), _USERS_AT_ONCE):
-            await calls.send(pb.RestoreUsersRequest(users=source.users[first : first + _USERS_AT_ONCE]))
+        if self._target.has_authorizer:
+            await create_acls(self._calls, self._source.acls)
+        await set_quotas(self._calls, lacking_quotas(self._source.quotas, self._target))
+        await add_users(self._calls, self._source.users)
 
     async def _restore_loaded_notes(self) -> None:
         """Without them, a start with definitions would bring back deleted users, permissions and policies."""
@@ -372,9 +349,7 @@ class Restore:
         saved = self._source.migration_notes
         missing = saved.keys() - self._target.migration_notes.keys()
         names = sorted(name for name in missing if name.startswith(LOADED_NOTE))
-        for first in range(0, len(names), _NOTES_AT_ONCE):
-            notes = {name: saved[name] for name in names[first : first + _NOTES_AT_ONCE]}
-            await self._calls.send(pb.SetMigrationNotesRequest(notes=notes))
+        await set_notes(self._calls, {name: saved[name] for name in names})
 
     def _settings(self, topic: pb.TopicSnapshot) -> dict[str, str]:
         settings = restored_settings(self._source, topic, self._target.topic_defaults)
@@ -389,47 +364,39 @@ class Restore:
     def _creation(self, topic: pb.TopicSnapshot, settings: Mapping[str, str]) -> topic_pb.CreateTopicRequest:
         return topic_pb.CreateTopicRequest(
             name=topic.name,
-            partition_count=min(len(topic.partitions), _PARTITIONS_AT_ONCE),
+            partition_count=len(topic.partitions),
             replication_factor=self._options.replicas or min(topic.replication_factor, self._host_count),
             configs=settings,
         )
 
-    async def _create(self, topic: pb.TopicSnapshot, count: int, restore_id: str) -> None:
+    async def _create(self, topic: pb.TopicSnapshot, count: int, restore_id: RestoreId) -> None:
         request = self._creation(topic, filling_settings(self._settings(topic), restore_id))
-        request.partition_count = len(topic.partitions)
         await create_topic(self._calls, request, count)
 
-    async def _fill(self, partition: PartitionPlan, restore_id: str, progress: Progress) -> None:
-        data = bytearray()
-
-        async def send() -> int:
-            request = pb.RestoreRecordsRequest(
-                topic=partition.topic,
-                partition=partition.index,
-                restore_id=restore_id,
-                record_batches=bytes(data),
-            )
-            response = await self._calls.send_to_leader(partition.topic, partition.index, request)
-            self._sent_bytes += len(data)
+    async def _fill(self, partition: PartitionPlan, restore_id: RestoreId, progress: Progress) -> None:
+        def on_sent(size: int) -> None:
+            self._sent_bytes += size
             progress(self._sent_bytes, self.plan.size_bytes)
-            data.clear()
-            return int(response.log_end_offset)
 
-        offset = await send()
-        self._sent_bytes += sum(one.size_bytes for one in partition.chunks if one.end_offset <= offset)
-        first_producer_id = int(restore_id.rpartition(" ")[2])
-        forgotten_ms = self._target.time_ms - self._source.producer_expiration_ms
-        async for batch in self.plan.batches(partition, offset, first_producer_id, forgotten_ms):
-            if len(data) >= _REQUEST_BYTES:
-                await send()
-            data += batch
-        if (end := await send()) != partition.end_offset + len(partition.open_epochs):
+        log = FillingPartition(self._calls, partition.topic, partition.index, restore_id)
+        offset = await log.end_offset()
+        on_sent(sum(one.size_bytes for one in partition.chunks if one.end_offset <= offset))
+        renumbering = Renumbering(
+            first_producer_id=restore_id.first_producer_id,
+            count=self._source.next_producer_id,
+            forgotten_ms=self._target.time_ms - self._source.producer_expiration_ms,
+        )
+        end = await log.append_all(self.plan.batches(partition, offset, renumbering), on_sent)
+        if end != partition.end_offset + len(partition.unfinished):
             raise BackupError(
                 f"{partition.topic}/{partition.index} ends at {end}: delete the topic, and restore again"
             )
 
-    async def _set_topics(self, more: dict[str, str]) -> None:
-        request = pb.RestoreSettingsRequest()
-        for topic in self.plan.topics:
-            request.resources.add(resource_type=TOPIC, name=topic.name, values=self._settings(topic) | more)
-        await self._calls.send(request)
+
+def _options_of(restore_id: RestoreId | None) -> str:
+    """Return the options of the restore that has given its topics this id."""
+    if restore_id is None or not isinstance(restore_id.origin, BackupOrigin):
+        return "its own command"
+    origin = restore_id.origin
+    until = "" if origin.until_ms is None else f" --until {origin.until_ms}"
+    return f"--backup {origin.backup_id}{until}"

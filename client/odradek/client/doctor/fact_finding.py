@@ -16,7 +16,6 @@ from itertools import chain
 from typing import Final, TypeVar
 
 from odradek.client.admin import Admin
-from odradek.client.backup.settings import RESTORE_ID, is_migrating
 from odradek.client.descriptions import Cluster, ConfigResource, Group, LogDir, QuorumProbe, QuorumVoter
 from odradek.client.doctor.diagnosis import CERTIFICATE_ALERT, RECENT_MS, VOTER_SILENT_MS
 from odradek.client.doctor.facts import DoctorFinding, Facts, GroupSample, LagFact, PartitionFact, StorageFact
@@ -29,6 +28,7 @@ from odradek.client.errors import (
     UnknownGroupError,
     UnknownTopicError,
 )
+from odradek.client.filling.restore_id import RESTORE_ID, is_migrating
 from odradek.client.queue_descriptions import Queue
 from odradek.client.records import Position
 from odradek.common.slices import Steps, collect, run

@@ -15,8 +15,8 @@ from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
 from typing import Any, Final
 
-from odradek.client.backup.calls import for_each
 from odradek.client.errors import OdradekError
+from odradek.client.filling.calls import for_each
 from odradek.client.schemas.registry import RegistryClient, path_of
 from odradek.client.wording import counted, few, printable
 

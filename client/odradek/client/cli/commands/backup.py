@@ -32,9 +32,9 @@ from odradek.client.wording import counted
 
 if TYPE_CHECKING:
     from odradek.client.backup.archive import Archive, Backup
-    from odradek.client.backup.calls import Calls
     from odradek.client.backup.restore import Restore
     from odradek.client.backup.store import BackupStore
+    from odradek.client.filling.calls import Calls
 
 _COLUMNS = ("id", "state", "time", "cluster_id:cluster", "topics", "groups", "size", "added")
 
@@ -247,7 +247,7 @@ def _row(backup: Backup) -> dict[str, Any]:
 
 async def verify(options: argparse.Namespace) -> int:
     from odradek.client.backup.archive import CUT_OFF, BackupError, with_previous_ends
-    from odradek.client.backup.calls import for_each
+    from odradek.client.filling.calls import for_each
 
     problems: dict[tuple[str, int], str] = {}  # by checksum and previous end, as backups share chunks
 
@@ -446,8 +446,8 @@ def _store(options: argparse.Namespace) -> Iterator[BackupStore]:
 @asynccontextmanager
 async def open_calls(options: argparse.Namespace) -> AsyncIterator[Calls]:
     servers, client_id, security = target_of(options)
-    from odradek.client.backup.calls import Calls
     from odradek.client.connection import ClusterConnection
+    from odradek.client.filling.calls import Calls
 
     async with ClusterConnection(servers, client_id=client_id, security=security) as connection:
         yield Calls(connection, complain)

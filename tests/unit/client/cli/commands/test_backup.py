@@ -9,10 +9,10 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from tests.support.waiting import wait_until
 
 from odradek.client.backup import create
-from odradek.client.backup.calls import Calls
 from odradek.client.cli import exits
 from odradek.client.connection import ClusterConnection
 from odradek.client.errors import OdradekError
+from odradek.client.filling.calls import Calls
 from odradek.node.gateway.admin import backup_snapshot
 from odradek.proto.kafka.record_batch import build_new_batch, gap_batch
 from odradek.testing import BrokerThread
@@ -235,7 +235,7 @@ def test_a_log_may_begin_far_from_zero(source, target, backups, alone):
 def test_a_node_takes_only_batches_that_continue_its_restore(
     target, monkeypatch, restore_id, batches, reason
 ):
-    monkeypatch.setattr("odradek.client.backup.calls.PATIENCE_S", 0)
+    monkeypatch.setattr("odradek.client.filling.calls.PATIENCE_S", 0)
     target.create_topic("t", 1, {"internal.restore.id": "x"})
     target.create_topic("live")
     with pytest.raises(OdradekError, match=reason):
@@ -617,7 +617,7 @@ def test_a_backup_that_was_cut_off_is_reported(source, target, backups, monkeypa
     "step", [("CreateTopicRequest", 3), ("RestoreRecordsRequest", 3), ("RestoreGroupRequest", 1)], ids=str
 )
 def test_an_interrupted_restore_continues_while_producers_wait(source, target, backups, monkeypatch, step):
-    monkeypatch.setattr("odradek.client.backup.restore._REQUEST_BYTES", 1)
+    monkeypatch.setattr("odradek.client.filling.partition._REQUEST_BYTES", 1)
     put(source, source.create_topic("t"), b"a", b"b", b"c", b"d")
     source.create_topic("u")
     commit(source, "g", TopicPartition("t", 0, 2))

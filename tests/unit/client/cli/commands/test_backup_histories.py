@@ -11,9 +11,9 @@ import pytest
 from tests.support.waiting import wait_until
 
 from odradek.client.backup import create
-from odradek.client.backup.calls import Calls
 from odradek.client.cli import exits
 from odradek.client.connection import ClusterConnection
+from odradek.client.filling.calls import Calls
 from odradek.common.slices import collect
 from odradek.node.api.kafka.handlers import partitions
 from odradek.node.gateway.admin import backup_snapshot

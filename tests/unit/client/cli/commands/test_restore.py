@@ -11,12 +11,12 @@ from confluent_kafka import Consumer, TopicPartition
 from tests.support.waiting import wait_until
 
 from odradek.client import Security, sync
-from odradek.client.backup.calls import Calls
 from odradek.client.backup.groups import RestoredGroups
 from odradek.client.cli import exits
 from odradek.client.cli.output import confirming
 from odradek.client.connection import ClusterConnection
 from odradek.client.descriptions import Acl
+from odradek.client.filling.calls import Calls
 from odradek.common.version import VERSION
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.queues.leader.partition import SharePartition
@@ -282,7 +282,7 @@ def test_a_running_application_continues_at_the_restored_offset(broker, run, mon
 def test_a_member_that_keeps_the_deleted_topic_stops_the_restore(broker, admin, run, monkeypatch, protocol):
     put(broker, broker.create_topic("t"), b"a", b"b")
     commit(broker, t=1)
-    monkeypatch.setattr("odradek.client.backup.calls.PATIENCE_S", 0.3)
+    monkeypatch.setattr("odradek.client.filling.calls.PATIENCE_S", 0.3)
     with consumer(broker, **{"group.protocol": protocol}) as member:
         join(member, "t")
         run("save", "topic delete t")
