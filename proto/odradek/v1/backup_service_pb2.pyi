@@ -354,10 +354,20 @@ class RestoreRecordsRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., restore_id: _Optional[str] = ..., record_batches: _Optional[bytes] = ...) -> None: ...
 
 class RestoreRecordsResponse(_message.Message):
-    __slots__ = ("log_end_offset",)
+    __slots__ = ("log_end_offset", "open_transactions")
     LOG_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    OPEN_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
     log_end_offset: int
-    def __init__(self, log_end_offset: _Optional[int] = ...) -> None: ...
+    open_transactions: _containers.RepeatedCompositeFieldContainer[OpenTransaction]
+    def __init__(self, log_end_offset: _Optional[int] = ..., open_transactions: _Optional[_Iterable[_Union[OpenTransaction, _Mapping]]] = ...) -> None: ...
+
+class OpenTransaction(_message.Message):
+    __slots__ = ("producer_id", "producer_epoch")
+    PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
+    PRODUCER_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    producer_id: int
+    producer_epoch: int
+    def __init__(self, producer_id: _Optional[int] = ..., producer_epoch: _Optional[int] = ...) -> None: ...
 
 class RaiseLeaderEpochsRequest(_message.Message):
     __slots__ = ("topics",)

@@ -124,10 +124,12 @@ class CreateTopicResponse(_message.Message):
     def __init__(self, topic: _Optional[_Union[Topic, _Mapping]] = ...) -> None: ...
 
 class DeleteTopicRequest(_message.Message):
-    __slots__ = ("name",)
+    __slots__ = ("name", "restore_id")
     NAME_FIELD_NUMBER: _ClassVar[int]
+    RESTORE_ID_FIELD_NUMBER: _ClassVar[int]
     name: str
-    def __init__(self, name: _Optional[str] = ...) -> None: ...
+    restore_id: str
+    def __init__(self, name: _Optional[str] = ..., restore_id: _Optional[str] = ...) -> None: ...
 
 class DeleteTopicResponse(_message.Message):
     __slots__ = ()
@@ -154,26 +156,30 @@ class ListPartitionsResponse(_message.Message):
     def __init__(self, partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class CreatePartitionsRequest(_message.Message):
-    __slots__ = ("topic", "partition_count", "assignments", "validate_only")
+    __slots__ = ("topic", "partition_count", "assignments", "validate_only", "restore_id")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_COUNT_FIELD_NUMBER: _ClassVar[int]
     ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    RESTORE_ID_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition_count: int
     assignments: _containers.RepeatedCompositeFieldContainer[ReplicaAssignment]
     validate_only: bool
-    def __init__(self, topic: _Optional[str] = ..., partition_count: _Optional[int] = ..., assignments: _Optional[_Iterable[_Union[ReplicaAssignment, _Mapping]]] = ..., validate_only: _Optional[bool] = ...) -> None: ...
+    restore_id: str
+    def __init__(self, topic: _Optional[str] = ..., partition_count: _Optional[int] = ..., assignments: _Optional[_Iterable[_Union[ReplicaAssignment, _Mapping]]] = ..., validate_only: _Optional[bool] = ..., restore_id: _Optional[str] = ...) -> None: ...
 
 class CreatePartitionsResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
 class DeleteRecordsRequest(_message.Message):
-    __slots__ = ("before",)
+    __slots__ = ("before", "restore_id")
     BEFORE_FIELD_NUMBER: _ClassVar[int]
+    RESTORE_ID_FIELD_NUMBER: _ClassVar[int]
     before: _containers.RepeatedCompositeFieldContainer[_record_pb2.TopicPartitionOffset]
-    def __init__(self, before: _Optional[_Iterable[_Union[_record_pb2.TopicPartitionOffset, _Mapping]]] = ...) -> None: ...
+    restore_id: str
+    def __init__(self, before: _Optional[_Iterable[_Union[_record_pb2.TopicPartitionOffset, _Mapping]]] = ..., restore_id: _Optional[str] = ...) -> None: ...
 
 class DeleteRecordsResponse(_message.Message):
     __slots__ = ("log_start_offsets",)

@@ -32,6 +32,7 @@ from odradek.node.metadata.image import (
 )
 from odradek.node.metadata.topic_names import AMQP_SEGMENT_BYTES
 from odradek.proto.kafka.config_types import ConfigDefinition, split_list
+from odradek.proto.standby import FENCED, FOLLOWED
 from odradek.storage.log_config import LogConfig, topic_definitions
 
 _log = logging.getLogger(__name__)
@@ -165,7 +166,7 @@ class EffectiveConfigs:
         try:
             if resource_type == ResourceType.TOPIC:
                 is_queue = self.node(image).topic_log_config(configs).queue_enable
-                if configs.get(RESTORE_ID) not in (None, image.config(*resource).get(RESTORE_ID)):
+                if not _may_follow(image.config(*resource).get(RESTORE_ID), configs.get(RESTORE_ID)):
                     raise ConfigError(
                         f"{RESTORE_ID} can be given only to a new topic, and this one may be in use"
                     )
@@ -251,6 +252,13 @@ def _fitted_defaults(defaults: LogConfig, overrides: Mapping[str, str]) -> dict[
     if _MAX_LAG in overrides and lag_ms(_MAX_LAG) < defaults.min_compaction_lag_ms:
         fitted[_MIN_LAG] = overrides[_MAX_LAG]
     return fitted
+
+
+def _may_follow(old: str | None, new: str | None) -> bool:
+    """Whether a topic's restore id may change so. It may go, and a promotion may take the topic from its follower."""
+    if old is not None and old.startswith(FOLLOWED) and new == FENCED + old.removeprefix(FOLLOWED):
+        return True
+    return new in (None, old)
 
 
 def _is_queue(overrides: Mapping[str, str]) -> bool:

@@ -19,6 +19,7 @@ from odradek.node.controller.item_error import ItemError
 from odradek.node.controller.placement import BrokerLoad, PlacementError, place_replicas, shared_host
 from odradek.node.metadata import guards
 from odradek.node.metadata.image import (
+    RESTORE_ID,
     MetadataImage,
     PartitionImage,
     ResourceType,
@@ -278,6 +279,8 @@ def _create(
 ) -> Steps[tuple[list[Record], TopicOutcome]]:
     """Validate and place one topic, and add it to `load`, which includes the earlier topics of the request."""
     configs = _configs(topic, check_configs)
+    if refusal := guards.topic_creation(image, configs.get(RESTORE_ID, "")):
+        raise ItemError(refusal.error, refusal.message)
     if topic.replication_factor == -1 and not topic.assignments and _is_for_queues(configs):
         topic = replace(topic, replication_factor=defaults.queue_replication_factor)
         configs = {**defaults.queue_configs, **configs}

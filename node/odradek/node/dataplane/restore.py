@@ -17,7 +17,8 @@ from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import InvalidBatchError, iter_headers, parse_header
 from odradek.storage.log.damage import EXAMINED_BATCHES_MAX, EXAMINED_BYTES_MAX
-from odradek.storage.log.partition_log import AppendResult
+from odradek.storage.log.partition_log import AppendResult, PartitionLog
+from odradek.storage.producers.producer_entry import ProducerEntry
 from odradek.storage.segment.segment import MAX_RELATIVE_OFFSET
 
 _PIECE_MS_MAX: Final = 60_000
@@ -35,6 +36,8 @@ class RestoredAppend(Deferred[AppendResult]):
         self._produce = produce
         self._replicas = replicas
         self._last_offset = -1
+        self.open_transactions: list[ProducerEntry] = []
+        """The producers whose transaction has no marker yet, if the call has no batches."""
 
     def run(self, topic: str, index: int, restore_id: str, batches: bytearray) -> Steps[None]:
         try:
@@ -45,6 +48,8 @@ class RestoredAppend(Deferred[AppendResult]):
                 elif not restore_id or found.log.config.restore_id != restore_id:
                     self.resolve(_OTHER_RESTORE)
                 elif piece is None:
+                    if not batches:
+                        self.open_transactions = _open_transactions(found.log)
                     self._wait(found)
                 else:
                     self._append(found, piece)
@@ -78,6 +83,13 @@ class RestoredAppend(Deferred[AppendResult]):
 
     def on_failed(self, partition: LocalPartition, error: ErrorCode) -> None:
         self.resolve(AppendResult(error))
+
+
+def _open_transactions(log: PartitionLog) -> list[ProducerEntry]:
+    if log.offsets.first_unstable is None:
+        return []
+    begun = log.producers.state.open_transactions(log.log_end_offset)
+    return [entry for producer_id, _ in begun if (entry := log.producer(producer_id))]
 
 
 def _pieces(batches: memoryview) -> Iterator[memoryview]:

@@ -1,4 +1,4 @@
-"""Says what a request may not do to the topics and groups of queues and of the schema registry.
+"""Says what a request may not do to the topics and groups of queues, of the schema registry and of a standby.
 
 Each function returns why a change is refused, or None. The Kafka handlers and the controller call them, so the rules
 hold for gRPC and HTTP too. A gRPC call of several steps also asks before its first step, because the controller or
@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
-from odradek.node.metadata.image import ConfigResource, MetadataImage, ResourceType
+from odradek.node.metadata.image import MIGRATION_NOTES, ConfigResource, MetadataImage, ResourceType
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.queue_configs import (
     BINDINGS,
@@ -30,6 +30,7 @@ from odradek.proto.queue_configs import (
     is_queue,
 )
 from odradek.proto.schemas import SCHEMAS_TOPIC
+from odradek.proto.standby import FOLLOWED, StandbyNote
 
 
 class Refusal(NamedTuple):
@@ -74,6 +75,17 @@ _QUEUE_CONFIG_PREFIXES: Final = ("odradek.", "errors.deadletterqueue.")
 
 
 # -- topics
+
+
+def topic_creation(image: MetadataImage, restore_id: str) -> Refusal | None:
+    """A topic that a client creates in a standby would keep out the source's topic of that name."""
+    notes = image.config(*MIGRATION_NOTES)
+    if restore_id.startswith(FOLLOWED) and StandbyNote.PROMOTING in notes:
+        return Refusal(ErrorCode.POLICY_VIOLATION, "the cluster follows no more backups since its promotion")
+    if not restore_id and StandbyNote.FOLLOWING in notes and StandbyNote.OPENING not in notes:
+        message = "the cluster is a standby, and takes no topics before `odradek standby promote`"
+        return Refusal(ErrorCode.POLICY_VIOLATION, message)
+    return None
 
 
 def topic_deletion(image: MetadataImage, name: str) -> Refusal | None:

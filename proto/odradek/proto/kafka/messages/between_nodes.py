@@ -872,6 +872,12 @@ class AppendRestoredRequest(Message, key=10016, versions="0", flexible="0+"):
 
 
 class AppendRestoredResponse(Message, key=10016, versions="0", flexible="0+"):
+    class Producer(Struct):
+        producer_id: int = int64("0+")
+        producer_epoch: int = int16("0+")
+
     error_code: int = int16("0+")
     error_message: str | None = string("0+", nullable="0+", default=None)
     log_end_offset: int = int64("0+")
+    open_transactions: list[Producer] = array(Producer, "0+", tag=0)
+    """Only in the answer to a request without batches."""

@@ -50,6 +50,7 @@ from odradek.proto.kafka.messages.between_nodes import (
 from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest
 from odradek.proto.schemas import SCHEMAS_TOPIC
+from odradek.proto.standby import StandbyNote
 from odradek.v1 import backup_service_pb2 as pb
 
 
@@ -99,7 +100,10 @@ async def restore_records(call: GrpcCall, request: pb.RestoreRecordsRequest) -> 
     )
     response = await (own.forward_to_leader if call.is_for_other_leader else own.handle_locally)(asked)
     check(response.error_code, response.error_message, topic=request.topic, partition=str(request.partition))
-    return pb.RestoreRecordsResponse(log_end_offset=response.log_end_offset)
+    answer = pb.RestoreRecordsResponse(log_end_offset=response.log_end_offset)
+    for one in response.open_transactions:
+        answer.open_transactions.add(producer_id=one.producer_id, producer_epoch=one.producer_epoch)
+    return answer
 
 
 async def raise_leader_epochs(
@@ -319,7 +323,8 @@ async def set_migration_notes(
     for name, value in request.notes.items():
         note.names.append(short_id(name, "notes"))
         note.values.append(short_id(value, "notes"))
-    await _require_level(call, SCHEMAS_LEVEL)
+    # An earlier release would let clients create topics in a standby.
+    await _require_level(call, MOVES_LEVEL if StandbyNote.FOLLOWING in request.notes else SCHEMAS_LEVEL)
     response = await own.send(RestoreMetadataRequest(migration_notes=[note]))
     check(response.error_code, response.error_message)
     return pb.SetMigrationNotesResponse()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 
 from odradek.common.slices import Steps, collect, in_order, release, run
 from odradek.node.api.grpc.arguments import distinct_partitions, non_empty, optional, pattern_of, required
@@ -13,6 +14,7 @@ from odradek.node.gateway.admin import topic_creation
 from odradek.node.gateway.partition_requests import drained
 from odradek.node.metadata.image import (
     NO_LEADER,
+    RESTORE_ID,
     PartitionImage,
     ResourceType,
     TopicImage,
@@ -140,8 +142,21 @@ async def create_topic(call: GrpcCall, request: pb.CreateTopicRequest) -> pb.Cre
     return pb.CreateTopicResponse(topic=topic)
 
 
+async def _check_restore_id(call: GrpcCall, names: Iterable[str], restore_id: str) -> None:
+    """Refuse a late request for topics that have been opened or taken over since. Raises StatusError."""
+    if not restore_id:
+        return
+    await call.node.current()
+    for name in set(await run(collect(names))):
+        if call.node.image.config(ResourceType.TOPIC, name).get(RESTORE_ID) != restore_id:
+            raise refused(
+                ErrorCode.POLICY_VIOLATION, f"topic {name[:255]} is not being filled by this restore"
+            )
+
+
 async def delete_topic(call: GrpcCall, request: pb.DeleteTopicRequest) -> pb.DeleteTopicResponse:
     topic = DeleteTopicsRequest.DeleteTopicState(name=required(request.name, "name"))
+    await _check_restore_id(call, [request.name], request.restore_id)
     (deleted,) = (
         await call.send(DeleteTopicsRequest(topics=[topic], timeout_ms=call.timeout_ms()))
     ).responses
@@ -153,6 +168,7 @@ async def create_partitions(
     call: GrpcCall, request: pb.CreatePartitionsRequest
 ) -> pb.CreatePartitionsResponse:
     name = required(request.topic, "topic")
+    await _check_restore_id(call, [name], request.restore_id)
     asked = CreatePartitionsRequest(timeout_ms=call.timeout_ms(), validate_only=request.validate_only)
     assignments = await run(
         collect(
@@ -171,6 +187,7 @@ async def delete_records(call: GrpcCall, request: pb.DeleteRecordsRequest) -> pb
     """Ask all partition leaders at once. The call fails with the first error, after all of them have answered."""
     non_empty(request.before, "before")
     await run(distinct_partitions(request.before, "before"))
+    await _check_restore_id(call, (one.topic for one in request.before), request.restore_id)
     answer = pb.DeleteRecordsResponse()
     by_leader: dict[int, list[TopicPartitionOffset]] = {}
 

@@ -62,9 +62,14 @@ async def append_restored(
             result = await append.wait()
     except TimeoutError:
         return AppendRestoredResponse(error_code=ErrorCode.REQUEST_TIMED_OUT)
-    return AppendRestoredResponse(
+    response = AppendRestoredResponse(
         error_code=result.error, error_message=result.error_message, log_end_offset=result.last_offset + 1
     )
+    response.open_transactions = [
+        response.Producer(producer_id=one.producer_id, producer_epoch=one.epoch)
+        for one in append.open_transactions
+    ]
+    return response
 
 
 async def raise_epochs(

@@ -1,0 +1,26 @@
+"""The names by which `odradek standby` and the nodes know a standby: notes of SetMigrationNotes, and restore ids.
+
+Each step has a note of its own, and none is deleted. So a late write of an earlier step cannot undo a later one.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+FOLLOWED: Final = "standby "
+"""Begins the restore id of a topic that `follow` fills."""
+FENCED: Final = "promote "
+"""Takes the place of `FOLLOWED` when `promote` takes the topic over."""
+
+
+class StandbyNote(StrEnum):
+    """The names of a standby's notes, in the order in which they appear."""
+
+    FOLLOWING = "standby following"
+    """The cluster is a standby. The text names the source, and the backup whose records the cluster has."""
+    PROMOTING = "standby promoting"
+    """`follow` must end. The text names the promotion's backup, once that is chosen."""
+    OPENING = "standby opening"
+    """The promotion has gone beyond what another backup could continue."""
+    PROMOTED = "standby promoted"
