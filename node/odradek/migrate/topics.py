@@ -19,6 +19,7 @@ from odradek.client.errors import OdradekError
 from odradek.client.filling.batches import PRODUCER_IDS
 from odradek.client.filling.calls import Calls, for_each
 from odradek.client.filling.cluster import set_notes
+from odradek.client.filling.epochs import highest_epoch, raise_lagging_epochs
 from odradek.client.filling.opening import FilledTopic, open_topics
 from odradek.client.filling.partition import FillingPartition
 from odradek.client.filling.restore_id import (
@@ -114,6 +115,7 @@ class MovingTopics:
         self.moved: set[str] = set()
         self.problems: dict[str, str] = {}
         self._refused: dict[str, str] = {}
+        self._can_raise_epochs = True
 
     def keys(self, names: Iterable[str]) -> list[Key]:
         return [(name, one.partition_index) for name in names for one in self._source.topics[name].partitions]
@@ -277,6 +279,14 @@ class MovingTopics:
             if wanted != dict(self.present[name].configs):
                 changed[name] = wanted
         await set_topics(self._target, changed)
+        if self._can_raise_epochs:  # a refusal can take long, so only the opening tries again
+            epochs = {name: self._source_epoch(name) for name in self.moving}
+            self._can_raise_epochs = await raise_lagging_epochs(self._target, self.snapshot.topics, epochs)
+
+    def _source_epoch(self, name: str) -> int:
+        """Return a topic's highest leader epoch at the source, or 0 if the source was not asked."""
+        topic = self._source.topics.get(name)
+        return 0 if topic is None else highest_epoch(topic.partitions)
 
     async def note_moved(self, ends: Mapping[Key, int]) -> None:
         await self.write_notes(MOVED, {name: self._moved_note(name, ends) for name in self.moving})
@@ -307,7 +317,12 @@ class MovingTopics:
         await open_topics(self._target, filled)
 
     def _filled(self, name: str, settings: Mapping[str, str]) -> FilledTopic:
-        return FilledTopic(name=name, restore_id=self.restore_id(name), settings=settings)
+        return FilledTopic(
+            name=name,
+            restore_id=self.restore_id(name),
+            settings=settings,
+            source_epoch=self._source_epoch(name),
+        )
 
 
 async def describe_configs(

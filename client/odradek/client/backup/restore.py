@@ -24,6 +24,7 @@ from odradek.client.errors import OdradekError
 from odradek.client.filling.batches import Renumbering
 from odradek.client.filling.calls import Calls, Progress, for_each
 from odradek.client.filling.cluster import add_users, create_acls, lacking_quotas, set_notes, set_quotas
+from odradek.client.filling.epochs import highest_epoch, raise_lagging_epochs
 from odradek.client.filling.opening import FilledTopic, open_topics
 from odradek.client.filling.partition import FillingPartition
 from odradek.client.filling.restore_id import (
@@ -316,6 +317,8 @@ class Restore:
         await for_each(topics, lambda topic: self._create(topic, counts.get(topic.name, 0), restore_id))
         self._target = await calls.snapshot(self._names)
         self._restore_id(self._target)
+        source_epochs = {one.name: highest_epoch(one.partitions) for one in topics}
+        await raise_lagging_epochs(calls, self._target.topics, source_epochs)
         await self.amqp.restore(calls)
         present = {topic.name: topic.partitions for topic in self._target.topics}
 
@@ -334,7 +337,12 @@ class Restore:
         await open_topics(calls, [self._filled(one, restore_id) for one in topics])
 
     def _filled(self, topic: pb.TopicSnapshot, restore_id: RestoreId) -> FilledTopic:
-        return FilledTopic(name=topic.name, restore_id=restore_id, settings=self._settings(topic))
+        return FilledTopic(
+            name=topic.name,
+            restore_id=restore_id,
+            settings=self._settings(topic),
+            source_epoch=highest_epoch(topic.partitions),
+        )
 
     async def _restore_access(self) -> None:
         if self._target.has_authorizer:

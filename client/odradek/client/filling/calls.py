@@ -42,6 +42,12 @@ class Calls:
         self.snapshot_s = 0.0
         """When the last snapshot was asked for, by the clock of the event loop."""
 
+    def tell_once(self, text: str) -> None:
+        """Tell the operator of something that a step leaves out, however often the step is repeated."""
+        if text not in self._told:
+            self._told.add(text)
+            self._on_waiting(text)
+
     async def snapshot(self, needed: Container[str] = ()) -> pb.ClusterSnapshot:
         """Return a snapshot in which any topics but the `needed` ones may be offline."""
 

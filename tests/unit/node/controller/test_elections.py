@@ -25,6 +25,11 @@ def eligible_brokers(*fenced, elr=True):
     return EligibleBrokers.of(world.image)
 
 
+def test_a_restored_partition_that_needs_no_change_gets_none():
+    restored = PartitionImage((1,), (1,), 1, leader_epoch=1_000, opening_epoch=1_000)
+    assert next_state(restored, eligible_brokers(), TopicRules()) is restored
+
+
 def test_the_minimum_is_never_more_than_the_replicas():
     one = PartitionImage((1,), (1,), 1)
     assert next_state(one, eligible_brokers(), TopicRules(3), PartitionTarget(isr=(1,))) is one
