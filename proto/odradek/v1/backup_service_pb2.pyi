@@ -501,17 +501,30 @@ class SetMigrationNotesResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class BackupManifest(_message.Message):
-    __slots__ = ("snapshot", "chunks", "added_bytes")
+    __slots__ = ("snapshot", "chunks", "added_bytes", "interval_ms", "chunk_lists", "copied_bytes")
+    class CopiedBytesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
     CHUNKS_FIELD_NUMBER: _ClassVar[int]
     ADDED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    CHUNK_LISTS_FIELD_NUMBER: _ClassVar[int]
+    COPIED_BYTES_FIELD_NUMBER: _ClassVar[int]
     snapshot: ClusterSnapshot
     chunks: _containers.RepeatedCompositeFieldContainer[BackupChunk]
     added_bytes: int
-    def __init__(self, snapshot: _Optional[_Union[ClusterSnapshot, _Mapping]] = ..., chunks: _Optional[_Iterable[_Union[BackupChunk, _Mapping]]] = ..., added_bytes: _Optional[int] = ...) -> None: ...
+    interval_ms: int
+    chunk_lists: _containers.RepeatedScalarFieldContainer[str]
+    copied_bytes: _containers.ScalarMap[str, int]
+    def __init__(self, snapshot: _Optional[_Union[ClusterSnapshot, _Mapping]] = ..., chunks: _Optional[_Iterable[_Union[BackupChunk, _Mapping]]] = ..., added_bytes: _Optional[int] = ..., interval_ms: _Optional[int] = ..., chunk_lists: _Optional[_Iterable[str]] = ..., copied_bytes: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class BackupChunk(_message.Message):
-    __slots__ = ("topic", "partition", "first_offset", "end_offset", "leader_epoch", "size_bytes", "sha256", "last_batch_crc")
+    __slots__ = ("topic", "partition", "first_offset", "end_offset", "leader_epoch", "size_bytes", "sha256", "last_batch_crc", "pack", "pack_position", "pack_size_bytes", "copy_time_ms", "chunk_list")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -520,6 +533,11 @@ class BackupChunk(_message.Message):
     SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     SHA256_FIELD_NUMBER: _ClassVar[int]
     LAST_BATCH_CRC_FIELD_NUMBER: _ClassVar[int]
+    PACK_FIELD_NUMBER: _ClassVar[int]
+    PACK_POSITION_FIELD_NUMBER: _ClassVar[int]
+    PACK_SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    COPY_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    CHUNK_LIST_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     first_offset: int
@@ -528,4 +546,9 @@ class BackupChunk(_message.Message):
     size_bytes: int
     sha256: str
     last_batch_crc: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., first_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., sha256: _Optional[str] = ..., last_batch_crc: _Optional[int] = ...) -> None: ...
+    pack: str
+    pack_position: int
+    pack_size_bytes: int
+    copy_time_ms: int
+    chunk_list: str
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., first_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., sha256: _Optional[str] = ..., last_batch_crc: _Optional[int] = ..., pack: _Optional[str] = ..., pack_position: _Optional[int] = ..., pack_size_bytes: _Optional[int] = ..., copy_time_ms: _Optional[int] = ..., chunk_list: _Optional[str] = ...) -> None: ...
