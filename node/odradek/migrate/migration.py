@@ -25,6 +25,7 @@ from odradek.client.quantities import format_size
 from odradek.client.wording import few, printable
 from odradek.migrate.access import MovingAccess
 from odradek.migrate.batches import CopyError
+from odradek.migrate.commits import MovingCommits
 from odradek.migrate.comparing import batch_at
 from odradek.migrate.groups import MovingGroups
 from odradek.migrate.records import RecordCopier
@@ -66,6 +67,7 @@ class Migration:
         self.topics = topics = MovingTopics(source, target, scope)
         self.groups = MovingGroups(source, target, topics, scope.skipped_groups)
         self._access = MovingAccess(source, target, topics)
+        self._commits = MovingCommits(source, target, topics)
         self._records = RecordCopier(source, target, topics)
         self._first_ends: dict[Key, int] = {}
         self._told: set[str] = set()
@@ -145,9 +147,7 @@ class Migration:
             notes.append(f"the target has these topics already: {few(sorted(topics.moved))}")
         notes += await self._schemas.copy(dry_run=True)
         if rows:
-            notes.append(
-                "not copied: passwords, tokens, transactional ids, topic ids, Kafka's own topics, settings of brokers"
-            )
+            notes.append("not copied: passwords, tokens, topic ids, Kafka's own topics, settings of brokers")
         counts = {"acls": len(self._access.acls), "quotas": len(self._access.quotas)}
         return {
             "topics": rows,
@@ -269,12 +269,15 @@ class Migration:
             await self._require_quiet()
             if not self.topics.moving:
                 self._tell(await self._schemas.copy(is_final=True))
+                await self._read_commits()
+                await self._commits.write()
                 return True
             if not await self._advance(5 * PASS_S, is_final=True):
                 self._raise_failure()
                 return False
             self._refuse(self._problems())
             await self._copy_state()
+            await self._read_commits()
             await asyncio.sleep(self._quiet_from_s + QUIET_S - time.monotonic())
             earlier = self.groups.groups
             await self.topics.read()
@@ -291,6 +294,7 @@ class Migration:
             await self._compare()
             await self._access.write_quotas()
             await self._access.release_acls()
+            await self._commits.write()
             await self.topics.open()
             return True
 
@@ -324,6 +328,10 @@ class Migration:
     async def _copy_state(self) -> None:
         self._tell([*await self.groups.write_settings(), *await self._access.missing_users()])
         self._tell([*await self._access.read_quotas(), *await self._schemas.copy(is_final=True)])
+
+    async def _read_commits(self) -> None:
+        may_hide_topics = self._scope.skips_acls or bool(self._access.acls)
+        self._tell(await self._commits.read(may_hide_topics=may_hide_topics))
 
     async def _compare(self) -> None:
         """Refuse unless the target has the source's offsets. `RecordCopier` has compared the last batches."""
@@ -366,6 +374,7 @@ class Migration:
         ends = {one.name: [its.high_watermark for its in one.partitions] for one in copies}
         await topics.write_notes(MOVED, {name: moved_note(origins[name], ends[name]) for name in names})
         await for_each(map(topics.partition, keys), FillingPartition.abort_transactions)
+        await self._commits.write()  # none was read, so all count as lost
         await topics.open_as_they_are(names)
         return names
 

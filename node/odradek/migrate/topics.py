@@ -183,11 +183,11 @@ class MovingTopics:
                 names.append(name)
             elif not self.is_open(name):
                 self.problems[name] = f"it was made again, or is of another cluster: {copy_again(name)}"
-            elif not (note := self.note(MOVED, name)):
+            elif not self.note(MOVED, name):
                 self.problems[name] = (
                     "the target has another topic of that name: --exclude it, or delete that one if no client uses it"
                 )
-            elif note == self._moved_note(name, await source.all_offsets(self.keys([name]), LATEST)):
+            elif await self.has_moved(name):
                 self.moved.add(name)
             else:
                 self.problems[name] = "it has moved, and the source has later records: is a producer left?"
@@ -221,6 +221,13 @@ class MovingTopics:
         for name in filter(self._is_of_source, self.present):
             return self.restore_id(name).first_producer_id
         return await reserve_producer_ids(self._target, PRODUCER_IDS)
+
+    async def has_moved(self, name: str) -> bool:
+        """Whether `finish` has opened a topic of the source at the target, and the source has no later records."""
+        if name not in self.present or not self.is_open(name) or not (note := self.note(MOVED, name)):
+            return False
+        ends = await self._source.all_offsets(self.keys([name]), LATEST)
+        return bool(note == self._moved_note(name, ends))
 
     def _moved_note(self, name: str, ends: Mapping[Key, int]) -> str:
         return moved_note(self._origin(name), (ends[key] for key in self.keys([name])))

@@ -104,6 +104,10 @@ class RestorePlan:
         kept = GroupSnapshot(group_id=group.group_id, is_share_group=group.is_share_group, partitions=known)
         return kept if known or group.is_share_group else None
 
+    def has_cut(self, producer_id: int, number: int) -> bool:
+        """Whether a committed transaction ends after the plan's time, and is therefore aborted."""
+        return (producer_id, number) in self._cut_transactions
+
     async def read(
         self, until_ms: int | None, earlier: BackupManifest | None, progress: Progress, on_batch: OnBatch
     ) -> None:

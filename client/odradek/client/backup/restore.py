@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from odradek.client.backup.amqp import RestoredAmqp, queue_topics
 from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError
+from odradek.client.backup.commits import drop_partial_commits, moves_producers, whole_commits
 from odradek.client.backup.create import is_continued
 from odradek.client.backup.expiry import TopicExpiry, expiries_of
 from odradek.client.backup.groups import RestoredGroups
@@ -24,6 +25,7 @@ from odradek.client.errors import OdradekError
 from odradek.client.filling.batches import Renumbering
 from odradek.client.filling.calls import Calls, Progress, for_each
 from odradek.client.filling.cluster import add_users, create_acls, lacking_quotas, set_notes, set_quotas
+from odradek.client.filling.commits import replace_commits
 from odradek.client.filling.epochs import highest_epoch, raise_lagging_epochs
 from odradek.client.filling.opening import FilledTopic, open_topics
 from odradek.client.filling.partition import FillingPartition
@@ -127,6 +129,9 @@ async def prepare_restore(
     else:
         await selection.needs_schemas(is_whole=True)
     job = Restore(calls, RestorePlan(archive, selection.manifest, options.topics), amqp, target, options)
+    if options.topics:
+        job.brings_commits = moves_producers(backup.manifest.snapshot, target, options.topics)
+        drop_partial_commits(backup.manifest.snapshot, job.plan.snapshot)
     await job.check()
     await job.read(earlier, progress)
     if options.until_ms is not None:
@@ -160,6 +165,7 @@ class Restore:
         self._has_old_nodes = False
         self._expiries: dict[str, TopicExpiry] = {}
         self._lifted: dict[str, dict[str, str]] = {}  # by topic, the limits that `keep_expired` has removed
+        self.brings_commits = True
         self.notes: list[str] = []
         """What the restored cluster will have otherwise than the backup, for an operator."""
         asked = set(options.topics.values()) or self._names
@@ -334,6 +340,8 @@ class Restore:
         await self._groups.restore_states()
         if (notes := self._groups.queue_notes()).ByteSize() and not self._has_old_nodes:
             await calls.send(pb.RestoreQueueNotesRequest(notes=notes))
+        if self.brings_commits:
+            await replace_commits(calls, whole_commits(self.plan, self._options.until_ms))
         await open_topics(calls, [self._filled(one, restore_id) for one in topics])
 
     def _filled(self, topic: pb.TopicSnapshot, restore_id: RestoreId) -> FilledTopic:

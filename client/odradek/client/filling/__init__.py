@@ -4,7 +4,7 @@ A restore, a migration and a standby all take these steps:
 
 1. `topics` creates each topic with a `restore_id`, which hides it, and with the `settings` that it had at its source.
 2. `batches` renumbers producers and spans gaps, and `partition` appends the result at the log's end.
-3. `cluster` sends what belongs to no topic, such as ACLs and quotas.
+3. `cluster` sends what belongs to no topic, such as ACLs and quotas, and `commits` the outcomes of transactions.
 4. `opening` lets clients use all the topics at once, in leader `epochs` above the source's.
 
 Every step may be repeated. `calls` reaches the nodes.
