@@ -1,12 +1,13 @@
 """Derives the settings of a copied topic: while it is being filled, and for good.
 
-If the new cluster has different defaults for retention, compaction, message size or timestamps, or a lower
-`min.insync.replicas`, the old values become settings of the topic. So the topic behaves as it did before.
+What a topic inherited from its brokers becomes a setting of its own wherever the target has another default. So it
+behaves as it did before. Values decide, and not where they come from: Kafka calls a value a built-in default if a
+broker has it in hours or minutes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from odradek.client.filling.restore_id import RESTORE_ID, RestoreId
@@ -17,20 +18,21 @@ UNLIMITED: Final = {"retention.ms": "-1", "retention.bytes": "-1"}
 TOPIC: Final = 2
 BROKER: Final = 4
 GROUP: Final = 32
-_MIN_ISR: Final = "min.insync.replicas"
-_OF_RECORDS: Final = (
-    "cleanup.policy",
-    "delete.retention.ms",
-    "max.compaction.lag.ms",
-    "max.message.bytes",
-    "message.timestamp.after.max.ms",
-    "message.timestamp.before.max.ms",
-    "message.timestamp.type",
-    "min.compaction.lag.ms",
-    "retention.bytes",
-    "retention.ms",
-)
-"""These decide which records a topic keeps and takes, so another cluster's defaults must not change them."""
+_SAFER: Final[Mapping[str, Callable[[int, int], int]]] = {
+    "flush.messages": min,
+    "flush.ms": min,
+    "min.insync.replicas": max,
+}
+"""Chooses the more durable of two values. An inherited one must not weaken the target's durability."""
+_WITHOUT_EFFECT: Final = ("local.retention.", "preallocate", "remote.")
+"""The names of these settings begin so. Most are for tiered storage."""
+_NOBODYS_CHOICE: Final = {
+    "flush.messages": str(2**63 - 1),
+    "flush.ms": str(2**63 - 1),
+    "segment.bytes": str(2**30),
+}
+"""Built-in defaults that need not be kept. Kafka never calls fsync, and a set `segment.bytes` would stop Odradek from
+fitting the segments to their partition."""
 _OF_NODES: Final = ("follower.replication.throttled.replicas", "leader.replication.throttled.replicas")
 
 
@@ -48,11 +50,36 @@ def restored_settings(
     source: ClusterSnapshot, topic: TopicSnapshot, target_defaults: Mapping[str, str]
 ) -> dict[str, str]:
     """Return the topic's own settings, and those of its old cluster's defaults that it needs in the new one."""
-    had = effective(source, topic)
-    pinned = {name: had[name] for name in _OF_RECORDS if had[name] != target_defaults[name]}
-    if int(had[_MIN_ISR]) > int(target_defaults[_MIN_ISR]):
-        pinned[_MIN_ISR] = had[_MIN_ISR]
+    inherited = _inherited(source, topic, target_defaults)
+    pinned = {name: value for name, value in inherited.items() if _is_kept(name, value, target_defaults)}
     return pinned | {name: value for name, value in topic.configs.items() if name not in _OF_NODES}
+
+
+def unkept_settings(
+    source: ClusterSnapshot, topic: TopicSnapshot, target_defaults: Mapping[str, str]
+) -> dict[str, str]:
+    """Return the defaults of a topic's old cluster that `restored_settings` leaves behind."""
+    inherited = _inherited(source, topic, target_defaults)
+    return {name: value for name, value in inherited.items() if not _is_kept(name, value, target_defaults)}
+
+
+def _inherited(
+    source: ClusterSnapshot, topic: TopicSnapshot, target_defaults: Mapping[str, str]
+) -> dict[str, str]:
+    """Return what a topic has from its cluster, and would have otherwise at the target."""
+    return {
+        name: value
+        for name, value in effective(source, topic).items()
+        if name in target_defaults
+        and name not in topic.configs
+        and value not in (target_defaults[name], _NOBODYS_CHOICE.get(name))
+    }
+
+
+def _is_kept(name: str, value: str, target_defaults: Mapping[str, str]) -> bool:
+    if name in _SAFER:
+        return _SAFER[name](int(value), int(target_defaults[name])) == int(value)
+    return not name.startswith(_WITHOUT_EFFECT)
 
 
 def filling_settings(settings: Mapping[str, str], restore_id: RestoreId) -> dict[str, str]:

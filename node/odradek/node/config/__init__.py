@@ -1,6 +1,7 @@
 """Broker settings: their definitions, loading them from file, environment and command line, and their validation.
 
-Start with `load`, then `node_config`. `tables/` has a row for each setting."""
+Start with `load`, then `node_config`. `tables/` has a row for each setting, and `noticed` lists those that
+matter when applications move to another cluster."""
 
 from odradek.node.config.ignored import StartupNote
 from odradek.node.config.listeners import ListenerConfig, Voter

@@ -13,6 +13,8 @@ from odradek.node.api.grpc.admin.queue_notes import add_queue_notes
 from odradek.node.api.grpc.admin.security_service import all_acls, all_quotas
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.config.describe import cluster_entries, topic_entries
+from odradek.node.config.group_configs import CoordinatorSettings
+from odradek.node.config.noticed import noticed_values
 from odradek.node.gateway.admin.backup_snapshot import SnapshotParts, read_parts
 from odradek.node.metadata.image import MIGRATION_NOTES, MetadataImage, ResourceType
 from odradek.node.queues.state.progress import progress_of
@@ -128,6 +130,9 @@ def _add_settings(own: GrpcCall, snapshot: pb.ClusterSnapshot, image: MetadataIm
 
     config = own.node.node_config
     snapshot.topic_defaults.update(values(topic_entries({}, config)))
+    snapshot.node_settings.update(
+        noticed_values(CoordinatorSettings(config, image.coordinator_settings()).value)
+    )
     entries = cluster_entries(config)
     # No task would end in a restored cluster, and put the operator's throttle back.
     throttle = stored_throttle({one.name: one.value for one in entries})

@@ -1,0 +1,46 @@
+"""Which of the settings that a topic inherited become its own at the target."""
+
+import pytest
+
+from odradek.client.filling.settings import restored_settings, unkept_settings
+from odradek.storage.log_config import topic_definitions
+from odradek.v1.backup_service_pb2 import ClusterSnapshot, TopicSnapshot
+
+DEFAULTS = {name: one.default for name, one in topic_definitions().items() if one.default is not None}
+NEVER = str(2**63 - 1)
+
+
+def moved(at_source, at_target=None, own=None):
+    """Returns the topic's settings at the target, and those that are left behind."""
+    given = ClusterSnapshot(topic_defaults=DEFAULTS | at_source), TopicSnapshot(configs=own)
+    target_defaults = DEFAULTS | (at_target or {})
+    return restored_settings(*given, target_defaults), unkept_settings(*given, target_defaults)
+
+
+@pytest.mark.parametrize("name", [name for name, one in topic_definitions().items() if one.synonyms])
+def test_each_setting_that_brokers_can_give_is_kept_or_named(name):
+    kept, left = moved({name: "7"})
+    is_left = name == "flush.messages" or "no effect" in topic_definitions()[name].documentation
+    assert (kept, left) == (({}, {name: "7"}) if is_left else ({name: "7"}, {}))
+
+
+def test_a_built_in_default_is_kept_where_the_target_has_another():
+    at_target = {"compression.type": "zstd", "unclean.leader.election.enable": "true"}
+    assert moved({}, at_target) == ({name: DEFAULTS[name] for name in at_target}, {})
+
+
+def test_no_inherited_setting_makes_a_topic_less_durable():
+    safe = {"flush.messages": "1", "flush.ms": "10", "min.insync.replicas": "2"}
+    risky = {"flush.messages": "1000", "flush.ms": "5000", "min.insync.replicas": "1"}
+    assert moved(safe, risky) == (safe, {})
+    assert moved(risky, safe) == ({}, risky)
+    assert moved(risky, safe, own=risky) == (risky, {})
+
+
+def test_defaults_that_nobody_chose_are_neither_kept_nor_named():
+    assert moved({"flush.messages": NEVER}, {"flush.ms": "10", "segment.bytes": "1048576"}) == ({}, {})
+
+
+def test_a_setting_that_only_one_release_knows_is_no_difference():
+    source = ClusterSnapshot(topic_defaults={"retention.ms": "5", "later.setting": "1"})
+    assert restored_settings(source, TopicSnapshot(), DEFAULTS) == {"retention.ms": "5"}
