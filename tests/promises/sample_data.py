@@ -20,8 +20,16 @@ from odradek.client.descriptions import Acl, ConfigChange, ConfigResource, Quota
 from odradek.client.filling.calls import Calls
 from odradek.client.policies import AmqpPolicy
 from odradek.node.cli import main
+from odradek.proto.kafka.record_batch import Record, build_batch
 from odradek.testing import BrokerThread
-from odradek.v1.backup_service_pb2 import GetSnapshotRequest, SetMigrationNotesRequest
+from odradek.v1.backup_service_pb2 import (
+    GetSnapshotRequest,
+    RaiseLeaderEpochsRequest,
+    RestoreRecordsRequest,
+    RestoreSettingsRequest,
+    SetMigrationNotesRequest,
+)
+from odradek.v1.log_service_pb2 import FetchRequest
 
 FOLDER = Path(__file__).with_name("stored")
 KEEPING = {"offsets.retention.minutes": "2147483647"}
@@ -56,6 +64,7 @@ def store(release, folder):
         fill_format_18(broker)
         fill_format_19(broker)
         fill_format_20(broker)
+        fill_format_21(broker)
         broker.run(_call(broker, SetMigrationNotesRequest(notes=NOTES)))
         assert main(["backup", "create", str(folder / "backup"), "-s", broker.grpc_servers]) == 0
         groups = broker.broker._server._node.quorum.groups
@@ -303,6 +312,45 @@ def check_format_20(broker):
         producer.publish("invoices", framed)
         with pytest.raises(InvalidRecordError, match="invoices-value"):
             producer.publish("invoices", plain)
+
+
+def fill_format_21(broker):
+    _fill_opening_epoch(broker)
+
+
+def check_format_21(broker):
+    _check_opening_epoch(broker)
+
+
+def _fill_opening_epoch(broker):
+    """Store a topic with one restored record, whose source was in leader epoch 7."""
+    with broker.admin() as admin:
+        admin.create_topic(
+            "moved", partition_count=1, configs={"internal.restore.id": "sample", "retention.ms": "-1"}
+        )
+    batch = bytes(build_batch([Record(0, 1_000, None, b"restored", ())]))
+    for request in (
+        RestoreRecordsRequest(topic="moved", restore_id="sample", record_batches=batch),
+        RaiseLeaderEpochsRequest(
+            topics=[{"name": "moved", "restore_id": "sample", "source_leader_epoch": 7}]
+        ),
+        RestoreSettingsRequest(
+            resources=[{"resource_type": 2, "name": "moved", "values": {"retention.ms": "-1"}}]
+        ),
+    ):
+        broker.run(_call(broker, request))
+
+
+def _check_opening_epoch(broker):
+    with broker.producer() as producer:
+        producer.publish("moved", b"new")
+
+    def fetch(offset):
+        request = FetchRequest(partitions=[{"topic": "moved", "offset": offset, "last_fetched_epoch": 7}])
+        return broker.run(_call(broker, request)).partitions[0]
+
+    assert b"new" in fetch(1).record_batches
+    assert fetch(2).diverging.end_offset == 1
 
 
 async def _call(broker, request):

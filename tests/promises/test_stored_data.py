@@ -106,6 +106,8 @@ def test_the_sample_data_of_a_format_opens_whole(number, tmp_path):
             sample_data.check_format_19(broker)
         if number >= 20:
             sample_data.check_format_20(broker)
+        if number >= 21:
+            sample_data.check_format_21(broker)
 
 
 @pytest.mark.ci

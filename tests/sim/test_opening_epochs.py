@@ -33,8 +33,8 @@ class RestoredTopic:
     def leader(self):
         return self._stage.cluster.brokers[self.image.leader - 1]
 
-    def call(self, method, request):
-        task = self._stage.client.loop.create_task(grpc_link.call(self.leader, method, request))
+    def call(self, method, request, node=None):
+        task = self._stage.client.loop.create_task(grpc_link.call(node or self.leader, method, request))
         self._stage.until(task.done)
         return task.result()
 
@@ -155,6 +155,16 @@ def test_a_follower_truncates_by_the_epochs_in_which_the_topic_was_filled():
         entries = topic.log_of(first).epochs.cache.entries
         assert [one.start_offset for one in entries] == [0, 2]
         assert entries == topic.log_of(second).epochs.cache.entries
+
+
+def test_a_leader_has_the_new_epoch_when_another_node_answers_the_call():
+    with Stage(SETTINGS, brokers=2) as stage:
+        topic = RestoredTopic(stage, replicas=(2,))
+        stage.other.freeze()
+        stage.scheduler.after(500_000, stage.other.thaw)
+        request = pb.RaiseLeaderEpochsRequest(topics=[{"name": topic.name, "restore_id": RESTORE}])
+        topic.call(backup_service.raise_leader_epochs, request, stage.node)
+        assert stage.other.broker._node.image.partition(topic.name, 0).leader_epoch > SOURCE_EPOCH
 
 
 def test_restored_records_have_a_later_epoch_than_at_the_source_and_new_ones_a_later_one_still(stage):
