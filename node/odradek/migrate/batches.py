@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from odradek.client.filling.batches import PRODUCER_IDS, Renumbering, gaps, marker_like
+from odradek.client.filling.batches import Renumbering, gaps, marker_like
 from odradek.proto.kafka.record_batch import (
     HEADER_SIZE,
     MAGIC,
@@ -16,6 +16,7 @@ from odradek.proto.kafka.record_batch import (
     parse_header,
 )
 from odradek.proto.kafka.schema import Buffer
+from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID
 
 _MAGIC_AT: Final = 16
 
@@ -45,9 +46,8 @@ def split(data: Buffer | None) -> Iterator[Batch]:
         rest = rest[size:]
 
 
-def translated(batches: list[Batch], offsets: range, first_producer_id: int) -> Iterator[Buffer]:
+def translated(batches: list[Batch], offsets: range, renumbering: Renumbering) -> Iterator[Buffer]:
     """Yield the batches that cover `offsets` in the copy, with empty ones for holes. Raises CopyError."""
-    renumbering = Renumbering(first_producer_id=first_producer_id, count=PRODUCER_IDS)
     offset = offsets.start
     for header, batch in batches:
         marker = parse_end_txn_marker(batch) if header.is_control else None
@@ -56,7 +56,7 @@ def translated(batches: list[Batch], offsets: range, first_producer_id: int) -> 
         if offset < header.base_offset:
             yield from gaps(offset, header.base_offset)
         offset = header.last_offset + 1
-        if header.producer_id >= PRODUCER_IDS:
+        if renumbering.count <= header.producer_id < FIRST_SPARSE_PRODUCER_ID:
             raise CopyError(
                 f"offset {header.base_offset} has the producer id {header.producer_id}, which is too high to be"
                 " renumbered: move this topic with MirrorMaker"

@@ -99,6 +99,7 @@ class Migration:
         """Read topics and ACLs, and return notes on what is not copied."""
         await self.topics.read()
         notes = await self._access.read_acls(self._scope.skips_acls)
+        notes += self.topics.brokers.notes(self.topics.snapshot)
         dropped = defaultdict(list)
         for topic in self.topics.moving.values():
             for setting in topic.dropped:

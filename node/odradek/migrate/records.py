@@ -11,7 +11,7 @@ from collections import deque
 from functools import partial
 from typing import Any, Final
 
-from odradek.client.filling.batches import aborts
+from odradek.client.filling.batches import PRODUCER_IDS, Renumbering, aborts
 from odradek.client.filling.calls import Calls, for_each
 from odradek.client.filling.partition import open_transactions
 from odradek.client.filling.topics import trim
@@ -199,7 +199,16 @@ class RecordCopier:
                 if len(markers := aborts(unfinished.values(), one.position)) > len(hole):
                     raise CopyError(missed(name, "the end of a transaction"))
         offsets = range(one.position + len(markers), end)
-        copied = [*markers, *translated(batches, offsets, first_producer_id)]
+        copied = [*markers, *translated(batches, offsets, self._renumbering(first_producer_id))]
         await log.append(copied)
         self.copied_bytes += sum(map(len, copied))
         one.position = end
+
+    def _renumbering(self, first_producer_id: int) -> Renumbering:
+        target = self._topics.snapshot
+        expiration_ms = self._topics.brokers.producer_expiration_ms(target.producer_expiration_ms)
+        return Renumbering(
+            first_producer_id=first_producer_id,
+            count=PRODUCER_IDS,
+            forgotten_ms=target.time_ms - expiration_ms,
+        )

@@ -30,7 +30,7 @@ from odradek.client.filling.restore_id import (
     followed_topic,
     restore_id_of,
 )
-from odradek.client.filling.settings import TOPIC, is_true, restored_settings
+from odradek.client.filling.settings import SAFER, TOPIC, is_true, restored_settings, unkept_settings
 from odradek.client.filling.topics import (
     create_topic,
     host_count,
@@ -38,6 +38,7 @@ from odradek.client.filling.topics import (
     set_topics,
     validate_topic,
 )
+from odradek.migrate.brokers import SourceBrokers
 from odradek.migrate.source import LATEST, KafkaSource, Key, TryAgainError, check
 from odradek.node.config import ConfigError
 from odradek.node.runtime.clock import wall_ms
@@ -57,6 +58,7 @@ _INTERNAL: Final = (
 )
 _TIME_LIMIT: Final = "message.timestamp.difference.max.ms"
 _SET_FOR_TOPIC: Final = 1
+_BUILT_IN: Final = 5
 _AT_ONCE: Final = 200
 _SETTINGS_MS: Final = 30_000
 
@@ -93,7 +95,7 @@ class MovingTopic:
     name: str
     settings: dict[str, str]
     dropped: list[str]
-    """The settings that the target would refuse."""
+    """The settings that the copy does not get."""
     tombstone_ms: int | None
     """For how long the source keeps tombstones and markers, if it compacts the topic."""
     read_ms: int = field(default_factory=wall_ms)
@@ -108,6 +110,7 @@ class MovingTopics:
 
     def __init__(self, source: KafkaSource, target: Calls, scope: MigrationScope) -> None:
         self._source, self._target, self._scope = source, target, scope
+        self.brokers = SourceBrokers(source)
         self.snapshot = pb.ClusterSnapshot()
         self.present: dict[str, pb.TopicSnapshot] = {}
         """All topics of the target. One that is offline has no partitions."""
@@ -168,6 +171,7 @@ class MovingTopics:
         """Look at both sides, and change nothing."""
         source, names, self.problems = self._source, [], dict(self._refused)
         await source.refresh()
+        await self.brokers.read()
         await self.read_target()
         self.moved &= self.present.keys()
         for name in filter(self._scope.has_topic, sorted({*source.topics, *self.present} - self.moved)):
@@ -196,7 +200,7 @@ class MovingTopics:
         for first in range(0, len(stale), _AT_ONCE):
             described = await describe_configs(source, TOPIC, stale[first : first + _AT_ONCE])
             fresh |= {
-                name: with_settings(name, its, self.snapshot.topic_defaults)
+                name: with_settings(name, its, self.snapshot.topic_defaults, self.brokers.widest_limits())
                 for name, its in described.items()
             }
         self.moving = {name: fresh[name] for name in names}
@@ -348,18 +352,26 @@ async def describe_configs(
     return {one.resource_name: [entry for entry in one.configs if entry.value is not None] for one in results}
 
 
-def with_settings(name: str, entries: list[Any], target_defaults: Mapping[str, str]) -> MovingTopic:
-    """Return a topic with its own settings, and with the source's defaults that decide which records it keeps."""
-    had = {one.name: one.value for one in entries}
+def with_settings(
+    name: str, entries: list[Any], target_defaults: Mapping[str, str], widest_limits: Mapping[str, str]
+) -> MovingTopic:
+    """Return a topic with its own settings, and with those that it has from the source's brokers."""
+    own = {one.name: one.value for one in entries if one.config_source == _SET_FOR_TOPIC}
+    had = {one.name: one.value for one in entries} | dict(widest_limits) | own
     if limit := had.get(_TIME_LIMIT):  # Kafka 3.6 has split it in two
         for side in ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms"):
             had[side] = min(had.get(side, limit), limit, key=int)
     had = {**target_defaults, **had}
-    own = {one.name: one.value for one in entries if one.config_source == _SET_FOR_TOPIC}
     own.pop(_TIME_LIMIT, None)
     tombstone_ms = int(had["delete.retention.ms"]) if "compact" in had["cleanup.policy"] else None
-    topic, cluster = MovingTopic(name, {}, [], tombstone_ms), pb.ClusterSnapshot(topic_defaults=had)
-    wanted = restored_settings(cluster, pb.TopicSnapshot(configs=own), target_defaults)
+    cluster = pb.ClusterSnapshot(topic_defaults=had)
+    original = pb.TopicSnapshot(configs=own)
+    unkept = unkept_settings(cluster, original, target_defaults) | _unknown_defaults(entries, target_defaults)
+    topic = MovingTopic(name, {}, [], tombstone_ms)
+    for setting, value in sorted(unkept.items()):
+        reason = ", which is less durable than its own default" if setting in SAFER else ""
+        topic.dropped.append(f"{setting}={value}{reason}")
+    wanted = restored_settings(cluster, original, target_defaults)
     for setting, value in sorted(wanted.items()):
         try:
             parse_topic_configs({setting: value})
@@ -375,3 +387,14 @@ def with_settings(name: str, entries: list[Any], target_defaults: Mapping[str, s
         if strategy not in SUBJECT_STRATEGIES and is_true(topic.settings, switch):
             topic.dropped.append(f"{switch}={topic.settings.pop(switch)} with {strategy.rpartition('.')[2]}")
     return topic
+
+
+def _unknown_defaults(entries: list[Any], target_defaults: Mapping[str, str]) -> dict[str, str]:
+    """Return what the brokers were told to give a topic, and the target has no setting for."""
+    return {
+        one.name: one.value
+        for one in entries
+        if one.config_source not in (_SET_FOR_TOPIC, _BUILT_IN)
+        and one.name not in target_defaults
+        and one.name != _TIME_LIMIT
+    }

@@ -1,10 +1,14 @@
 """The batches that only Kafka, or a damaged source, sends."""
 
+from dataclasses import replace
+
 import pytest
 
-from odradek.client.filling.batches import PRODUCER_IDS
+from odradek.client.filling.batches import PRODUCER_IDS, Renumbering
 from odradek.migrate.batches import CopyError, contradicts, split, translated
 from odradek.proto.kafka.record_batch import Record, build_batch, iter_headers
+
+RENUMBERING = Renumbering(first_producer_id=100, count=PRODUCER_IDS)
 
 
 def batch(*offsets, value=b"v", **fields):
@@ -13,7 +17,7 @@ def batch(*offsets, value=b"v", **fields):
 
 def test_holes_of_any_size_are_spanned_and_a_cut_batch_waits():
     batches = list(split(batch(2**33) + batch(2**33 + 5) + batch(2**33 + 6)[:-1]))
-    headers = [one for _, one in iter_headers(b"".join(translated(batches, range(2**33 + 6), 0)))]
+    headers = [one for _, one in iter_headers(b"".join(translated(batches, range(2**33 + 6), RENUMBERING)))]
     assert [one.base_offset for one in headers] == [0] + [one.last_offset + 1 for one in headers[:-1]]
     assert [one.base_offset for one in headers if one.record_count] == [2**33, 2**33 + 5]
 
@@ -28,7 +32,7 @@ def test_holes_of_any_size_are_spanned_and_a_cut_batch_waits():
 )
 def test_what_cannot_be_copied_stops_at_its_offset(data, said):
     with pytest.raises(CopyError, match=said):
-        list(translated(list(split(data)), range(8), 0))
+        list(translated(list(split(data)), range(8), RENUMBERING))
 
 
 @pytest.mark.parametrize(
@@ -37,3 +41,10 @@ def test_what_cannot_be_copied_stops_at_its_offset(data, said):
 )
 def test_compaction_is_no_difference(original, differs):
     assert contradicts(*split(original + batch(1, 2)), 2) == differs
+
+
+@pytest.mark.parametrize(("forgotten_ms", "ids"), [(1, [103, 2**62]), (2, [103, -1])])
+def test_a_named_producer_keeps_its_id_while_the_source_remembers_it(forgotten_ms, ids):
+    batches = list(split(batch(0, producer_id=3) + batch(1, producer_id=2**62)))
+    copied = b"".join(translated(batches, range(2), replace(RENUMBERING, forgotten_ms=forgotten_ms)))
+    assert [one.producer_id for _, one in iter_headers(copied)] == ids

@@ -19,11 +19,11 @@ def test_refused_settings_are_listed_and_defaults_are_pinned():
         for one in own + defaults
     ]
     topic = with_settings(
-        "t", entries, {name: one.default for name, one in topic_definitions().items() if one.default}
+        "t", entries, {name: one.default for name, one in topic_definitions().items() if one.default}, {}
     )
     limits = {f"message.timestamp.{side}.max.ms": "9" for side in ("before", "after")}
     assert (topic.dropped, topic.settings) == (
-        refused,
+        ["flush.messages=1000, which is less durable than its own default", *refused],
         {"segment.ms": "5000", "retention.ms": "-1", **limits},
     )
 
@@ -36,6 +36,25 @@ def test_validation_is_left_out_together_with_a_strategy_that_odradek_lacks():
     }
     entries = [SimpleNamespace(name=name, value=value, config_source=1) for name, value in own.items()]
     defaults = {name: one.default for name, one in topic_definitions().items() if one.default}
-    topic = with_settings("t", entries, defaults)
+    topic = with_settings("t", entries, defaults, {})
     assert topic.settings == {"confluent.key.schema.validation": "true"} and topic.validates_schema_ids
     assert topic.dropped[-1] == "confluent.value.schema.validation=true with OwnStrategy"
+
+
+def test_what_the_brokers_gave_a_topic_is_kept_or_listed():
+    described = [
+        ("segment.ms", "7200000", 5),  # so Kafka 4.4 describes log.roll.hours=2
+        ("flush.messages", str(2**63 - 1), 5),
+        ("message.downconversion.enable", "true", 5),
+        ("message.format.version", "2.8", 4),
+        ("local.retention.ms", "1000", 3),
+        ("retention.ms", "5", 4),
+        ("retention.bytes", "6", 1),
+    ]
+    entries = [
+        SimpleNamespace(name=name, value=value, config_source=source) for name, value, source in described
+    ]
+    defaults = {name: one.default for name, one in topic_definitions().items() if one.default}
+    topic = with_settings("t", entries, defaults, {"retention.ms": "-1", "retention.bytes": "-1"})
+    assert topic.settings == {"segment.ms": "7200000", "retention.ms": "-1", "retention.bytes": "6"}
+    assert topic.dropped == ["local.retention.ms=1000", "message.format.version=2.8"]

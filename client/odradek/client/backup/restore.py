@@ -27,6 +27,7 @@ from odradek.client.filling.calls import Calls, Progress, for_each
 from odradek.client.filling.cluster import add_users, create_acls, lacking_quotas, set_notes, set_quotas
 from odradek.client.filling.commits import replace_commits
 from odradek.client.filling.epochs import highest_epoch, raise_lagging_epochs
+from odradek.client.filling.node_settings import differences, differences_after_restore
 from odradek.client.filling.opening import FilledTopic, open_topics
 from odradek.client.filling.partition import FillingPartition
 from odradek.client.filling.restore_id import (
@@ -276,7 +277,8 @@ class Restore:
         if earlier and earlier.backup_id != self._options.backup_id:
             notes += self._notes_on_removals(earlier)
         if self._options.topics:
-            return notes
+            return notes + differences([source.node_settings], target)
+        notes += differences_after_restore(source, target)
         if source.acls and not target.has_authorizer:
             notes.append(f"{len(source.acls)} ACLs are left out, because the cluster has no authorizer")
         if kept := sorted({one.name for one in source.users} & {one.name for one in target.users}):

@@ -7,5 +7,5 @@ A restore, a migration and a standby all take these steps:
 3. `cluster` sends what belongs to no topic, such as ACLs and quotas, and `commits` the outcomes of transactions.
 4. `opening` lets clients use all the topics at once, in leader `epochs` above the source's.
 
-Every step may be repeated. `calls` reaches the nodes.
+Every step may be repeated. `calls` reaches the nodes, and `node_settings` compares those of both clusters.
 """

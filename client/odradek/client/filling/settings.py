@@ -18,7 +18,7 @@ UNLIMITED: Final = {"retention.ms": "-1", "retention.bytes": "-1"}
 TOPIC: Final = 2
 BROKER: Final = 4
 GROUP: Final = 32
-_SAFER: Final[Mapping[str, Callable[[int, int], int]]] = {
+SAFER: Final[Mapping[str, Callable[[int, int], int]]] = {
     "flush.messages": min,
     "flush.ms": min,
     "min.insync.replicas": max,
@@ -77,8 +77,8 @@ def _inherited(
 
 
 def _is_kept(name: str, value: str, target_defaults: Mapping[str, str]) -> bool:
-    if name in _SAFER:
-        return _SAFER[name](int(value), int(target_defaults[name])) == int(value)
+    if name in SAFER:
+        return SAFER[name](int(value), int(target_defaults[name])) == int(value)
     return not name.startswith(_WITHOUT_EFFECT)
 
 
