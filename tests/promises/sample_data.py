@@ -7,9 +7,11 @@ from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from tests.support.clients import amqp_admin as amqp
+from tests.support.clients.repeated_commits import DONE, LOST, Committer, commit_again
 from tests.support.clients.schema_registry import Rest
 from tests.support.security.kafka_permissions import AUTHORIZER
 from tests.support.waiting import wait_until
@@ -25,6 +27,7 @@ from odradek.testing import BrokerThread
 from odradek.v1.backup_service_pb2 import (
     GetSnapshotRequest,
     RaiseLeaderEpochsRequest,
+    RestoreCommitsRequest,
     RestoreRecordsRequest,
     RestoreSettingsRequest,
     SetMigrationNotesRequest,
@@ -40,6 +43,7 @@ QUOTA = QuotaEntity(user="alice"), {"producer_byte_rate": 1e6}
 NOTES = {"brokers of-kafka": '[["kafka", 9092]]'}
 POLICY = AmqpPolicy("short", "^newest$", {"max-length": 2}, virtual_host="rules")
 VHOST = {"name": "typed", "metadata": {"description": "Shop", "tags": ["eu"], "default_queue_type": "quorum"}}
+COPIED = Committer("sink-0-3", producer_id=7_000, producer_epoch=2)
 HASHED_TO_LEFT = [0, 2]
 """Of the keys 0 to 9. Another hash would move keys to other queues in an upgrade."""
 CONFIGS = [
@@ -316,10 +320,12 @@ def check_format_20(broker):
 
 def fill_format_21(broker):
     _fill_opening_epoch(broker)
+    _fill_copied_commit(broker)
 
 
 def check_format_21(broker):
     _check_opening_epoch(broker)
+    _check_copied_commit(broker)
 
 
 def _fill_opening_epoch(broker):
@@ -351,6 +357,17 @@ def _check_opening_epoch(broker):
 
     assert b"new" in fetch(1).record_batches
     assert fetch(2).diverging.end_offset == 1
+
+
+def _fill_copied_commit(broker):
+    """Store a commit of another cluster. It is dated in the year 2286, or it would expire in the archive."""
+    with patch.object(broker.broker._server._node.coordinators, "_wall_ms", lambda: 10**13):
+        broker.run(_call(broker, RestoreCommitsRequest(commits=[COPIED._asdict()], replaces=True)))
+
+
+def _check_copied_commit(broker):
+    assert commit_again(broker.bootstrap_servers, COPIED) is DONE
+    assert commit_again(broker.bootstrap_servers, COPIED._replace(producer_epoch=3)) is LOST
 
 
 async def _call(broker, request):
