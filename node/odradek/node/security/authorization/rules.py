@@ -30,6 +30,7 @@ from odradek.node.security.authorization.check import (
     unless,
     whole,
 )
+from odradek.proto import progress_notes
 from odradek.proto.kafka.api import ApiKey as Key
 from odradek.proto.kafka.api import response_class
 from odradek.proto.kafka.codec import decode, encode_to_bytes
@@ -418,7 +419,7 @@ def _configs(operation: Op, answered: str) -> Clause:
                 return check.refusal(operation, named[one.resource_type], one.resource_name)
             if (
                 operation is Op.DESCRIBE_CONFIGS
-                and _asks_of_disks(one)
+                and _asks_for_report(one)
                 and check.allows(Op.DESCRIBE, CLUSTER)
             ):
                 return check.refusal(Op.DESCRIBE, CLUSTER)
@@ -429,10 +430,10 @@ def _configs(operation: Op, answered: str) -> Clause:
     return clause
 
 
-def _asks_of_disks(resource: Any) -> bool:
-    """Whether DescribeConfigs asks only for a node's storage problems, which its metrics show too."""
-    is_of_node = resource.resource_type == ResourceType.BROKER and bool(resource.resource_name)
-    return is_of_node and resource.configuration_keys == [STORAGE_PROBLEMS]
+def _asks_for_report(resource: Any) -> bool:
+    """Whether DescribeConfigs asks only for what metrics show too: a node's storage problems, or backups' progress."""
+    report = STORAGE_PROBLEMS if resource.resource_name else progress_notes.REPORT
+    return bool(resource.resource_type == ResourceType.BROKER and resource.configuration_keys == [report])
 
 
 def _is_on_broker_listener(check: Check) -> bool:

@@ -28,15 +28,17 @@ from odradek.node.config.describe import (
 from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.config.node_config import OFFSETS_PARTITIONS, SHARDS, ConfigSource, NodeConfig
 from odradek.node.controller.configs import AlterConfigOp, ConfigAlteration, ConfigOperation, ConfigOutcome
-from odradek.node.controller.features import RULES_LEVEL, VALIDATION_LEVEL
+from odradek.node.controller.features import DATA_VERSION, RULES_LEVEL, SCHEMAS_LEVEL, VALIDATION_LEVEL
 from odradek.node.controller.resource_definitions import client_metrics_definitions
 from odradek.node.gateway.call import CallError
 from odradek.node.metadata.image import Configs, ResourceType
+from odradek.node.metadata.progress import progress_report
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.node import Node
 from odradek.node.queues.limits.consent import with_consent
 from odradek.node.requests.context import RequestContext
 from odradek.node.security import findings
+from odradek.proto import progress_notes
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.configs import (
@@ -121,20 +123,10 @@ def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[Config
         if node.image.topic(name) is None:
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{name}'"
         return described_topic(own, config)
-    if kind == ResourceType.BROKER and name and wanted == {findings.SETTING}:
-        return _other_broker(node.node_id, name) or [_security_findings(node)]
-    if kind == ResourceType.BROKER and name and wanted == {_WHY_NOT_COMPILED}:
-        return _other_broker(node.node_id, name) or [_report(_WHY_NOT_COMPILED, native.WHY_NOT_COMPILED)]
-    if kind == ResourceType.BROKER and name and wanted == {STORAGE_PROBLEMS}:
-        return _other_broker(node.node_id, name) or [_storage_problems(node)]
-    if kind == ResourceType.BROKER and name and wanted == {_HTTP_ACCESS}:
-        return _other_broker(node.node_id, name) or [
-            _report(_HTTP_ACCESS, node.http_access.describe(node.registry_access))
-        ]
+    if kind == ResourceType.BROKER and name:
+        return _other_broker(node.node_id, name) or _node_entries(node, wanted)
     if kind == ResourceType.BROKER:
-        return (
-            (_other_broker(node.node_id, name) or _broker_entries(node)) if name else cluster_entries(config)
-        )
+        return [_progress(node)] if wanted == {progress_notes.REPORT} else cluster_entries(config)
     if kind == ResourceType.BROKER_LOGGER:
         return _other_broker(node.node_id, name) or loggers.entries()
     if kind not in (ResourceType.CLIENT_METRICS, ResourceType.GROUP):
@@ -144,6 +136,19 @@ def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[Config
     if kind == ResourceType.GROUP:
         return group_entries(own, CoordinatorSettings(config, node.image.coordinator_settings()))
     return [_client_metrics_entry(one, own) for one in client_metrics_definitions().values()]
+
+
+def _node_entries(node: Node, wanted: set[str]) -> list[ConfigEntry]:
+    """Describe the report that is asked for alone, or else the node's settings."""
+    if wanted == {findings.SETTING}:
+        return [_security_findings(node)]
+    if wanted == {_WHY_NOT_COMPILED}:
+        return [_report(_WHY_NOT_COMPILED, native.WHY_NOT_COMPILED)]
+    if wanted == {STORAGE_PROBLEMS}:
+        return [_storage_problems(node)]
+    if wanted == {_HTTP_ACCESS}:
+        return [_report(_HTTP_ACCESS, node.http_access.describe(node.registry_access))]
+    return _broker_entries(node)
 
 
 def _broker_entries(node: Node) -> list[ConfigEntry]:
@@ -175,6 +180,12 @@ def _storage_problems(node: Node) -> ConfigEntry:
         "crc": google_crc32c.implementation,
     }
     return _report(STORAGE_PROBLEMS, json.dumps(problems))
+
+
+def _progress(node: Node) -> ConfigEntry:
+    takes_notes = node.image.features.get(DATA_VERSION, 0) >= SCHEMAS_LEVEL
+    report = progress_report(node.image, node.wall_ms(), takes_notes=takes_notes)
+    return _report(progress_notes.REPORT, report.encode())
 
 
 def _report(name: str, text: str) -> ConfigEntry:
