@@ -63,6 +63,21 @@ def test_librdkafka_goes_on_after_a_migration_and_commits_its_progress(move, sou
 
 
 @pytest.mark.ci
+def test_librdkafka_goes_on_after_the_source_was_lost_with_later_epochs_and_records(
+    move, target, topic, tmp_path
+):
+    with Side(tmp_path / "source") as move.source:
+        move.source.start()
+        create_far_ahead(move.source, topic)
+        move.source.write(topic, "copied=1")
+        epoch = epoch_of_last_record(move.source, topic)
+        move("copy --once")
+    move("finish --force")
+    target.write(topic, "new=1", "newer=1")
+    assert with_librdkafka(target, topic, 2, epoch + 5) == ["new", "newer"]
+
+
+@pytest.mark.ci
 def test_consumers_go_on_after_a_restore_that_lacks_what_they_have_read(tmp_path, topic):
     with Side(tmp_path / "node") as side:
         side.start()

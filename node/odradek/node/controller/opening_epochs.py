@@ -18,7 +18,7 @@ Source: KIP-320; Kafka's Metadata and SubscriptionState; librdkafka's `rd_kafka_
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps
 from odradek.node.controller.operations import ControllerError
@@ -26,7 +26,6 @@ from odradek.node.metadata.image import RESTORE_ID, MetadataImage, PartitionImag
 from odradek.node.metadata.partition_changes import PartitionChanges
 from odradek.node.metadata.records import Record
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.between_nodes import RaiseEpochsRequest
 
 UNKNOWN_ELECTIONS: Final = 1_000
 """The margin above the source's epoch, which counts if the source has just been restored itself or a clock is wrong."""
@@ -35,9 +34,15 @@ JUMP_MAX: Final = 2_000_000_000
 _YEAR_2020_S: Final = 1_577_836_800
 
 
-def raise_epochs(
-    image: MetadataImage, topics: Iterable[RaiseEpochsRequest.Topic], now_ms: int
-) -> Steps[list[Record]]:
+class EpochRaise(NamedTuple):
+    """A topic whose epochs are to be raised, with the highest one that it is known to have had at its source."""
+
+    name: str
+    restore_id: str
+    source_epoch: int
+
+
+def raise_epochs(image: MetadataImage, topics: Iterable[EpochRaise], now_ms: int) -> Steps[list[Record]]:
     """Give each topic a new opening epoch. Raises ControllerError if one is not being filled by its restore."""
     clock_epoch = now_ms // 1000 - _YEAR_2020_S
     changes = PartitionChanges()
@@ -52,7 +57,7 @@ def raise_epochs(
     return changes.records
 
 
-def _being_restored(image: MetadataImage, asked: RaiseEpochsRequest.Topic) -> TopicImage:
+def _being_restored(image: MetadataImage, asked: EpochRaise) -> TopicImage:
     topic = image.topic(asked.name)
     restore_id = image.config(ResourceType.TOPIC, asked.name).get(RESTORE_ID)
     if topic is None or not restore_id or restore_id != asked.restore_id:

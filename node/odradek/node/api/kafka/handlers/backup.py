@@ -78,7 +78,10 @@ async def raise_epochs(
     await node.data_format.require_level(MOVES_LEVEL)
 
     def change(image: MetadataImage) -> Steps[ControllerResult[RaiseEpochsResponse]]:
-        records = yield from opening_epochs.raise_epochs(image, request.topics, node.wall_ms())
+        topics = (
+            opening_epochs.EpochRaise(one.name, one.restore_id, one.source_epoch) for one in request.topics
+        )
+        records = yield from opening_epochs.raise_epochs(image, topics, node.wall_ms())
         return ControllerResult(records, RaiseEpochsResponse())
 
     return await node.controller.run(change)
