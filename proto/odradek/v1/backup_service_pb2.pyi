@@ -144,20 +144,22 @@ class GroupSnapshot(_message.Message):
     def __init__(self, group_id: _Optional[str] = ..., is_share_group: _Optional[bool] = ..., partitions: _Optional[_Iterable[_Union[GroupPartitionSnapshot, _Mapping]]] = ..., has_members: _Optional[bool] = ...) -> None: ...
 
 class GroupPartitionSnapshot(_message.Message):
-    __slots__ = ("topic", "partition", "offset", "metadata", "share_state", "dead_letter_topics")
+    __slots__ = ("topic", "partition", "offset", "metadata", "share_state", "dead_letter_topics", "finished_from")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SHARE_STATE_FIELD_NUMBER: _ClassVar[int]
     DEAD_LETTER_TOPICS_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_FROM_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     offset: int
     metadata: str
     share_state: bytes
     dead_letter_topics: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., metadata: _Optional[str] = ..., share_state: _Optional[bytes] = ..., dead_letter_topics: _Optional[_Iterable[str]] = ...) -> None: ...
+    finished_from: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., metadata: _Optional[str] = ..., share_state: _Optional[bytes] = ..., dead_letter_topics: _Optional[_Iterable[str]] = ..., finished_from: _Optional[int] = ...) -> None: ...
 
 class QueueNotes(_message.Message):
     __slots__ = ("deleted_queues", "awaited_topics", "inherited_limits")
@@ -449,6 +451,28 @@ class RestoreSettingsRequest(_message.Message):
 class RestoreSettingsResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
+
+class RestoreSchemasRequest(_message.Message):
+    __slots__ = ("end_offset", "subjects", "all_subjects", "used_ids", "validate_only")
+    END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    SUBJECTS_FIELD_NUMBER: _ClassVar[int]
+    ALL_SUBJECTS_FIELD_NUMBER: _ClassVar[int]
+    USED_IDS_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    end_offset: int
+    subjects: _containers.RepeatedScalarFieldContainer[str]
+    all_subjects: bool
+    used_ids: _containers.RepeatedScalarFieldContainer[bytes]
+    validate_only: bool
+    def __init__(self, end_offset: _Optional[int] = ..., subjects: _Optional[_Iterable[str]] = ..., all_subjects: _Optional[bool] = ..., used_ids: _Optional[_Iterable[bytes]] = ..., validate_only: _Optional[bool] = ...) -> None: ...
+
+class RestoreSchemasResponse(_message.Message):
+    __slots__ = ("subjects", "deleted_ids")
+    SUBJECTS_FIELD_NUMBER: _ClassVar[int]
+    DELETED_IDS_FIELD_NUMBER: _ClassVar[int]
+    subjects: _containers.RepeatedScalarFieldContainer[str]
+    deleted_ids: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, subjects: _Optional[_Iterable[str]] = ..., deleted_ids: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class RestoreUsersRequest(_message.Message):
     __slots__ = ("users",)

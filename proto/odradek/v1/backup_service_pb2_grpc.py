@@ -64,6 +64,11 @@ class BackupServiceStub:
                 request_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreSettingsRequest.SerializeToString,
                 response_deserializer=odradek_dot_v1_dot_backup__service__pb2.RestoreSettingsResponse.FromString,
                 _registered_method=True)
+        self.RestoreSchemas = channel.unary_unary(
+                '/odradek.v1.BackupService/RestoreSchemas',
+                request_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreSchemasRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_backup__service__pb2.RestoreSchemasResponse.FromString,
+                _registered_method=True)
         self.RestoreUsers = channel.unary_unary(
                 '/odradek.v1.BackupService/RestoreUsers',
                 request_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreUsersRequest.SerializeToString,
@@ -182,6 +187,16 @@ class BackupServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RestoreSchemas(self, request, context):
+        """Brings back schemas that were deleted after a backup of this cluster's schema registry, with their ids. A subject
+        that has been deleted gets its versions back. A subject that is in use gets its permanently deleted versions back
+        as softly deleted ones, which consumers can read by id. If there is anything to restore, the call raises the
+        feature level `odradek.data.version` to at least 21, after which you cannot go back to a release before 0.5.0.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def RestoreUsers(self, request, context):
         """Adds the users from a snapshot, with their hashed passwords. Existing users keep their passwords.
         """
@@ -251,6 +266,11 @@ def add_BackupServiceServicer_to_server(servicer, server):
                     servicer.RestoreSettings,
                     request_deserializer=odradek_dot_v1_dot_backup__service__pb2.RestoreSettingsRequest.FromString,
                     response_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreSettingsResponse.SerializeToString,
+            ),
+            'RestoreSchemas': grpc.unary_unary_rpc_method_handler(
+                    servicer.RestoreSchemas,
+                    request_deserializer=odradek_dot_v1_dot_backup__service__pb2.RestoreSchemasRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreSchemasResponse.SerializeToString,
             ),
             'RestoreUsers': grpc.unary_unary_rpc_method_handler(
                     servicer.RestoreUsers,
@@ -492,6 +512,33 @@ class BackupService:
             '/odradek.v1.BackupService/RestoreSettings',
             odradek_dot_v1_dot_backup__service__pb2.RestoreSettingsRequest.SerializeToString,
             odradek_dot_v1_dot_backup__service__pb2.RestoreSettingsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RestoreSchemas(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.BackupService/RestoreSchemas',
+            odradek_dot_v1_dot_backup__service__pb2.RestoreSchemasRequest.SerializeToString,
+            odradek_dot_v1_dot_backup__service__pb2.RestoreSchemasResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -271,7 +271,7 @@ CHANGE_NO_TOPIC_OR_GROUP = """
     RETIRE_NODE SASL_AUTHENTICATE SASL_HANDSHAKE UNREGISTER_BROKER UNREGISTER_CONTROLLER UPDATE_FEATURES
     AddVoter CreateAcls CreateToken DeleteAcls DeleteToken DeleteUser DisconnectUser InitProducerId RemoveVoter
     RenewToken ReserveProducerIds RestoreUsers RetireNode SetMigrationNotes SetUser UnregisterController UnregisterNode
-    RestoreCommits UpdateQuotas UpgradeFeatures
+    RestoreCommits RestoreSchemas UpdateQuotas UpgradeFeatures
     /console/login /console/logout
 """
 ONLY_CREATE_MISSING_TOPICS = "METADATA"

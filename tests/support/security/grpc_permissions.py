@@ -148,6 +148,7 @@ ROWS = [
     ("RaiseLeaderEpochs", "ALTER CLUSTER", {}),
     ("RestoreAmqp", "ALTER CLUSTER", {}),
     ("RestoreCommits", "ALTER CLUSTER", {}),
+    ("RestoreSchemas", "ALTER CLUSTER", {}),
     ("RestoreUsers", "ALTER CLUSTER", {}),
     ("ListUsers", "DESCRIBE CLUSTER", {}),
     ("SetUser", "ALTER CLUSTER", {"name": "bob", "password": "secret"}),

@@ -21,6 +21,7 @@ from odradek.proto.kafka.record_batch import BatchHeader, iter_records
 from odradek.proto.kafka.schema import Buffer
 from odradek.proto.queue_configs import is_queue
 from odradek.proto.queue_headers import valid_queue_headers
+from odradek.v1.backup_service_pb2 import GroupPartitionSnapshot
 
 _SOON_MS: Final = 3_600_000
 """The time that consumers get to start and catch up, but at most half of a record's life."""
@@ -125,6 +126,13 @@ class TopicExpiry:
             yield f"{self._name} gets {counted(count, 'message')} without the ttl"
 
 
+def position_of(state: GroupPartitionSnapshot) -> int:
+    """Return the offset below which a group or a queue has finished all records."""
+    if not state.share_state:
+        return state.offset
+    return decode_exactly(RestoreShareGroupRequest, 0, state.share_state).states[0].start_offset
+
+
 def expiries_of(
     plan: RestorePlan, settings: Mapping[str, Mapping[str, str]], now_ms: int
 ) -> dict[str, TopicExpiry]:
@@ -133,13 +141,10 @@ def expiries_of(
     queues = {name for name, own in group_settings(plan.snapshot).items() if is_queue(own)}
     for group in plan.groups:
         for one in group.partitions:
-            offset = one.offset
-            if group.is_share_group:
-                offset = decode_exactly(RestoreShareGroupRequest, 0, one.share_state).states[0].start_offset
             found[one.topic].add_reader(
                 group.group_id,
                 one.partition,
-                offset,
+                position_of(one),
                 shares=group.is_share_group,
                 is_queue=group.group_id in queues,
             )

@@ -19,6 +19,7 @@ from odradek.client.backup.expiry import TopicExpiry, expiries_of
 from odradek.client.backup.groups import RestoredGroups
 from odradek.client.backup.plan import PartitionPlan, RestorePlan
 from odradek.client.backup.rules import amqp_rules, native_rules
+from odradek.client.backup.schemas import RestoredSchemas
 from odradek.client.backup.selection import TopicSelection
 from odradek.client.backup.settings import group_settings, has_policy
 from odradek.client.errors import OdradekError
@@ -128,7 +129,7 @@ async def prepare_restore(
     if options.topics:
         await selection.narrow(options.topics)
     else:
-        await selection.needs_schemas(is_whole=True)
+        await selection.needs_schemas(None)
     job = Restore(calls, RestorePlan(archive, selection.manifest, options.topics), amqp, target, options)
     if options.topics:
         job.brings_commits = moves_producers(backup.manifest.snapshot, target, options.topics)
@@ -138,6 +139,7 @@ async def prepare_restore(
     if options.until_ms is not None:
         await job.plan.omit_cut_letters(selection.present_letters)
     job.notes += selection.notes
+    job.schemas = selection.schemas
     return job
 
 
@@ -167,6 +169,7 @@ class Restore:
         self._expiries: dict[str, TopicExpiry] = {}
         self._lifted: dict[str, dict[str, str]] = {}  # by topic, the limits that `keep_expired` has removed
         self.brings_commits = True
+        self.schemas: RestoredSchemas | None = None
         self.notes: list[str] = []
         """What the restored cluster will have otherwise than the backup, for an operator."""
         asked = set(options.topics.values()) or self._names
@@ -328,6 +331,8 @@ class Restore:
         source_epochs = {one.name: highest_epoch(one.partitions) for one in topics}
         await raise_lagging_epochs(calls, self._target.topics, source_epochs)
         await self.amqp.restore(calls)
+        if self.schemas is not None:
+            await self.schemas.restore()
         present = {topic.name: topic.partitions for topic in self._target.topics}
 
         async def fill(partition: PartitionPlan) -> None:

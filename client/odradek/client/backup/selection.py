@@ -3,24 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, MutableSequence
-from typing import Any
+from typing import Any, Final
 
 from odradek.client.backup.amqp import queue_topics
 from odradek.client.backup.archive import Archive, BackupError
-from odradek.client.backup.calls import Calls
+from odradek.client.backup.contents import PresentRecords
+from odradek.client.backup.expiry import position_of
+from odradek.client.backup.schemas import RestoredSchemas
 from odradek.client.backup.settings import (
-    RESTORE_ID,
     bindings_of,
     group_settings,
     limited_topics_of,
     takes_dead_letters,
 )
-from odradek.client.errors import OdradekError
-from odradek.proto.kafka.record_batch import HEADER_SIZE, iter_headers, parse_header
+from odradek.client.filling.calls import Calls
+from odradek.client.filling.restore_id import RESTORE_ID
+from odradek.client.filling.settings import QUEUE_ENABLE, effective, is_true
 from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, LIMITED_TOPICS
 from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.v1 import backup_service_pb2 as pb
-from odradek.v1.log_service_pb2 import FetchRequest
+
+_SKIPPED_MAX: Final = 1_000_000
+"""A queue can skip so many messages of a copy. Its state has a bit for each."""
 
 
 class TopicSelection:
@@ -33,10 +37,14 @@ class TopicSelection:
         self._archive = archive
         self._present = {one.name: one for one in (*target.topics, *target.offline_topics)}
         self._saved = {one.name: one for one in manifest.snapshot.topics}
+        self._present_groups = {one.group_id for one in target.groups}
+        self._records = PresentRecords(calls, archive, manifest, target)
         self.manifest = pb.BackupManifest()
         self.manifest.CopyFrom(manifest)
         self.present_letters: list[pb.BackupChunk] = []
         """The files of the dead-letter topics that the cluster has already."""
+        self.schemas: RestoredSchemas | None = None
+        """Set if the cluster has the backup's schema registry."""
         self.notes: list[str] = []
         """What an operator would not expect."""
 
@@ -49,49 +57,104 @@ class TopicSelection:
 
     async def narrow(self, names: Mapping[str, str]) -> None:
         """Keep the topics in `names`, each under the name that it maps to. Raises BackupError and OdradekError."""
-        snapshot, chosen = self.manifest.snapshot, dict(names)
+        snapshot = self.manifest.snapshot
+        chosen = dict(names)
         for old, new in names.items():
-            if new in queue_topics(snapshot) and old != new:
-                continue  # its group has the new name too
-            if old != new and (queues := self._queues_of([old])) and await self._has_records(old):
-                self.leave_out({one.group_id for one in queues})
-                self.notes.append(
-                    f"{old} still exists, so its queues do not get its messages again from {new}"
-                )
-            elif (
-                old == new and takes_dead_letters(snapshot, self._saved[old]) and await self._is_restored(old)
-            ):
+            if old != new:
+                if new not in queue_topics(snapshot):  # else its group has the new name too
+                    await self._fit_queues_to_copy(old, new)
+            elif await self._are_restored_letters(old):
                 del chosen[old]
                 self.notes.append(f"{old} is restored already")
         for name in sorted(self._letter_topics(chosen) - {*chosen, *chosen.values()}):
-            if name not in self._present or RESTORE_ID in self._present[name].configs:
+            if self._is_missing(name):
                 chosen[name] = name
                 self.notes.append(f"the dead-letter topic {name} is missing, and is restored too")
-            elif await self._has_records(name):
-                self.present_letters += (one for one in self.manifest.chunks if one.topic == name)
             else:
-                self._forget_letters(name)
-        if SCHEMAS_TOPIC not in chosen and await self.needs_schemas(is_whole=False):
+                await self._use_present_letters(name)
+        if SCHEMAS_TOPIC not in chosen and await self.needs_schemas(chosen):
             chosen[SCHEMAS_TOPIC] = SCHEMAS_TOPIC
             self.notes.append("the cluster has no schemas, so those of the backup are restored too")
         self._rename(chosen)
 
-    async def needs_schemas(self, *, is_whole: bool) -> bool:
-        """Whether the schema registry's topic is to be restored. If not, leave it out. Raises BackupError."""
+    async def needs_schemas(self, topics: Collection[str] | None) -> bool:
+        """Whether the schema registry's topic is to be restored. If not, leave it out. Raises BackupError.
+
+        `topics` is None for a whole cluster."""
         if SCHEMAS_TOPIC not in self._saved:
             return False
-        if SCHEMAS_TOPIC not in self._present or RESTORE_ID in self._present[SCHEMAS_TOPIC].configs:
+        if self._is_missing(SCHEMAS_TOPIC):
             return True
-        if not await self._has_records(SCHEMAS_TOPIC):
-            problem = (
-                "the cluster's schema registry differs from the backup's, so records may name wrong schemas"
-            )
-            if is_whole:
-                raise BackupError(f"{problem}: restore into a new cluster, or choose topics with --topic")
+        problem = "the cluster's schema registry differs from the backup's, so records may name wrong schemas"
+        if await self._records.has_all(SCHEMAS_TOPIC):
+            await self._choose_deleted_schemas(topics)
+        elif topics is None:
+            raise BackupError(f"{problem}: restore into a new cluster, or choose topics with --topic")
+        else:
             self.notes.append(problem)
-        topics = self.manifest.snapshot.topics
-        del topics[[one.name for one in topics].index(SCHEMAS_TOPIC)]
+        saved = self.manifest.snapshot.topics
+        del saved[[one.name for one in saved].index(SCHEMAS_TOPIC)]
         return False
+
+    async def _choose_deleted_schemas(self, topics: Collection[str] | None) -> None:
+        self.schemas = RestoredSchemas(self._calls, self._saved[SCHEMAS_TOPIC].partitions[0].high_watermark)
+        if topics is None:
+            self.notes += await self.schemas.choose_all()
+        else:
+            chunks = [one for one in self.manifest.chunks if one.topic in topics]
+            self.notes += await self.schemas.choose(topics, self._archive, chunks)
+
+    def _is_missing(self, name: str) -> bool:
+        return name not in self._present or RESTORE_ID in self._present[name].configs
+
+    async def _fit_queues_to_copy(self, old: str, new: str) -> None:
+        """Let the queues get only those messages from the copy that they cannot get from the original."""
+        queues = [one for one in self._queues_of([old]) if one.group_id in self._present_groups]
+        firsts = await self._records.first_offsets(old) if queues else None
+        if firsts is None:
+            return
+        saved = self._saved[old]
+        remaining = sum(one.high_watermark - first for one, first in zip(saved.partitions, firsts))
+        has_index = is_true(effective(self.manifest.snapshot, saved), QUEUE_ENABLE)
+        for queue in queues:
+            name = queue.group_id
+            note = f"{old} has lost records, so {name} gets the unfinished ones among them from {new}"
+            states = [one for one in queue.partitions if one.topic == old]
+            starts = [saved.partitions[one.partition].log_start_offset for one in states]
+            if all(
+                max(start, position_of(one)) >= firsts[one.partition] for one, start in zip(states, starts)
+            ):
+                self.leave_out({name})
+                self.notes.append(f"{old} still exists, so {name} does not get its messages again from {new}")
+            elif remaining > _SKIPPED_MAX or (remaining and not has_index):
+                self.notes.append(f"{note}, and also the later ones that {old} still has")
+            else:
+                for state in states:
+                    state.finished_from = firsts[state.partition]
+                    state.ClearField("dead_letter_topics")
+                self.notes.append(note)
+
+    async def _are_restored_letters(self, name: str) -> bool:
+        """Whether it is a dead-letter topic that the restore of its queue's topic has brought back."""
+        if not takes_dead_letters(self.manifest.snapshot, self._saved[name]) or self._records.is_original(
+            name
+        ):
+            return False
+        return await self._records.has_all(name)
+
+    async def _use_present_letters(self, name: str) -> None:
+        """Let the restored queues find their dead letters in a topic that the cluster has, as far as they are there."""
+        advice = f"delete it first, or read them with --topic {name} --as NAME"
+        firsts = await self._records.first_offsets(name)
+        if firsts is None:
+            self._forget_letters(name)
+            self.notes.append(f"{name} lacks the backup's dead letters, so they cannot be redriven: {advice}")
+            return
+        self.present_letters += (one for one in self.manifest.chunks if one.topic == name)
+        if firsts != [one.log_start_offset for one in self._saved[name].partitions]:
+            self.notes.append(
+                f"{name} has lost dead letters of the backup, which cannot be redriven: {advice}"
+            )
 
     def _queues_of(self, topics: Collection[str]) -> list[pb.GroupSnapshot]:
         queues = (one for one in self.manifest.snapshot.groups if one.is_share_group)
@@ -104,45 +167,10 @@ class TopicSelection:
             names.update(*(one.dead_letter_topics for one in queue.partitions if one.topic in topics))
         return names & self._saved.keys()
 
-    async def _has_records(self, name: str) -> bool:
-        """Whether the cluster's topic of this name has the saved records."""
-        return self._is_original(name) or await self._is_restored(name)
-
-    def _is_original(self, name: str) -> bool:
-        return name in self._present and self._present[name].topic_id == self._saved[name].topic_id
-
-    async def _is_restored(self, name: str) -> bool:
-        """Whether a topic of another id has the last saved batch of each partition, as after an earlier restore."""
-        if name not in self._present or RESTORE_ID in self._present[name].configs or self._is_original(name):
-            return False
-        for chunk in {one.partition: one for one in self.manifest.chunks if one.topic == name}.values():
-            saved = await self._archive.read_chunk(chunk)
-            *_, (position, header) = iter_headers(saved)
-            request = FetchRequest()
-            request.partitions.add(topic=name, partition=chunk.partition, offset=header.last_offset)
-            try:
-                (found,) = (await self._calls.send_to_leader(name, chunk.partition, request)).partitions
-            except OdradekError as error:
-                if error.reason in ("OFFSET_OUT_OF_RANGE", "UNKNOWN_TOPIC_OR_PARTITION"):
-                    return False
-                raise
-            batch = found.record_batches[: header.size]
-            if batch[HEADER_SIZE:] != saved[position + HEADER_SIZE :] or not batch:
-                return False
-            if (
-                parse_header(batch).max_timestamp != header.max_timestamp
-            ):  # a producer has sent the same again
-                return False
-        return True
-
     def _forget_letters(self, name: str) -> None:
         """Keep the queues from looking for their letters in a topic that has other records at these offsets."""
         for one in (one for group in self.manifest.snapshot.groups for one in group.partitions):
             one.dead_letter_topics[:] = ["" if its == name else its for its in one.dead_letter_topics]
-        self.notes.append(
-            f"{name} lacks the backup's dead letters, so they cannot be redriven: delete it first, or read them"
-            f" with --topic {name} --as NAME"
-        )
 
     def _rename(self, names: Mapping[str, str]) -> None:
         def rename(items: MutableSequence[Any], field: str) -> None:

@@ -131,6 +131,22 @@ class SchemaTopic:
             return False
         return True
 
+    async def read_earlier(self, end_offset: int) -> RegistryState:
+        """Return the state that the registry had when its topic ended at this offset."""
+
+        async def attempt() -> RegistryState:
+            end = await self._find_end()
+            if end is None or end.offset < end_offset:
+                raise RegistryError(Code.BAD_REQUEST, f"The topic {SCHEMAS_TOPIC} ends before {end_offset}")
+            state = RegistryState()
+            offset = 0
+            while offset < end_offset:
+                batches = await self._fetch(end.source, offset)
+                offset = await run(_apply_earlier(state, batches, range(offset, end_offset)))
+            return state
+
+        return await _retried(attempt)
+
     async def change(self, subject: str, decide: Decide[T]) -> T:
         """Store what `decide` makes of the current state, and return its result."""
         # The first decision may parse for long, or find nothing to do. Neither should hold up other writes.
@@ -180,7 +196,7 @@ class SchemaTopic:
 
     async def _await_changes(self, source: _Source) -> None:
         offset = self._offset
-        batches = await self._fetch(source, _FOLLOW_WAIT_MS)
+        batches = await self._fetch(source, offset, _FOLLOW_WAIT_MS)
         async with self._reading:
             if self._source == source and self._offset == offset:  # else a request has read them meanwhile
                 await run(self._replay(batches))
@@ -223,12 +239,12 @@ class SchemaTopic:
                 self._offset = 0
                 self._replayed = RegistryState()
             while self._offset < end.offset:
-                await run(self._replay(await self._fetch(end.source)))
+                await run(self._replay(await self._fetch(end.source, self._offset)))
             self.state = self._replayed
             self.state.continue_in(end.source.topic_id.hex())
 
-    async def _fetch(self, source: _Source, wait_ms: int = 500) -> Buffer:
-        asked = one_partition.fetch(SCHEMAS_TOPIC, 0, self._offset, _FETCH_BYTES, wait_ms)
+    async def _fetch(self, source: _Source, offset: int, wait_ms: int = 500) -> Buffer:
+        asked = one_partition.fetch(SCHEMAS_TOPIC, 0, offset, _FETCH_BYTES, wait_ms)
         deadline = after((wait_ms + _ATTEMPT_MS) / 1000)
         response = await self.ports.router.send(self._context, asked, deadline, to=source.leader)
         check(response.error_code or response.responses[0].partitions[0].error_code)
@@ -263,6 +279,18 @@ class SchemaTopic:
 
     async def _send(self, request: Message) -> Any:
         return await self.ports.router.send(self._context, request, after(_ATTEMPT_MS / 1000))
+
+
+def _apply_earlier(state: RegistryState, batches: Buffer, offsets: range) -> Steps[int]:
+    """Apply the changes at these offsets, and return the offset after the batches."""
+    end = offsets.start
+    for position, header in iter_headers(batches):
+        for record in iter_records(batches, position):
+            if record.offset in offsets:
+                state.apply(json.loads(record.value or b""))
+        end = header.last_offset + 1
+        yield
+    return end
 
 
 def _source_in(image: MetadataImage) -> _Source | None:

@@ -29,6 +29,12 @@ class Skipped:
         self.cancelled[page] = self.cancelled.get(page, 0) | 1 << bit
         self.changed_pages.add(page)
 
+    def cancel_between(self, first: int, end: int) -> None:
+        for page in range(first // PAGE, -(-end // PAGE)):
+            if bits := _bits_between(page, first, end):
+                self.cancelled[page] = self.cancelled.get(page, 0) | bits
+                self.changed_pages.add(page)
+
     def cancelled_between(self, first: int, end: int) -> Iterator[int]:
         for page, bits in self._pages(first, end):
             yield from (page * PAGE + bit for bit in range(bits.bit_length()) if bits >> bit & 1)
@@ -54,6 +60,11 @@ class Skipped:
         """Yield the pages that have cancelled offsets from `first` to `end`, each with the bits of these."""
         pages, known = range(first // PAGE, -(-end // PAGE)), self.cancelled
         for page in pages if len(pages) < len(known) else list(filter(pages.__contains__, known)):
-            low, high = max(first - page * PAGE, 0), min(end - page * PAGE, PAGE)
-            if bits := known.get(page, 0) & (-1 << low) & ~(-1 << high):
+            if bits := known.get(page, 0) & _bits_between(page, first, end):
                 yield page, bits
+
+
+def _bits_between(page: int, first: int, end: int) -> int:
+    low = max(first - page * PAGE, 0)
+    high = min(end - page * PAGE, PAGE)
+    return (-1 << low) & ~(-1 << high)

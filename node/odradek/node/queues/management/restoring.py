@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
 from random import Random
+from typing import Final
 
 from odradek.node.metadata.image import TopicImage
 from odradek.node.queues.state.progress import (
@@ -17,8 +18,12 @@ from odradek.node.queues.state.progress import (
 )
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.queues.state.settings import ShareSettings
-from odradek.proto.kafka.codec import DecodeError
+from odradek.proto.kafka.codec import DecodeError, encode_to_bytes
 from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate, ShareRange, ShareUpdateKind
+from odradek.storage.queue.skipped import Skipped
+
+_FINISHED_MAX: Final = 6_000_000
+"""They are stored as cancelled offsets, which must fit one entry of a Raft log."""
 
 
 def restored_state(
@@ -58,6 +63,28 @@ def restored_state(
     return new
 
 
+def finish_rest(state: SharePartitionUpdate, offsets: range) -> None:
+    """Finish the last messages of a restored state, and drop its dead ones. Raises DecodeError.
+
+    The queue still has them all in the topic of which this log is a copy."""
+    if offsets.start < 0 or len(offsets) > _FINISHED_MAX:
+        raise DecodeError(f"finished_from must be among the last {_FINISHED_MAX} offsets")
+    if state.progress:
+        progress = progress_of(state)
+        progress.letters = []
+        state.progress = encode_to_bytes(progress, 0)
+    skipped = Skipped(cancelled=_cancelled_pages(state.ranges))
+    skipped.cancel_between(offsets.start, offsets.stop)
+    state.ranges = [_unlocked(one, offsets.start) for one in state.ranges if one.first < offsets.start]
+    for page, bits in sorted(skipped.cancelled.items()):
+        first = CANCELLED_BASE + page
+        state.ranges.append(ShareRange(first=first, end=first + 1, due_ms=bits))
+
+
+def _cancelled_pages(ranges: Iterable[ShareRange]) -> dict[int, int]:
+    return {one.first - CANCELLED_BASE: one.due_ms for one in ranges if one.first >= CANCELLED_BASE}
+
+
 def _fit_letters(
     place: DeadLetterPlace,
     letter_topic: TopicImage | None,
@@ -77,7 +104,7 @@ def _fit_letters(
 
 def _truncated(queue: ShareQueue, ranges: Sequence[ShareRange], end_offset: int) -> SharePartitionUpdate:
     """Return the progress and the cancelled records of a queue whose log ends at `end_offset`."""
-    pages = {one.first - CANCELLED_BASE: one.due_ms for one in ranges if one.first >= CANCELLED_BASE}
+    pages = _cancelled_pages(ranges)
     queue.skipped.cancelled = pages
     queue.skipped.changed_pages = set(pages)
     queue.truncate(end_offset)

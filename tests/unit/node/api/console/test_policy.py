@@ -19,7 +19,7 @@ NOT_READING = """
     GetSnapshot ReserveProducerIds RestoreRecords RestoreGroup RestoreQueueNotes RestoreSettings RestoreUsers
     RestoreCommits
     SetMigrationNotes
-    RaiseLeaderEpochs RestoreAmqp DisconnectUser
+    RaiseLeaderEpochs RestoreAmqp RestoreSchemas DisconnectUser
     SetUser DeleteUser CreateToken ListTokens RenewToken DeleteToken CreateAcls DeleteAcls UpdateQuotas
 """
 

@@ -31,7 +31,7 @@ from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRec
 from odradek.node.metadata.amqp_vhosts import AmqpVhostRecord
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.tables import ScramRecord
-from odradek.node.queues.management.restoring import restored_state
+from odradek.node.queues.management.restoring import finish_rest, restored_state
 from odradek.node.queues.options import queue_options
 from odradek.node.queues.state.settings import share_settings
 from odradek.node.requests.api import Operation, Resource
@@ -200,7 +200,10 @@ def _share_states(
         ]:
             raise DecodeError(f"it is not that of {one.topic}/{one.partition}")
         letter_topics = [image.topic(name) for name in one.dead_letter_topics]
-        yield restored_state(states[0], topic, end_offsets, letter_topics, omitted, settings)
+        state = restored_state(states[0], topic, end_offsets, letter_topics, omitted, settings)
+        if one.HasField("finished_from"):
+            finish_rest(state, range(one.finished_from, end_offsets[topic.name, one.partition]))
+        yield state
 
 
 async def restore_queue_notes(
@@ -295,6 +298,32 @@ async def restore_settings(call: GrpcCall, request: pb.RestoreSettingsRequest) -
         name = result.resource_name
         check(result.error_code, f"{name or 'the cluster'}: {result.error_message}", name=name)
     return pb.RestoreSettingsResponse()
+
+
+async def restore_schemas(call: GrpcCall, request: pb.RestoreSchemasRequest) -> pb.RestoreSchemasResponse:
+    # A node loads `schemas` only when it is used.
+    from odradek.node.schemas.errors import RegistryCode, RegistryError
+    from odradek.node.schemas.restoring import DeletedSchemas
+
+    _as_node(call, "RestoreSchemas")
+    topic = call.node.schemas.topic
+    try:
+        saved = await topic.read_earlier(request.end_offset)
+        now = await topic.read()
+        deleted = DeletedSchemas(saved)
+        unreadable = dict(await run(collect(deleted.unreadable(now))))
+        named = saved.subjects if request.all_subjects else request.subjects
+        ids = [unreadable[one] for one in request.used_ids if one in unreadable]
+        subjects = await run(deleted.subjects_to_restore(now, named, ids))
+        if subjects and not request.validate_only:
+            await _require_level(call, MOVES_LEVEL)
+            call.node.access.audit.change(call.context, "RestoreSchemas", {"subjects": sorted(subjects)}, [])
+            await deleted.restore(topic, subjects)
+    except RegistryError as error:
+        is_transient = error.code == RegistryCode.TIMED_OUT
+        code = ErrorCode.REQUEST_TIMED_OUT if is_transient else ErrorCode.POLICY_VIOLATION
+        raise refused(code, str(error)) from None
+    return pb.RestoreSchemasResponse(subjects=sorted(subjects), deleted_ids=sorted(unreadable))
 
 
 async def restore_users(call: GrpcCall, request: pb.RestoreUsersRequest) -> pb.RestoreUsersResponse:
