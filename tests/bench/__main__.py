@@ -9,6 +9,7 @@ OTHERS = {
     "console": "console",
     "instructions": "instructions",
     "migrate": "migrate",
+    "standby": "standby",
     "page": "report",
 }
 

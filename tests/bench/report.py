@@ -120,6 +120,14 @@ Figures are medians of {rounds} alternating rounds. The [method](benchmark-metho
 {facts}
 {tables}
 """
+_STANDBY = """
+`make bench SUITE=standby` writes this section. One node with 100 busy partitions is backed up to MinIO every 30 s, and
+a second node follows as its [standby](operate/standby.md), all on one machine. The first node is then killed, and the
+standby is promoted. Each column is one run. The [method](benchmark-method.md#backups-and-a-standby) has the load.
+
+{facts}
+{tables}
+"""
 OWN_SECTIONS = {
     "amqp": ("\n## AMQP and Celery\n", _AMQP, amqp.SCENARIOS),
     "many": ("\n## Many queues\n", _MANY, many_queues.SCENARIOS[:2]),
@@ -127,6 +135,7 @@ OWN_SECTIONS = {
     "groups": ("\n## Consumer groups\n", _GROUPS, groups.SCENARIOS),
     "console": ("\n## The console\n", _CONSOLE, ()),
     "migrate": ("\n## Moving in from Kafka\n", _MIGRATE, ()),
+    "standby": ("\n## Backups and a standby\n", _STANDBY, ()),
 }
 """By name, in the order of the page: the heading, the text and the scenarios."""
 

@@ -8,15 +8,14 @@ import shutil
 import subprocess
 import sys
 import threading
-import urllib.request
 from collections import Counter
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from tests.support.clients.toolchains import needed
 from tests.support.processes.grpc_cluster import GrpcCluster
+from tests.support.processes.minio import s3_server
 from tests.support.processes.presets import PROPERTIES
 from tests.support.processes.roles import Isolated
 from tests.support.processes.servers import HOST, quiet_ports
@@ -267,40 +266,6 @@ def test_users_keep_their_passwords_and_permissions(tmp_path):
         with admin("ann", "hers") as ann, admin("admin", "new") as root:
             assert [one.name for one in ann.list_topics()] == ["public"]
             assert [one.name for one in root.list_topics()] == ["private", "public"]
-
-
-@contextmanager
-def s3_server(folder):
-    """MinIO with the bucket `backups`. Yields the variables for it."""
-    program, (port, console) = needed("minio", "conda-forge has it as minio-server"), quiet_ports(2)
-    (folder / "backups").mkdir(parents=True)
-    keys = {"MINIO_ROOT_USER": "odradek", "MINIO_ROOT_PASSWORD": "secret-key", "MINIO_UPDATE": "off"}
-    command = [
-        program,
-        "server",
-        "--address",
-        f"{HOST}:{port}",
-        "--console-address",
-        f"{HOST}:{console}",
-        folder,
-    ]
-
-    def is_ready():
-        with suppress(OSError), urllib.request.urlopen(f"http://{HOST}:{port}/minio/health/cluster"):
-            return True
-
-    with subprocess.Popen(
-        command, env=keys | {"HOME": str(folder.parent)}, stdout=subprocess.DEVNULL
-    ) as server:
-        try:
-            wait_until(is_ready, 60, "MinIO")
-            yield {
-                "AWS_ENDPOINT_URL": f"http://{HOST}:{port}",
-                "AWS_ACCESS_KEY_ID": "odradek",
-                "AWS_SECRET_ACCESS_KEY": "secret-key",
-            }
-        finally:
-            server.kill()
 
 
 @pytest.mark.long
