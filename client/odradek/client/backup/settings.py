@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, MutableMapping
 
-from odradek.client.filling.restore_id import RESTORE_ID as RESTORE_ID
 from odradek.client.filling.settings import GROUP, effective, is_true
 from odradek.proto.kafka.config_types import split_list
 from odradek.proto.queue_configs import BINDINGS, LIMITED_TOPICS
