@@ -54,7 +54,13 @@ _PASSING_CODES: Final = (
     "XAmzContentChecksumMismatch",
 )
 _LASTING_STATUSES: Final = (501, 505, 507)
-_ERRNOS: Final = {400: errno.EINVAL, 403: errno.EACCES, 404: errno.ENOENT, 501: errno.EINVAL}
+_ERRNOS: Final = {
+    400: errno.EINVAL,
+    403: errno.EACCES,
+    404: errno.ENOENT,
+    416: errno.ERANGE,
+    501: errno.EINVAL,
+}
 _CERTIFICATE_ADVICE: Final = {
     "UnknownIssuer": ": set AWS_CA_BUNDLE to the file of its authority",
     "CaUsedAsEndEntity": ": a server's own certificate needs basicConstraints=CA:FALSE",
@@ -97,6 +103,17 @@ class Bucket:
 
     def read(self, name: str) -> bytes:
         return self._send("read", name, lambda silences: bytes(self._client(silences).get(name).bytes()))
+
+    def read_part(self, name: str, position: int, size: int) -> bytes:
+        def get(silences: int) -> bytes:
+            return bytes(self._client(silences).get_range(name, start=position, length=size))
+
+        try:
+            return self._send("read", name, get)
+        except OSError as error:
+            if error.errno != errno.ERANGE:
+                raise
+            return b""
 
     def write(self, name: str, data: bytes) -> None:
         def put(with_checksum: bool, silences: int) -> None:

@@ -12,6 +12,9 @@ snapshot lacks, so only the last pass skips those.
 Offsets, leader epochs and even single batches repeat after a node went back to a copy of its folders. So a partition
 inherits the last backup's chunks only if it was not compacted since, and its leader has their last batch, or their last
 `_COMPARED_BYTES` if it is another process. Otherwise it is read again, and unchanged records give the same chunks.
+
+A backup of the service also inherits a partition that was compacted since, as `_may_append` decides. The chunks then
+have values that the log has lost, together with the records that replace them.
 """
 
 from __future__ import annotations
@@ -28,12 +31,24 @@ from itertools import takewhile
 from typing import Final
 
 from odradek.client.backup.amqp import queue_topics
-from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError, describe, name_of
+from odradek.client.backup.archive import (
+    CUT_OFF,
+    Archive,
+    Backup,
+    BackupError,
+    describe,
+    list_name,
+    name_of,
+    next_id,
+)
+from odradek.client.backup.inventory import Inventory, topic_ids
+from odradek.client.backup.packing import ChunkWriter, checksum
 from odradek.client.errors import OdradekError, UnknownTopicError
 from odradek.client.filling.calls import Calls, Progress, for_each
 from odradek.client.filling.restore_id import RESTORE_ID, is_migrating
+from odradek.client.filling.settings import effective
 from odradek.client.wording import few
-from odradek.proto.kafka.record_batch import compute_crc, iter_headers
+from odradek.proto.kafka.record_batch import BatchHeader, compute_crc, iter_headers
 from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.v1 import log_service_pb2 as log_pb
 from odradek.v1 import record_pb2
@@ -56,6 +71,12 @@ _COMPARED_BYTES: Final = 1024 * 1024
 _SMALL_CHUNKS_MAX: Final = 32
 """So many chunks at the end of a partition are fetched again as one if they fit, or each backup would add a file."""
 _EMPTY_FETCHES_MAX: Final = 20
+_PARTITIONS_AT_ONCE: Final = 4
+"""Each may hold a chunk in memory twice."""
+_APPENDED_MS_MAX: Final = 7 * 86_400_000
+"""After this time a compacted partition is copied again, so that the values of deleted keys leave the backups."""
+_COPY_MS_MIN: Final = 30_000
+"""How long a backup is assumed to take at least."""
 
 
 @dataclass(slots=True)
@@ -70,12 +91,18 @@ class _Copy:
     saved_log: PartitionSnapshot = field(default_factory=PartitionSnapshot)
     saved_chunks: list[BackupChunk] = field(default_factory=list)
     """What the last backup has."""
+    may_append: bool = False
+    """Whether the last backup's chunks will do even if the log was compacted since."""
+    compaction_id: int = 0
+    """That of the log when its first chunk was read."""
+    copied_bytes: int = 0
+    """The size of the chunks when they were read from the log's start; 0 if this backup does that."""
     read_end: int = -1
     """The offset up to which the last attempt has read, if it came to the snapshot's end."""
     is_inherited: bool = False
     """Whether the chunks are the last backup's, and are yet to be compared with the leader's log."""
-    boundaries: set[int] = field(default_factory=set)
-    """Where stored chunks end, so that unchanged records give the same chunks."""
+    boundaries: dict[int, BackupChunk] = field(default_factory=dict)
+    """The stored chunks by their end offsets, so that unchanged records give the same chunks."""
 
     @property
     def end_offset(self) -> int:
@@ -86,39 +113,64 @@ class _Copy:
         saved = self.saved_log
         # Release 0.3.0 tells no ids, and its backups may have mixed two histories.
         is_known = bool(saved.leader_run_id and log.leader_run_id)
-        self.is_inherited = is_known and saved.compaction_id == log.compaction_id
+        self.is_inherited = is_known and (saved.compaction_id == log.compaction_id or self.may_append)
         self.chunks = list(self.saved_chunks) if self.is_inherited else []
-        self.log, self.leader_epoch = log, -1
+        self.compaction_id = saved.compaction_id
+        self.log = log
+        self.leader_epoch = -1
 
 
 async def create_backup(
     calls: Calls, archive: Archive, *, is_full: bool, progress: Progress, warn: Callable[[str], object]
 ) -> Backup:
-    """Make a backup. Unless `is_full`, it uses the chunks that the archive has, without reading them."""
+    """Make a single backup. Unless `is_full`, it uses the chunks that the archive has, without reading them."""
+    snapshot = await first_snapshot(calls, warn)
+    inventory = Inventory()
+    await inventory.refresh(archive)
+    backup_id = next_id(inventory.manifests)
+    await archive.write(backup_id, BackupManifest())
+    writer = ChunkWriter(archive, inventory, backup_id, packs=False)
+    manifest = await copy_cluster(
+        calls, writer, inventory, snapshot, is_full=is_full, progress=progress, warn=warn
+    )
+    inventory.sizes = await archive.chunk_sizes()
+    for chunk in manifest.chunks:
+        if not inventory.has(chunk):
+            raise BackupError(f"{describe(chunk)} has vanished: is another backup running there?")
+    await archive.write(backup_id, manifest)
+    previous_id = inventory.sources[0].backup_id if inventory.sources else ""
+    async for earlier in archive.each(one for one in inventory.manifests if one > previous_id):
+        if earlier.problem == CUT_OFF:
+            with suppress(OSError):  # the keys may lack the right to delete
+                await archive.delete(earlier.backup_id)
+    return Backup(backup_id, manifest)
+
+
+async def first_snapshot(calls: Calls, warn: Callable[[str], object]) -> ClusterSnapshot:
+    """Return the snapshot with which a backup begins. Raises BackupError during a restore."""
     snapshot = await calls.snapshot()
     if names := [one.name for one in snapshot.topics if is_migrating(one.configs)]:
         warn(f"topics are left out until `odradek migrate finish`: {few(names)}")
-    snapshot = await _usable(calls, snapshot)
-    ids = await archive.ids()
-    copier = _Copier(calls, archive, {} if is_full else await archive.chunk_sizes(), progress)
-    source = previous = await archive.newest_whole(ids)
-    wanted = _ids(snapshot.topics)
-    while source is not None:  # a topic that was offline continues from the last backup that has it
-        copier.continue_from(source.manifest, wanted)
-        wanted &= _ids(source.manifest.snapshot.offline_topics)
-        source = await archive.newest_whole(ids[: ids.index(source.backup_id)]) if wanted else None
-    backup_id = await archive.begin(ids)
-    manifest = await _copy_all(calls, copier, snapshot, warn)
-    sizes = await archive.chunk_sizes()
-    for chunk in manifest.chunks:
-        if sizes.get(name_of(chunk)) != chunk.size_bytes:
-            raise BackupError(f"{describe(chunk)} has vanished: is another backup running there?")
-    await archive.write(backup_id, manifest)
-    for earlier in ids[ids.index(previous.backup_id) + 1 if previous else 0 :]:
-        if (await archive.read(earlier)).problem == CUT_OFF:
-            with suppress(OSError):  # the keys may lack the right to delete
-                await archive.delete(earlier)
-    return Backup(backup_id, manifest)
+    return await _usable(calls, snapshot)
+
+
+async def copy_cluster(
+    calls: Calls,
+    writer: ChunkWriter,
+    inventory: Inventory,
+    snapshot: ClusterSnapshot,
+    *,
+    is_full: bool,
+    progress: Progress,
+    warn: Callable[[str], object],
+) -> BackupManifest:
+    """Store the records of this snapshot or a later one, and return the manifest for them."""
+    copier = _Copier(calls, writer, inventory, progress, is_full=is_full)
+    wanted = topic_ids(snapshot.topics)
+    for source in inventory.sources:  # a topic that was offline continues from the last backup that has it
+        copier.continue_from(source.manifest, wanted, snapshot)
+        wanted -= topic_ids(source.manifest.snapshot.topics)
+    return await _copy_all(calls, copier, snapshot, warn)
 
 
 async def _copy_all(
@@ -129,7 +181,7 @@ async def _copy_all(
             disturbed = await copier.copy(snapshot, warn, is_last=not passes_left)
         except OdradekError:
             following = await calls.snapshot()
-            disturbed = _ids(following.offline_topics) & _ids(snapshot.topics)
+            disturbed = topic_ids(following.offline_topics) & topic_ids(snapshot.topics)
             if not disturbed or not passes_left:
                 raise
         else:
@@ -143,7 +195,7 @@ async def _copy_all(
             if one.leader_run_id != other.leader_run_id
         }
         # Fetch names topics by name, so it may have read the successor of one that is deleted.
-        alive = _ids(following.topics, following.offline_topics)
+        alive = topic_ids(following.topics, following.offline_topics)
         disturbed &= alive
         if not disturbed or not passes_left:
             break
@@ -156,11 +208,7 @@ async def _copy_all(
             )
             del topic.partitions[:]
             snapshot.offline_topics.append(topic)
-    return copier.manifest(snapshot, alive - disturbed)
-
-
-def _ids(*topics: Iterable[TopicSnapshot]) -> set[bytes]:
-    return {topic.topic_id for some in topics for topic in some}
+    return await copier.finish(snapshot, alive - disturbed)
 
 
 async def _usable(
@@ -170,7 +218,7 @@ async def _usable(
 
     Refuses one with a half-restored topic. Its backup would take the place of the one that has all of it."""
     give_up_s = time.monotonic() + OFFLINE_S
-    while _ids(snapshot.offline_topics) - _ids(given_up) and time.monotonic() < give_up_s:
+    while topic_ids(snapshot.offline_topics) - topic_ids(given_up) and time.monotonic() < give_up_s:
         await asyncio.sleep(OFFLINE_S / 10)
         snapshot = await calls.snapshot()
     for at, topic in reversed(list(enumerate(snapshot.topics))):
@@ -183,84 +231,113 @@ async def _usable(
     return snapshot
 
 
-async def keep_newest(archive: Archive, count: int) -> list[str]:
-    """Delete all but `count` backups of the newest one's cluster, and the chunks that none needs. Returns their ids.
-
-    Those of other clusters stay, or a few backups of the empty cluster after a disaster would replace them. As that may
-    have the same cluster id, a backup with topics must also share one with the next of its cluster.
-
-    For each topic that one of the `count` backups lacks, the last one before it that has the topic stays too."""
-    sizes = await archive.chunk_sizes()
-    unused, kept, deleted = set(sizes), 0, []
-    later: ClusterSnapshot | None = None
-    missing: set[str] = set()
-    for backup_id in reversed(await archive.ids()):
-        backup = await archive.read(backup_id)
-        if backup.problem == CUT_OFF:  # the caller has the lock, so it is not running
-            deleted.append(backup_id)
-            continue
-        snapshot = backup.manifest.snapshot
-        last_copies = missing & {topic.name for topic in snapshot.topics}
-        if is_own := later is None or is_continued(snapshot, later):
-            later, kept = snapshot, kept + 1
-            missing = (missing - last_copies).union(backup.missing_topics if kept <= count else ())
-        if is_own and kept > count and not last_copies and not backup.problem:
-            deleted.append(backup_id)
-        elif problem := backup.checked(sizes).problem:
-            advice = f"to give it up, delete the file backups/{backup_id}.backup"
-            raise BackupError(f"nothing is deleted because of backup {backup_id}: {problem}; {advice}")
-        else:
-            unused.difference_update(map(name_of, backup.manifest.chunks))
-    for backup_id in deleted:
-        await archive.delete(backup_id)
-    await archive.delete_chunks(unused)
-    return deleted
-
-
 def is_continued(earlier: ClusterSnapshot, later: ClusterSnapshot) -> bool:
-    """Whether two snapshots are of one cluster, and not of a lost one and its successor."""
-    ids, later_ids = (_ids(one.topics, one.offline_topics) for one in (earlier, later))
+    """Whether two snapshots are of one cluster, and not of a lost one and its successor, which may have its id."""
+    ids, later_ids = (topic_ids(one.topics, one.offline_topics) for one in (earlier, later))
     # The registry's topic also outlasts the deletion of all topics.
-    ids = ids - _ids(one for one in earlier.topics if one.name == SCHEMAS_TOPIC) or ids
+    ids = ids - topic_ids(one for one in earlier.topics if one.name == SCHEMAS_TOPIC) or ids
     return earlier.cluster_id == later.cluster_id and (not ids or not ids.isdisjoint(later_ids))
 
 
+def _may_append(
+    saved: ClusterSnapshot, old: TopicSnapshot, now: ClusterSnapshot, topic: TopicSnapshot
+) -> bool:
+    """Whether a compacted topic still has each tombstone and marker that was written since the snapshot `saved`."""
+    both = [effective(saved, old), effective(now, topic)]
+    kept_ms = min(int(settings["delete.retention.ms"]) for settings in both)
+    is_compacted = all("compact" in settings["cleanup.policy"] for settings in both)
+    return is_compacted and 0 <= now.time_ms - saved.time_ms < kept_ms / 2 - _COPY_MS_MIN
+
+
+def _is_worth_copying(chunks: list[BackupChunk], copied_bytes: int, now_ms: int) -> bool:
+    """Whether to read a compacted partition from its start. That costs about as much as was appended since."""
+    has_doubled = sum(one.size_bytes for one in chunks) > 2 * copied_bytes
+    return has_doubled or now_ms - chunks[-1].copy_time_ms > _APPENDED_MS_MAX
+
+
+def _is_cleaned(header: BatchHeader, offset: int) -> bool:
+    """Whether compaction has removed or changed the batch at `offset`, if a Fetch from there begins with `header`."""
+    has_gaps = header.record_count <= header.last_offset_delta
+    return header.base_offset > offset or has_gaps or header.has_delete_horizon
+
+
+def _without_small_end(chunks: list[BackupChunk]) -> list[BackupChunk]:
+    small = chunks[-_SMALL_CHUNKS_MAX:]
+    if len(small) == _SMALL_CHUNKS_MAX and sum(one.size_bytes for one in small) < CHUNK_BYTES:
+        return chunks[:-_SMALL_CHUNKS_MAX]
+    return chunks
+
+
+def _as_new_copy(chunk: BackupChunk, time_ms: int) -> BackupChunk:
+    """Return the entry of a stored chunk for a copy that may differ from the one which it was part of."""
+    entry = deepcopy(chunk)
+    entry.copy_time_ms = time_ms
+    entry.chunk_list = ""
+    return entry
+
+
 class _Copier:
-    """Brings the archive's copy of each partition up to a snapshot. `stored` has the sizes of the usable chunks."""
+    """Brings the archive's copy of each partition up to a snapshot."""
 
-    def __init__(self, calls: Calls, archive: Archive, stored: dict[str, int], progress: Progress) -> None:
+    def __init__(
+        self, calls: Calls, writer: ChunkWriter, inventory: Inventory, progress: Progress, *, is_full: bool
+    ) -> None:
         self._calls = calls
-        self._archive = archive
-        self._stored = stored
+        self._writer = writer
+        self._inventory = inventory
         self._progress = progress
+        self._is_full = is_full
         self._copies: defaultdict[tuple[bytes, int], _Copy] = defaultdict(_Copy)
-        self._added_bytes = self._done = self._total = 0
+        self._memory = asyncio.Semaphore(_PARTITIONS_AT_ONCE)
+        self._time_ms = 0
+        """That of the pass's snapshot."""
+        self._added_bytes = 0
+        self._done = 0
+        self._total = 0
 
-    def continue_from(self, manifest: BackupManifest, topic_ids: set[bytes]) -> None:
-        """Note the chunks that an earlier backup has of these topics, as far as they are stored."""
-        old = {topic.name: topic for topic in manifest.snapshot.topics if topic.topic_id in topic_ids}
+    def continue_from(self, manifest: BackupManifest, wanted: set[bytes], now: ClusterSnapshot) -> None:
+        """Note the chunks that an earlier backup has of the `wanted` topics, as far as they are stored."""
+        old = {topic.name: topic for topic in manifest.snapshot.topics if topic.topic_id in wanted}
+        appendable = {
+            topic.name
+            for topic in now.topics
+            if self._writer.packs
+            and topic.name in old
+            and _may_append(manifest.snapshot, old[topic.name], now, topic)
+        }
         found = defaultdict(list)
         for chunk in manifest.chunks:
             if chunk.topic in old:
                 found[chunk.topic, chunk.partition].append(chunk)
         for (name, index), chunks in found.items():
-            small = chunks[-_SMALL_CHUNKS_MAX:]
-            if len(small) == _SMALL_CHUNKS_MAX and sum(one.size_bytes for one in small) < CHUNK_BYTES:
-                del chunks[-_SMALL_CHUNKS_MAX:]
+            usable = chunks if self._writer.packs else _without_small_end(chunks)
+            saved = list(takewhile(self._is_stored, usable))
+            if len(saved) < len(chunks) or not self._has_history(chunks):
+                saved = [_as_new_copy(one, now.time_ms) for one in saved]
+            copied_bytes = manifest.copied_bytes.get(f"{name}/{index}", 0)
+            is_worth_it = len(saved) < len(chunks) or _is_worth_copying(chunks, copied_bytes, now.time_ms)
             self._copies[old[name].topic_id, index] = _Copy(
                 saved_log=old[name].partitions[index],
-                saved_chunks=list(takewhile(self._is_stored, chunks)),
-                boundaries={one.end_offset for one in chunks},
+                saved_chunks=saved,
+                may_append=name in appendable and not is_worth_it,
+                copied_bytes=copied_bytes,
+                boundaries={one.end_offset: one for one in usable},
             )
 
+    def _has_history(self, chunks: list[BackupChunk]) -> bool:
+        """Whether later manifests can refer to the time of this copy, and to its chunk lists."""
+        lists = {one.chunk_list for one in chunks if one.chunk_list}
+        return bool(chunks[-1].copy_time_ms) and all(list_name(one) in self._inventory.sizes for one in lists)
+
     def _is_stored(self, chunk: BackupChunk) -> bool:
-        return self._stored.get(name_of(chunk)) == chunk.size_bytes
+        return self._inventory.has(chunk) and (not self._is_full or name_of(chunk) in self._writer.written)
 
     async def copy(
         self, snapshot: ClusterSnapshot, warn: Callable[[str], object], *, is_last: bool
     ) -> set[bytes]:
         """Make one pass. Returns the ids of the topics in which records of the snapshot may be missing."""
         work, disturbed, queues = [], set(), queue_topics(snapshot)
+        self._time_ms = snapshot.time_ms
         for topic in snapshot.topics:
             for index, partition in enumerate(topic.partitions):
                 copy, end = self._copies[topic.topic_id, index], partition.high_watermark
@@ -277,10 +354,11 @@ class _Copier:
 
         async def copy_one(item: tuple[TopicSnapshot, int]) -> None:
             try:
-                if item[0].name in queues:
-                    is_whole = await self._copy_amqp_queue(*item, warn, is_last=is_last)
-                else:
-                    is_whole = await self._copy_partition(*item)
+                async with self._memory:
+                    if item[0].name in queues:
+                        is_whole = await self._copy_amqp_queue(*item, warn, is_last=is_last)
+                    else:
+                        is_whole = await self._copy_partition(*item)
             except UnknownTopicError:
                 is_whole = False
             if not is_whole:
@@ -366,7 +444,8 @@ class _Copier:
     async def _is_continued(self, copy: _Copy) -> bool:
         """Whether the leader's log has the end of the inherited chunks."""
         if copy.log.leader_run_id == copy.saved_log.leader_run_id:
-            return await self._has_last_batch(copy.chunks[-1])
+            is_compacted = copy.log.compaction_id != copy.saved_log.compaction_id
+            return await self._has_last_batch(copy.chunks[-1], is_compacted=is_compacted)
         compared = 0
         for chunk in reversed(copy.chunks):
             if not await self._has_chunk(chunk):
@@ -387,14 +466,16 @@ class _Copier:
             data += batches[:size]
         return sha256(data[: chunk.size_bytes]).hexdigest() == chunk.sha256
 
-    async def _has_last_batch(self, chunk: BackupChunk) -> bool:
+    async def _has_last_batch(self, chunk: BackupChunk, *, is_compacted: bool) -> bool:
         """Whether the leader has the chunk's last batch. A VM goes back to a snapshot with its processes."""
         fetched = await self._fetch(
             chunk.topic, chunk.partition, chunk.end_offset - 1, None, waits=True, max_bytes=1
         )
         saved = chunk.end_offset - 1, chunk.leader_epoch, chunk.last_batch_crc
-        headers = iter_headers(fetched.record_batches if fetched else b"")
-        return any((one.last_offset, one.partition_leader_epoch, one.crc) == saved for _, one in headers)
+        headers = [one for _, one in iter_headers(fetched.record_batches if fetched else b"")]
+        if is_compacted and headers and _is_cleaned(headers[0], chunk.end_offset - 1):
+            return True
+        return any((one.last_offset, one.partition_leader_epoch, one.crc) == saved for one in headers)
 
     async def _fetch(
         self,
@@ -421,30 +502,46 @@ class _Copier:
 
     async def _store(self, copy: _Copy, chunk: BackupChunk, data: bytearray) -> None:
         """Add `chunk` to the copy if it has data, and make both ready for the next one."""
-        if data:
-            content = bytes(data)
-            chunk.size_bytes, chunk.sha256 = (
-                len(content),
-                (await asyncio.to_thread(sha256, content)).hexdigest(),
-            )
-            if not self._is_stored(chunk):
-                await self._archive.write_chunk(chunk, content)
-                self._stored[name_of(chunk)] = len(content)
-                self._added_bytes += len(content)
-            copy.chunks.append(deepcopy(chunk))
-            copy.boundaries.add(chunk.end_offset)
-            chunk.first_offset = chunk.end_offset
-            data.clear()
+        if not data:
+            return
+        content = bytes(data)
+        data.clear()
+        chunk.size_bytes = len(content)
+        chunk.sha256 = await checksum(content)
+        if not copy.chunks:
+            copy.compaction_id = copy.log.compaction_id
+            copy.copied_bytes = 0
+        entry = _as_new_copy(chunk, copy.chunks[-1].copy_time_ms if copy.chunks else self._time_ms)
+        saved = copy.boundaries.get(chunk.end_offset)
+        if saved and saved.sha256 == chunk.sha256 and self._is_stored(saved):
+            entry.pack = saved.pack
+            entry.pack_position = saved.pack_position
+            entry.pack_size_bytes = saved.pack_size_bytes
+        elif not (self._inventory.is_just_listed and self._is_stored(entry)):
+            await self._writer.write(entry, content)
+            self._added_bytes += len(content)
+        copy.chunks.append(entry)
+        copy.boundaries[entry.end_offset] = entry
+        chunk.first_offset = chunk.end_offset
 
-    def manifest(self, snapshot: ClusterSnapshot, topic_ids: set[bytes]) -> BackupManifest:
-        """Return the manifest of a snapshot that is copied, with only these of its `topics`."""
+    async def finish(self, snapshot: ClusterSnapshot, whole: set[bytes]) -> BackupManifest:
+        """Write what is left, and return the manifest of a snapshot that is copied, with only the `whole` topics."""
         manifest = BackupManifest(snapshot=snapshot, added_bytes=self._added_bytes)
         del manifest.snapshot.topics[:]
-        for topic in snapshot.topics:
-            if topic.topic_id in topic_ids:
-                manifest.snapshot.topics.append(topic)
-                for index, partition in enumerate(manifest.snapshot.topics[-1].partitions):
-                    copy = self._copies[topic.topic_id, index]
-                    partition.compaction_id = copy.log.compaction_id
-                    manifest.chunks.extend(copy.chunks)
+        manifest.snapshot.topics.extend(one for one in snapshot.topics if one.topic_id in whole)
+        partitions = []
+        for topic in manifest.snapshot.topics:
+            is_compacted = "compact" in effective(snapshot, topic)["cleanup.policy"]
+            for index, partition in enumerate(topic.partitions):
+                copy = self._copies[topic.topic_id, index]
+                partitions.append(copy.chunks)
+                partition.compaction_id = copy.compaction_id if copy.chunks else copy.log.compaction_id
+                if is_compacted:
+                    size_bytes = copy.copied_bytes or sum(one.size_bytes for one in copy.chunks)
+                    manifest.copied_bytes[f"{topic.name}/{index}"] = size_bytes
+        if self._writer.packs:
+            await self._writer.tidy(partitions, self._added_bytes)
+        for chunks in partitions:
+            manifest.chunks.extend(chunks)
+        manifest.chunk_lists.extend(sorted({one.chunk_list for one in manifest.chunks} - {""}))
         return manifest

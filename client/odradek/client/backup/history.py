@@ -17,6 +17,8 @@ async def common_end(
     archive: Archive, earlier: Sequence[BackupChunk], later: Sequence[BackupChunk], offsets: range
 ) -> int:
     """Return the first of `offsets` at which `later` has a record that `earlier` lacks, else their end."""
+    if earlier and later and earlier[-1].copy_time_ms == later[-1].copy_time_ms != 0:
+        return offsets.stop
     shared = {one.sha256 for one in earlier} & {one.sha256 for one in later}
 
     async def batches(chunks: Sequence[BackupChunk]) -> AsyncGenerator[tuple[BatchHeader, bytes]]:

@@ -29,6 +29,9 @@ class BackupStore(Protocol):
     """Files by their names, such as `backups/20260131-080000.backup`."""
 
     def read(self, name: str) -> bytes: ...
+    def read_part(self, name: str, position: int, size: int) -> bytes:
+        """Return `size` bytes of a file, or fewer if it ends before."""
+
     def write(self, name: str, data: bytes) -> None: ...
     def delete(self, name: str) -> None: ...
     def sizes(self, folder: str) -> dict[str, int]:
@@ -70,6 +73,11 @@ class Folder:
 
     def read(self, name: str) -> bytes:
         return _when_free(lambda: (self._path / name).read_bytes())
+
+    def read_part(self, name: str, position: int, size: int) -> bytes:
+        with _when_free(lambda: (self._path / name).open("rb")) as file:
+            file.seek(position)
+            return file.read(size)
 
     def write(self, name: str, data: bytes) -> None:
         self._check()

@@ -27,7 +27,7 @@ from odradek.client.cli.main import (
 )
 from odradek.client.cli.output.confirming import offer
 from odradek.client.cli.output.progress import ProgressBar
-from odradek.client.quantities import format_size
+from odradek.client.quantities import format_size, parse_duration_with_unit_ms
 from odradek.client.wording import counted
 
 if TYPE_CHECKING:
@@ -37,13 +37,13 @@ if TYPE_CHECKING:
     from odradek.client.filling.calls import Calls
 
 _COLUMNS = ("id", "state", "time", "cluster_id:cluster", "topics", "groups", "size", "added")
+_DAYS_KEPT = 7
 
 
 def fill(parser: CommandParser) -> None:
     verbs = Verbs(parser)
-    examples = (
-        "  odradek backup create /mnt/backups/orders --keep 14\n  odradek backup create s3://backups/orders"
-    )
+    examples = "  odradek backup create /mnt/backups/orders --keep 14"
+    examples += "\n  odradek backup create s3://backups/orders --every 30s --keep 14"
     verb = verbs.add(
         "create",
         create,
@@ -59,20 +59,36 @@ def fill(parser: CommandParser) -> None:
         "--keep",
         type=argument(positive),
         metavar="N",
-        help="afterwards, keep only the newest N backups of this cluster",
+        help="afterwards, keep only the newest N backups of this cluster. With --every, keep one backup for each of N"
+        f" days (default: {_DAYS_KEPT}), besides one for each of 24 hours and all of the last hour",
+    )
+    verb.add_argument(
+        "--every",
+        type=argument(_interval_ms),
+        metavar="DURATION",
+        help="run until stopped, make a backup at this interval, such as 30s, and thin out the old ones",
     )
     _add_location(
         verbs.add("list", list_backups, "list the backups in a directory or an S3 bucket", output=True)
     )
     verb = verbs.add("prune", prune, "delete old backups, and the files that no remaining backup needs")
     _add_location(verb)
-    verb.add_argument(
+    rule = verb.add_mutually_exclusive_group(required=True)
+    rule.add_argument(
         "--keep",
         type=argument(positive),
         metavar="N",
-        required=True,
         help="keep the newest N backups. If several clusters share LOCATION, only the cluster with the"
         " most recent backup is pruned",
+    )
+    rule.add_argument(
+        "--keep-days",
+        type=argument(positive),
+        metavar="N",
+        help="thin out the backups of `create --every`, as its --keep N does",
+    )
+    verb.add_argument(
+        "-y", "--yes", action="store_true", help="let --keep count the backups of `create --every` too"
     )
     verb = verbs.add(
         "verify", verify, "check backups for damage, by reading them and verifying their checksums"
@@ -159,6 +175,13 @@ def positive(text: str) -> int:
     return int(text)
 
 
+def _interval_ms(text: str) -> int:
+    interval_ms = parse_duration_with_unit_ms(text)
+    if interval_ms < 1000:
+        raise ValueError(f"{text!r} is too short: the least is 1s")
+    return interval_ms
+
+
 def _time_ms(text: str) -> int:
     return parse_time_ms(text, round(time.time() * 1000))
 
@@ -167,6 +190,8 @@ async def create(options: argparse.Namespace) -> int:
     from odradek.client.backup.create import create_backup
     from odradek.client.cli.output.rendering import Table
 
+    if options.every:
+        return await _serve(options)
     async with _locked_archive(options) as archive:
         async with open_calls(options) as calls:
             with _progress("copying") as progress:
@@ -177,8 +202,24 @@ async def create(options: argparse.Namespace) -> int:
         _report_other_owner(options.location)
         code = _report_missing(backup)
         if options.keep:
-            await _prune(archive, options)
+            await _prune(archive, options, may_count_series=False)
     return code
+
+
+async def _serve(options: argparse.Namespace) -> int:
+    from odradek.client.backup.service import BackupService, ServiceOptions
+    from odradek.client.cli.serving import open_connection, show_line, until_stopped
+
+    def report(backup: Backup) -> None:
+        row = _row(backup)
+        counts = f"{counted(row['topics'], 'topic')}, {row['size']}, {row['added']} added"
+        show_line(options, row, f"{row['id']}: {row['state']} as of {row['time']} ({counts})")
+
+    asked = ServiceOptions(options.location, options.every, options.keep or _DAYS_KEPT, options.full)
+    with _store(options) as store:
+        async with open_connection(options) as connection:
+            await until_stopped(BackupService(connection, store, asked, report, complain).run())
+    return exits.OK
 
 
 def _report_other_owner(location: str) -> None:
@@ -197,14 +238,27 @@ async def prune(options: argparse.Namespace) -> int:
     with _archive(options) as archive:
         await _ids(archive, options)  # a mistyped location gets no lock
     async with _locked_archive(options, only_deletes=True) as archive:
-        await _prune(archive, options)
+        await _prune(archive, options, may_count_series=options.yes)
     return exits.OK
 
 
-async def _prune(archive: Archive, options: argparse.Namespace) -> None:
-    from odradek.client.backup.create import keep_newest
+async def _prune(archive: Archive, options: argparse.Namespace, *, may_count_series: bool) -> None:
+    from odradek.client.backup.inventory import Inventory
+    from odradek.client.backup.pruning import Pruner, newest, thinned
 
-    deleted = await keep_newest(archive, options.keep)
+    inventory = Inventory()
+    await inventory.refresh(archive)
+    pruner = Pruner(inventory)
+    await pruner.read(archive)
+    outdated = pruner.outdated(newest(options.keep) if options.keep else thinned(options.keep_days))
+    # One at a time is how a location changes from the service to single backups.
+    if options.keep and not may_count_series and (count := sum(one.is_of_service for one in outdated)) > 1:
+        raise CommandError(
+            f"nothing is deleted: without --every, --keep counts backups and not days, and would delete {count} that"
+            f" `create --every` has made. Run `odradek backup prune` with --keep-days {options.keep}, or with"
+            f" --keep {options.keep} --yes"
+        )
+    deleted = await pruner.delete(archive, outdated)
     if deleted and getattr(options, "output", "table") == "table":
         say(f"deleted: {', '.join(sorted(deleted))}")
 
@@ -213,7 +267,7 @@ async def list_backups(options: argparse.Namespace) -> int:
     with _archive(options) as archive:
         ids = await _ids(archive, options)
         sizes = await archive.chunk_sizes()
-        rows = [_row((await archive.read(one)).checked(sizes)) for one in ids]
+        rows = [_row(one.checked(sizes)) async for one in archive.each(ids)]
     is_partial = any(row.get("missing_topics") for row in rows)
     show_rows(options, rows, (*_COLUMNS, "missing_topics:missing") if is_partial else _COLUMNS)
     return exits.OK
@@ -246,54 +300,68 @@ def _row(backup: Backup) -> dict[str, Any]:
 
 
 async def verify(options: argparse.Namespace) -> int:
-    from odradek.client.backup.archive import CUT_OFF, BackupError, with_previous_ends
-    from odradek.client.filling.calls import for_each
+    from odradek.client.backup.archive import CUT_OFF
 
-    problems: dict[tuple[str, int], str] = {}  # by checksum and previous end, as backups share chunks
+    async def is_replaced(backup_id: str) -> bool:
+        return not options.backup and (
+            backup_id != ids[-1] or max(await archive.ids(), default="") > backup_id
+        )
 
-    async def check(item: tuple[Any, int]) -> None:
-        chunk, end = item
-        try:
-            await archive.read_chunk(chunk, end)
-            problems[chunk.sha256, end] = ""
-        except BackupError as error:
-            problems[chunk.sha256, end] = str(error)
-        progress(len(problems) - checked, len(unread))
-
-    code = exits.OK
+    codes = set()
+    problems: dict[tuple[str, str, int], str] = {}
     with _archive(options) as archive:
         ids = await _ids(archive, options)
         for backup_id in [options.backup] if options.backup else ids:
-            is_replaced = not options.backup and backup_id != ids[-1]
             try:
                 backup = await archive.read(backup_id)
             except FileNotFoundError:
-                if not is_replaced:
+                if not await is_replaced(backup_id):
                     raise
                 continue
-            chunks = list(with_previous_ends(backup.manifest.chunks))
-            checked = len(problems)
-            unread = [(one, end) for one, end in chunks if (one.sha256, end) not in problems]
-            with _progress(backup_id) as progress:
-                await for_each(unread, check)
-            found = list(filter(None, [backup.problem, *(problems[one.sha256, end] for one, end in chunks)]))
+            found = await _damage(archive, backup, problems)
             if is_pruned := bool(found) and backup_id not in await archive.ids():
                 found = ["it was pruned meanwhile"]
-            if is_replaced and (is_pruned or backup.problem == CUT_OFF):
-                say(
-                    f"{backup_id}: {'pruned meanwhile' if is_pruned else 'incomplete'}, and replaced by a later one"
-                )
-            elif found:
-                code = exits.FAILED
-                for problem in found:
-                    complain(f"backup {backup_id}: {problem}")
-            elif _report_missing(backup):
-                code = code or exits.PARTLY
-                say(
-                    f"{backup_id}: partial, not damaged ({counted(len(chunks), 'file')}, {_row(backup)['size']})"
-                )
+            if (is_pruned or backup.problem == CUT_OFF) and await is_replaced(backup_id):
+                state = "pruned meanwhile" if is_pruned else "incomplete"
+                say(f"{backup_id}: {state}, and replaced by a later one")
             else:
-                say(f"{backup_id}: intact ({counted(len(chunks), 'file')}, {_row(backup)['size']})")
+                codes.add(_report_verified(backup, found))
+    return exits.FAILED if exits.FAILED in codes else max(codes, default=exits.OK)
+
+
+async def _damage(archive: Archive, backup: Backup, problems: dict[tuple[str, str, int], str]) -> list[str]:
+    """Return what is wrong with a backup. Backups share chunks, so `problems` has the result for each that was read."""
+    from odradek.client.backup.archive import BackupError, with_previous_ends
+    from odradek.client.filling.calls import for_each
+
+    async def check(key: tuple[str, str, int]) -> None:
+        try:
+            await archive.read_chunk(chunks[key], previous_end=key[-1])
+            problems[key] = ""
+        except BackupError as error:
+            problems[key] = str(error)
+        progress(len(problems) - checked, len(unread))
+
+    chunks = {(one.pack, one.sha256, end): one for one, end in with_previous_ends(backup.manifest.chunks)}
+    checked = len(problems)
+    unread = [key for key in chunks if key not in problems]
+    with _progress(backup.backup_id) as progress:
+        await for_each(unread, check)
+    return list(filter(None, [backup.problem, *(problems[key] for key in chunks)]))
+
+
+def _report_verified(backup: Backup, problems: list[str]) -> int:
+    from odradek.client.backup.archive import files_of
+
+    for problem in problems:
+        complain(f"backup {backup.backup_id}: {problem}")
+    if problems:
+        return exits.FAILED
+    code = _report_missing(backup)
+    state = "partial, not damaged" if code else "intact"
+    say(
+        f"{backup.backup_id}: {state} ({counted(len(files_of(backup.manifest)), 'file')}, {_row(backup)['size']})"
+    )
     return code
 
 
@@ -367,9 +435,11 @@ async def _check_topics(archive: Archive, backup: Backup, names: list[str]) -> N
     for name in sorted(set(names) - {topic.name for topic in backup.manifest.snapshot.topics}):
         text = f"backup {backup.backup_id} has no topic {name}"
         text += " (it changed too fast or was offline)" if name in backup.missing_topics else ""
-        for backup_id in reversed(await archive.ids()):
-            if any(topic.name == name for topic in (await archive.read(backup_id)).manifest.snapshot.topics):
-                raise CommandError(f"{text}: the newest that has it is --backup {backup_id}", exits.NOT_FOUND)
+        async for other in archive.each(reversed(await archive.ids())):
+            if any(topic.name == name for topic in other.manifest.snapshot.topics):
+                raise CommandError(
+                    f"{text}: the newest that has it is --backup {other.backup_id}", exits.NOT_FOUND
+                )
         raise CommandError(f"{text}, and no other has", exits.NOT_FOUND)
 
 
@@ -379,11 +449,13 @@ async def _check_origin(calls: Calls, archive: Archive, backup: Backup) -> None:
 
     cluster_id = (await calls.send(GetClusterRequest())).cluster_id
     if backup.manifest.snapshot.cluster_id != cluster_id:
-        for backup_id in reversed([one for one in await archive.ids() if one < backup.backup_id]):
-            if (await archive.read(backup_id)).manifest.snapshot.cluster_id == cluster_id:
+        async for other in archive.each(
+            one for one in reversed(await archive.ids()) if one < backup.backup_id
+        ):
+            if other.manifest.snapshot.cluster_id == cluster_id:
                 raise CommandError(
                     f"backup {backup.backup_id} is of another cluster: name it with --backup, or take this"
-                    f" cluster's with --backup {backup_id}"
+                    f" cluster's with --backup {other.backup_id}"
                 )
 
 

@@ -1,0 +1,47 @@
+"""What a command needs that runs as a service: a connection that waits, output line by line, and an end by SIGTERM."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import json
+import os
+import signal
+import sys
+from collections.abc import Coroutine
+from contextlib import suppress
+from typing import Any
+
+from odradek.client.cli.connecting import credentials
+from odradek.client.cli.main import cluster_of, say, show
+from odradek.client.connection import ClusterConnection
+
+
+def open_connection(options: argparse.Namespace) -> ClusterConnection:
+    """Return a connection with all given addresses, also those at which no node listens yet."""
+    cluster = cluster_of(options)
+    security = credentials.security_of(credentials.settings_of(options, os.environ, cluster.security))
+    return ClusterConnection(",".join(cluster.servers), client_id=cluster.client_id, security=security)
+
+
+def show_line(options: argparse.Namespace, data: dict[str, Any], text: str) -> None:
+    """Print one result of many at once: as a line of text or JSON, or as an item of a YAML list."""
+    if options.output == "yaml":
+        show(options, [data], [])
+    else:
+        say(json.dumps(data, ensure_ascii=False) if options.output == "json" else text)
+    sys.stdout.flush()
+
+
+async def until_stopped(work: Coroutine[Any, Any, object]) -> None:
+    """Run `work`. SIGTERM cancels it, and the call returns when it has cleaned up."""
+    loop = asyncio.get_running_loop()
+    task = loop.create_task(work)
+    with suppress(NotImplementedError):  # Windows has no SIGTERM
+        loop.add_signal_handler(signal.SIGTERM, task.cancel)
+    try:
+        await task
+    except asyncio.CancelledError:
+        waiter = asyncio.current_task()
+        if waiter and waiter.cancelling():  # by Ctrl-C
+            raise
