@@ -23,7 +23,10 @@ from odradek.v1 import config_service_pb2 as config_pb
 class RestoredGroups:
     """The groups of one restore into the cluster of `target`. Its methods raise BackupError and OdradekError."""
 
-    def __init__(self, calls: Calls, plan: RestorePlan, target: pb.ClusterSnapshot) -> None:
+    def __init__(
+        self, calls: Calls, plan: RestorePlan, target: pb.ClusterSnapshot, *, is_promotion: bool
+    ) -> None:
+        self._is_promotion = is_promotion
         self._calls = calls
         self._plan = plan
         self._target = target
@@ -92,7 +95,10 @@ class RestoredGroups:
     async def restore_states(self) -> None:
         async def restore(group: pb.GroupSnapshot) -> None:
             omitted = self._plan.omitted_letters.get(group.group_id, ())
-            await self._send(group.group_id, pb.RestoreGroupRequest(group=group, omitted_letters=omitted))
+            request = pb.RestoreGroupRequest(
+                group=group, omitted_letters=omitted, only_while_restoring=self._is_promotion
+            )
+            await self._send(group.group_id, request)
 
         await for_each(self._plan.groups, restore)
 

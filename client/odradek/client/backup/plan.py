@@ -215,9 +215,11 @@ class RestorePlan:
         return False
 
     async def batches(
-        self, partition: PartitionPlan, offset: int, renumbering: Renumbering
+        self, partition: PartitionPlan, offset: int, renumbering: Renumbering, *, is_final: bool = True
     ) -> AsyncIterator[Buffer]:
-        """Yield a partition's batches from `offset` on, which is where one of them begins. Raises BackupError."""
+        """Yield a partition's batches from `offset` on, which is where one of them begins. Raises BackupError.
+
+        Unless it `is_final`, it ends before the first marker that a later backup may count, and this one does not."""
 
         def renumbered(batch: Buffer) -> Buffer:
             return renumbering.apply(parse_header(batch), batch)
@@ -234,6 +236,8 @@ class RestorePlan:
                 ):
                     for gap in gaps(offset, header.base_offset):
                         yield gap
+                    if header.is_control and not is_final and self._is_uncounted(batch, header):
+                        return
                     yield renumbered(_without_ttls(kept, partition.overdue) if self.keeps_overdue else kept)
                     offset = (header if kept is batch else parse_header(kept)).last_offset + 1
         for gap in gaps(offset, end):
@@ -256,12 +260,17 @@ class RestorePlan:
             ]
             return _with_records(header, records) if records else None
         if header.is_control and (marker := parse_end_txn_marker(batch)):
-            producer, number = header.producer_id, marker.coordinator_epoch
-            if number > self._last_transactions.get(producer, number) or (
-                number != UNNUMBERED and (producer, number) in self._cut_transactions
-            ):
+            number = marker.coordinator_epoch
+            is_cut = number != UNNUMBERED and self.has_cut(header.producer_id, number)
+            if is_cut or self._is_uncounted(batch, header):
                 return marker_like(header, is_commit=False, number=number)
         return batch
+
+    def _is_uncounted(self, batch: Buffer, header: BatchHeader) -> bool:
+        """Whether a control batch ends a transaction that the snapshot may not have as a whole."""
+        last = self._last_transactions.get(header.producer_id)
+        marker = parse_end_txn_marker(batch)
+        return last is not None and marker is not None and marker.coordinator_epoch > last
 
 
 def _batches(data: bytes, start_offset: int) -> Iterator[tuple[memoryview, BatchHeader]]:

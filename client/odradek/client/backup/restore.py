@@ -9,6 +9,7 @@ from __future__ import annotations
 import zlib
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
+from copy import deepcopy
 from typing import Final, NamedTuple
 
 from odradek.client.backup.amqp import RestoredAmqp, queue_topics
@@ -55,6 +56,7 @@ from odradek.client.filling.topics import (
 from odradek.client.wording import few
 from odradek.proto.definitions import LOADED_NOTE
 from odradek.proto.schemas import SCHEMAS_TOPIC
+from odradek.proto.standby import FENCED, FOLLOWED
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import topic_service_pb2 as topic_pb
 from odradek.v1.cluster_service_pb2 import ListNodesRequest
@@ -75,6 +77,8 @@ class RestoreOptions(NamedTuple):
     replicas: int | None = None
     settings: Mapping[str, str] = {}
     """For every topic, in place of the backup's."""
+    is_promotion: bool = False
+    """Whether the cluster is a standby, whose topics `client/standby` creates and fills."""
 
 
 async def choose_backup(
@@ -143,6 +147,19 @@ async def prepare_restore(
     return job
 
 
+async def prepare_promotion(
+    calls: Calls, archive: Archive, backup: Backup, target: pb.ClusterSnapshot, options: RestoreOptions
+) -> Restore:
+    """Like `prepare_restore` for a standby. It reads no records, so its time does not grow with them."""
+    assert options.is_promotion
+    manifest = deepcopy(backup.manifest)
+    amqp = RestoredAmqp(manifest.snapshot, target, {})
+    job = Restore(calls, RestorePlan(archive, manifest, {}), amqp, target, options)
+    await job.check()
+    job.notes += job.notes_on_result(None)
+    return job
+
+
 class Restore:
     """One restore into the cluster whose snapshot is `target`. Its methods raise BackupError and OdradekError."""
 
@@ -161,7 +178,7 @@ class Restore:
         self._target = target
         self._options = options
         self._names = {topic.name for topic in plan.topics}
-        self._groups = RestoredGroups(calls, plan, target)
+        self._groups = RestoredGroups(calls, plan, target, is_promotion=options.is_promotion)
         awaited = target.queue_notes.awaited_topics
         self._awaited = [one for one in awaited if one.topic in self._names and QUEUE_ENABLE in one.configs]
         self._host_count = 0
@@ -179,7 +196,8 @@ class Restore:
 
     async def check(self) -> None:
         """Refuse a restore that would meet topics or groups in use, or whose settings are invalid."""
-        self._restore_id(self._target)
+        if not self._options.is_promotion:
+            self._restore_id(self._target)
         nodes = (await self._calls.send(ListNodesRequest())).nodes
         self._has_old_nodes = any(one.reachable and one.version in _OLD_RELEASES for one in nodes)
         if self._has_old_nodes and (self.amqp.rows.ByteSize() or SCHEMAS_TOPIC in self._names):
@@ -191,7 +209,8 @@ class Restore:
         self.notes += self.amqp.check()
         if self._options.topics:
             self.notes += self._groups.notes_on_rules()
-        await self._groups.check(allows_members=bool(self._options.topics) and not self._has_old_nodes)
+        is_in_use = bool(self._options.topics) or self._options.is_promotion
+        await self._groups.check(allows_members=is_in_use and not self._has_old_nodes)
         if self._options.topics:
             await self._groups.restore_settings(validate_only=True)
         self._host_count = await host_count(self._calls)
@@ -226,7 +245,7 @@ class Restore:
             progress,
             lambda partition, *batch: self._expiries[partition.topic].add_batch(partition, *batch),
         )
-        self.notes += self._notes(earlier)
+        self.notes += self.notes_on_result(earlier)
 
     def expiry_warnings(self) -> list[str]:
         return [line for one in self._expiries.values() for line in one.warnings()]
@@ -249,6 +268,8 @@ class Restore:
                     " such topics, choose others with --topic, or restore beside one with --topic NAME --as NEW"
                     + self._advice_on_definitions()
                 )
+            if topic.configs[RESTORE_ID].startswith((FOLLOWED, FENCED)):
+                raise BackupError("the cluster is a standby: end its restore with `odradek standby promote`")
             restore_id = restore_id_of(topic.configs)
             if restore_id is None or restore_id.origin != self._origin or restore_id != first:
                 raise BackupError(
@@ -262,7 +283,8 @@ class Restore:
             return ""
         return ". Start a new cluster without odradek.definitions, and set that after the restore"
 
-    def _notes(self, earlier: Backup | None) -> list[str]:
+    def notes_on_result(self, earlier: Backup | None) -> list[str]:
+        """Say what the cluster will have otherwise than the backup."""
         source, target, notes = self._source, self._target, []
         fewer = [one.name for one in self.plan.topics if one.replication_factor > self._host_count]
         if fewer and not self._options.replicas:
@@ -313,11 +335,7 @@ class Restore:
     async def run(self, progress: Progress) -> None:
         calls, topics = self._calls, self.plan.topics
         if not self._options.topics:
-            await self._restore_access()  # first, so that no record is ever there without its ACLs
-            await self._restore_loaded_notes()
-            await calls.send(
-                pb.RestoreSettingsRequest(resources=[one for one in self._source.settings if one.values])
-            )
+            await self._restore_cluster()  # first, so that no record is ever there without its ACLs
         else:
             await self._groups.restore_settings()
         self._target = await calls.snapshot(self._names)
@@ -341,15 +359,28 @@ class Restore:
                 await trim(calls, {(partition.topic, partition.index): partition.start_offset})
 
         await for_each((one for one in self.plan.partitions.values() if one.end_offset), fill)
+        await self._open(dict.fromkeys(self._names, restore_id))
+
+    async def finish_promotion(self, restore_ids: Mapping[str, RestoreId]) -> None:
+        """Take the place of `run` in a standby, whose topics have all their records, and these ids."""
+        await self._restore_cluster()
+        self._target = await self._calls.snapshot(self._names)
+        await self.amqp.restore(self._calls)
+        await self._open(restore_ids)
+
+    async def _open(self, restore_ids: Mapping[str, RestoreId]) -> None:
+        """Restore what refers to the records, and open the topics."""
+        calls = self._calls
+        topics = [self._filled(one, restore_ids[one.name]) for one in self.plan.topics]
         # A queue's state needs the topic's index.
-        hidden = UNLIMITED | {RESTORE_ID: str(restore_id)}
-        await set_topics(calls, {one.name: self._settings(one) | hidden for one in topics})
+        hidden = {one.name: {**one.settings, **UNLIMITED, RESTORE_ID: str(one.restore_id)} for one in topics}
+        await set_topics(calls, hidden)
         await self._groups.restore_states()
         if (notes := self._groups.queue_notes()).ByteSize() and not self._has_old_nodes:
             await calls.send(pb.RestoreQueueNotesRequest(notes=notes))
         if self.brings_commits:
             await replace_commits(calls, whole_commits(self.plan, self._options.until_ms))
-        await open_topics(calls, [self._filled(one, restore_id) for one in topics])
+        await open_topics(calls, topics)
 
     def _filled(self, topic: pb.TopicSnapshot, restore_id: RestoreId) -> FilledTopic:
         return FilledTopic(
@@ -359,11 +390,14 @@ class Restore:
             source_epoch=highest_epoch(topic.partitions),
         )
 
-    async def _restore_access(self) -> None:
+    async def _restore_cluster(self) -> None:
         if self._target.has_authorizer:
             await create_acls(self._calls, self._source.acls)
         await set_quotas(self._calls, lacking_quotas(self._source.quotas, self._target))
         await add_users(self._calls, self._source.users)
+        await self._restore_loaded_notes()
+        settings = [one for one in self._source.settings if one.values]
+        await self._calls.send(pb.RestoreSettingsRequest(resources=settings))
 
     async def _restore_loaded_notes(self) -> None:
         """Without them, a start with definitions would bring back deleted users, permissions and policies."""

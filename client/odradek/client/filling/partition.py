@@ -10,13 +10,21 @@ from odradek.client.errors import from_proto
 from odradek.client.filling.batches import aborts
 from odradek.client.filling.calls import Calls
 from odradek.client.filling.restore_id import RestoreId
-from odradek.proto.kafka.record_batch import BatchHeader, iter_headers
+from odradek.proto.kafka.record_batch import BatchHeader, build_end_txn_marker, iter_headers
 from odradek.proto.kafka.schema import Buffer
-from odradek.v1.backup_service_pb2 import RestoreRecordsRequest
+from odradek.v1.backup_service_pb2 import OpenTransaction, RestoreRecordsRequest
 from odradek.v1.log_service_pb2 import FetchRequest, ListOffsetsRequest
 from odradek.v1.record_pb2 import EDGE_LATEST, ISOLATION_LEVEL_READ_COMMITTED, Position
 
 _REQUEST_BYTES: Final = 1024 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class LogEnd:
+    """The offset after a log's last record, and the transactions that are open there. Nodes before 0.5.0 name none."""
+
+    offset: int
+    open_transactions: Sequence[OpenTransaction]
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +41,12 @@ class FillingPartition:
 
     async def append(self, batches: Iterable[Buffer]) -> int:
         """Append batches without gaps in one request, and return the log's end. The node skips those that it has."""
+        return (await self._send(batches)).offset
+
+    async def end(self) -> LogEnd:
+        return await self._send([])
+
+    async def _send(self, batches: Iterable[Buffer]) -> LogEnd:
         request = RestoreRecordsRequest(
             topic=self.topic,
             partition=self.index,
@@ -40,7 +54,7 @@ class FillingPartition:
             record_batches=b"".join(batches),
         )
         response = await self.calls.send_to_leader(self.topic, self.index, request)
-        return int(response.log_end_offset)
+        return LogEnd(response.log_end_offset, response.open_transactions)
 
     async def append_all(self, batches: AsyncIterable[Buffer], on_sent: Callable[[int], object]) -> int:
         """Like `append`, for any amount. `on_sent` is told the bytes of each request."""
@@ -60,13 +74,33 @@ class FillingPartition:
         return (await stable_offsets(self.calls, [key]))[key]
 
     async def headers_from(self, offset: int) -> list[BatchHeader]:
-        """Return the headers of some batches, of which the first ends at `offset` or later."""
+        return [header for _, header in iter_headers(await self.read(offset))]
+
+    async def read(self, offset: int) -> bytes:
+        """Return some batches, of which the first ends at `offset` or later."""
         request = FetchRequest()
         request.partitions.add(
             topic=self.topic, partition=self.index, offset=offset, max_bytes=_REQUEST_BYTES
         )
         (found,) = (await self.calls.send_to_leader(self.topic, self.index, request)).partitions
-        return [header for _, header in iter_headers(found.record_batches)]
+        return bytes(found.record_batches)
+
+    async def abort(self, end: LogEnd, time_ms: int, *, before: int | None = None) -> None:
+        """Append a marker for each transaction that is open at the log's end, as far as they fit `before` an offset."""
+        room = None if before is None else before - end.offset
+        markers = [
+            build_end_txn_marker(
+                is_commit=False,
+                producer_id=one.producer_id,
+                producer_epoch=one.producer_epoch,
+                coordinator_epoch=0,
+                timestamp=time_ms,
+                base_offset=offset,
+            )
+            for offset, one in enumerate(end.open_transactions[:room], end.offset)
+        ]
+        if markers:
+            await self.append(markers)
 
     async def abort_transactions(self) -> None:
         """Append a marker for each open transaction."""

@@ -16,7 +16,7 @@ from typing import Final
 RESTORE_ID: Final = "internal.restore.id"
 _OF_BACKUP: Final = re.compile(r"(?P<backup>\S+) (?P<until>all|-?\d+) (?P<topics>[0-9a-f]+) (?P<first>\d+)")
 _OF_TOPIC: Final = re.compile(
-    r"(?P<follower>migrate|standby) (?P<cluster>.+) (?P<topic>(?:[0-9a-f]{2})*) (?P<first>\d+)"
+    r"(?P<follower>migrate|standby|promote) (?P<cluster>.+) (?P<topic>(?:[0-9a-f]{2})*) (?P<first>\d+)"
 )
 
 
@@ -25,6 +25,7 @@ class Follower(StrEnum):
 
     MIGRATION = "migrate"
     STANDBY = "standby"
+    PROMOTION = "promote"
 
 
 @dataclass(frozen=True, slots=True)

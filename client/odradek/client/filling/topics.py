@@ -8,6 +8,7 @@ from typing import Final
 
 from odradek.client.errors import TopicExistsError
 from odradek.client.filling.calls import Calls
+from odradek.client.filling.restore_id import RESTORE_ID, RestoreId
 from odradek.client.filling.settings import TOPIC
 from odradek.v1.backup_service_pb2 import ReserveProducerIdsRequest, RestoreSettingsRequest
 from odradek.v1.cluster_service_pb2 import GetClusterRequest
@@ -44,7 +45,10 @@ async def create_topic(calls: Calls, wanted: CreateTopicRequest, count: int) -> 
             await calls.send(request)
     while count < wanted.partition_count:
         count = min(count + _PARTITIONS_AT_ONCE, wanted.partition_count)
-        await calls.send(CreatePartitionsRequest(topic=wanted.name, partition_count=count))
+        restore_id = wanted.configs.get(RESTORE_ID, "")
+        await calls.send(
+            CreatePartitionsRequest(topic=wanted.name, partition_count=count, restore_id=restore_id)
+        )
 
 
 def _first_step(wanted: CreateTopicRequest) -> CreateTopicRequest:
@@ -63,9 +67,11 @@ async def set_topics(calls: Calls, settings: Mapping[str, Mapping[str, str]]) ->
         await calls.send(request)
 
 
-async def trim(calls: Calls, start_offsets: Mapping[tuple[str, int], int]) -> None:
-    """Raise the log start offsets of partitions, which are given by topic and index."""
-    request = DeleteRecordsRequest()
+async def trim(
+    calls: Calls, start_offsets: Mapping[tuple[str, int], int], restore_id: RestoreId | None = None
+) -> None:
+    """Raise the log start offsets of partitions, given by topic and index, but only while they have `restore_id`."""
+    request = DeleteRecordsRequest(restore_id=str(restore_id or ""))
     for (topic, index), offset in start_offsets.items():
         request.before.add(topic=topic, partition=index, offset=offset)
     if request.before:

@@ -82,7 +82,8 @@ def topic_creation(image: MetadataImage, restore_id: str) -> Refusal | None:
     notes = image.config(*MIGRATION_NOTES)
     if restore_id.startswith(FOLLOWED) and StandbyNote.PROMOTING in notes:
         return Refusal(ErrorCode.POLICY_VIOLATION, "the cluster follows no more backups since its promotion")
-    if not restore_id and StandbyNote.FOLLOWING in notes and StandbyNote.OPENING not in notes:
+    is_open = StandbyNote.OPENING in notes or StandbyNote.PROMOTED in notes
+    if not restore_id and StandbyNote.FOLLOWING in notes and not is_open:
         message = "the cluster is a standby, and takes no topics before `odradek standby promote`"
         return Refusal(ErrorCode.POLICY_VIOLATION, message)
     return None
