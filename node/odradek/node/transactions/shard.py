@@ -46,7 +46,6 @@ from odradek.node.transactions.states import (
     TxnState,
 )
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.between_nodes import RestoreCommitsRequest
 from odradek.proto.kafka.schema import Message
 
 PARKED_MS_MAX: Final = 1_000
@@ -220,12 +219,11 @@ class TransactionShard(Machine):
         return out
 
     def restore_commits(
-        self, request: RestoreCommitsRequest, token: Token, now: MachineContext
+        self, record: CopiedCommitsRecord, token: Token, now: MachineContext
     ) -> Result[ErrorCode]:
         out: Result[ErrorCode] = Result()
-        out.records.append(
-            CopiedCommitsRecord(time_ms=now.wall_ms, replaces=request.replaces, commits=request.commits)
-        )
+        record.time_ms = now.wall_ms
+        out.records.append(record)
         out.reply(token, ErrorCode.NONE)
         self._timers.set((_COPIED_EXPIRY, ""), now.monotonic_ms + self._config.transactional_id_expiration_ms)
         return out

@@ -26,7 +26,7 @@ from odradek.node.node import Node
 from odradek.node.queues.letters.dead_letter_limits import inheriting_record
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
-from odradek.node.transactions.copied_commits import commits_for_backup
+from odradek.node.transactions.copied_commits import CopiedCommitsRecord, commits_for_backup
 from odradek.node.transactions.shard import TransactionShard
 from odradek.node.transactions.states import TxnState
 from odradek.proto.kafka.codec import DecodeError, decode_exactly
@@ -131,7 +131,8 @@ async def restore_commits(
     shards = node.coordinators.state_machines()
     if not 0 <= request.shard < len(shards):
         return RestoreCommitsResponse(error_code=ErrorCode.INVALID_REQUEST)
-    stored = shards[request.shard].write(TransactionShard, TransactionShard.restore_commits, request)
+    record = CopiedCommitsRecord(replaces=request.replaces, commits=request.commits)
+    stored = shards[request.shard].write(TransactionShard, TransactionShard.restore_commits, record)
     return RestoreCommitsResponse(error_code=await stored.wait())
 
 
