@@ -381,3 +381,57 @@ tests:
             exp_annotations:
               summary: "A transaction is unfinished 2m 0s after its timeout."
               runbook_url: docs/operate/alerts.md#odradektransactionhangs
+
+  - name: a backup is overdue, also while another node takes over the cluster's series
+    interval: 1m
+    input_series:
+      - {series: 'odradek_backup_overdue{instance="a",location="/late"}', values: 0 1 1 1 stale}
+      - {series: 'odradek_backup_overdue{instance="b",location="/late"}', values: _x4 1x3 0}
+      - {series: 'odradek_backup_overdue{instance="a",location="/fresh"}', values: 0x10}
+    alert_rule_test:
+      - {alertname: OdradekBackupOverdue, eval_time: 5m, exp_alerts: []}
+      - alertname: OdradekBackupOverdue
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, location: /late}
+            exp_annotations:
+              summary: "A complete backup in /late is overdue."
+              runbook_url: docs/operate/alerts.md#odradekbackupoverdue
+      - {alertname: OdradekBackupOverdue, eval_time: 8m, exp_alerts: []}
+
+  - name: a standby first gets no backups, and then loses its follower
+    interval: 1m
+    input_series:
+      - {series: 'odradek_standby_overdue{instance="a",location="/b"}', values: 0 1x20}
+      - {series: 'odradek_standby_following{instance="a",location="/b"}', values: 1x9 0x10}
+    alert_rule_test:
+      - alertname: OdradekStandbyBehind
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, location: /b}
+            exp_annotations:
+              summary: "The standby follows /b, but has no recent backup."
+              runbook_url: docs/operate/alerts.md#odradekstandbybehind
+      - {alertname: OdradekStandbyStopped, eval_time: 6m, exp_alerts: []}
+      - alertname: OdradekStandbyStopped
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, location: /b}
+            exp_annotations:
+              summary: "The standby does not follow /b."
+              runbook_url: docs/operate/alerts.md#odradekstandbystopped
+      - {alertname: OdradekStandbyBehind, eval_time: 15m, exp_alerts: []}
+
+  - name: a copy has stopped for some topics
+    interval: 1m
+    input_series:
+      - {series: 'odradek_migration_stopped_topics{instance="a"}', values: 0 2x20}
+    alert_rule_test:
+      - {alertname: OdradekMigrationStopped, eval_time: 15m, exp_alerts: []}
+      - alertname: OdradekMigrationStopped
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: "Topics of a migration that no copy follows: 2."
+              runbook_url: docs/operate/alerts.md#odradekmigrationstopped

@@ -252,3 +252,42 @@ groups:
         annotations:
           summary: Unfinished messages or dead letters of queue {{ $labels.queue }} were deleted.
           runbook_url: docs/operate/alerts.md#odradekqueuelostmessages
+
+  # The nodes judge what is overdue, from the interval that each command has noted.
+  - name: odradek-backups
+    rules:
+      - alert: OdradekBackupOverdue
+        expr: max without (instance, pod) (odradek_backup_overdue) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A complete backup in {{ $labels.location }} is overdue.
+          runbook_url: docs/operate/alerts.md#odradekbackupoverdue
+
+      - alert: OdradekStandbyStopped
+        expr: max without (instance, pod) (odradek_standby_following) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The standby does not follow {{ $labels.location }}.
+          runbook_url: docs/operate/alerts.md#odradekstandbystopped
+
+      - alert: OdradekStandbyBehind
+        expr: max without (instance, pod) (odradek_standby_overdue and odradek_standby_following == 1) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The standby follows {{ $labels.location }}, but has no recent backup.
+          runbook_url: docs/operate/alerts.md#odradekstandbybehind
+
+      - alert: OdradekMigrationStopped
+        expr: max without (instance, pod) (odradek_migration_stopped_topics) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Topics of a migration that no copy follows: {{ $value }}."
+          runbook_url: docs/operate/alerts.md#odradekmigrationstopped

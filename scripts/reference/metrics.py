@@ -13,6 +13,7 @@ from tests.promises.http_surface import NOT_EVERYWHERE, used_node
 #: The tables of the page. A metric goes into the first whose pattern it contains, or else into "process".
 _SUBJECTS = {
     "lag": r"consumergroup|group_(lag|has)|unknown_shards",
+    "progress": r"^odradek_(backup|standby|migration)_",
     "topics": r"^kafka_(topic|broker)|^odradek_cluster",
     "queues": r"^odradek_queue",
     "groups": r"^odradek_group",

@@ -11,7 +11,9 @@ from odradek.client.doctor.diagnosis import diagnose, tls_failure
 from odradek.client.doctor.facts import Facts, GroupSample, LagFact, PartitionFact, StorageFact
 from odradek.client.errors import from_reason
 from odradek.client.queue_descriptions import Queue, QueueCounts, QueuePartition
+from odradek.proto.progress_notes import ProgressNote, ProgressReport, Task
 
+NOW_MS = 10**12
 FOLDER = ROOT / "deploy" / "monitoring"
 GROUPS = yaml.safe_load((FOLDER / "alerts.yaml").read_text())["groups"]
 RULES = {rule["alert"]: rule for group in GROUPS for rule in group["rules"]}
@@ -34,6 +36,11 @@ def voters(heard_ms):
     return Facts(
         voters=(QuorumVoter(1, 0, 0, True), QuorumVoter(2, 0, 0, True), QuorumVoter(3, 0, heard_ms, True))
     )
+
+
+def progress(task, **fields):
+    note = ProgressNote(task, "/backups", since_ms=NOW_MS, noted_ms=NOW_MS, **fields)
+    return Facts(progress=ProgressReport(NOW_MS, True, [note], 1, int(task == Task.COPY)))
 
 
 #: For each alert: facts with its condition, and similar ones without it.
@@ -77,6 +84,14 @@ CONDITIONS = {
     "OdradekDeadLettersStuck": (queue("no such topic", dead_pending=1), queue(dead_pending=1)),
     "OdradekQueueHoldsRetention": (queue(held_bytes=1), queue(ready=1)),
     "OdradekQueueLostMessages": (queue(lost=1), queue(discarded=1)),
+    "OdradekBackupOverdue": tuple(
+        progress(Task.BACKUP, interval_ms=30_000, reached_ms=NOW_MS - ms) for ms in (90_001, 90_000)
+    ),
+    "OdradekStandbyStopped": tuple(progress(Task.STANDBY, has_ended=ended) for ended in (True, False)),
+    "OdradekStandbyBehind": tuple(
+        progress(Task.STANDBY, interval_ms=30_000, reached_ms=NOW_MS - ms) for ms in (180_001, 180_000)
+    ),
+    "OdradekMigrationStopped": tuple(progress(Task.COPY, topic_count=count) for count in (0, 1)),
 }
 
 

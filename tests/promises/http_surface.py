@@ -1,5 +1,6 @@
 """Lists the HTTP routes and the metrics of a real node. A metric appears only with a sample, so the node gets work."""
 
+import asyncio
 import json
 import re
 from collections import defaultdict
@@ -9,6 +10,7 @@ from http.client import HTTPSConnection
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 from tests.support.processes.servers import HOST, Odradek, Server, quiet_ports
+from tests.support.progress import note_progress
 from tests.support.security.pki import Authority
 from tests.support.security.secured import basic, login, secured
 from tests.support.waiting import wait_until
@@ -57,6 +59,7 @@ def used_node(folder):
     with Server(Odradek(), folder, secured(ca) | listeners) as node:
         node.start()
         use(grpc, ca)
+        asyncio.run(note_progress(grpc, login(ca, "root")))
         get("/subjects/jobs-value/versions", body=r'{"schema": "\"string\""}')
         get("/metrics", "a wrong password")
         # A scrape does not wait long for the numbers of queues and groups.

@@ -21,11 +21,12 @@ REPORT: Final = "odradek.progress"
 NOTES_MAX: Final = 16
 """How many notes of each task a cluster keeps."""
 STARTS_MAX: Final = 8
-HEARTBEAT_MS: Final = 15_000
-SILENT_MS: Final = 4 * HEARTBEAT_MS
+HEARTBEAT_MS: Final = 10_000
+SILENT_MS: Final = 3 * HEARTBEAT_MS
 """After this time without a note, a command with a heartbeat counts as dead."""
 _GRACE_MIN_MS: Final = 60_000
 _GRACE_MAX_MS: Final = 2 * 3_600_000
+_DAY_MS: Final = 24 * 3_600_000
 _SCHEDULE_MIN_MS: Final = 55_000
 """Shorter gaps between runs are a script's or a person's, as cron's shortest is a minute."""
 _SCHEDULE_JITTER: Final = 0.05
@@ -85,6 +86,9 @@ class ProgressNote:
     def age_limit_ms(self) -> int:
         """The age from which the last complete backup is overdue, or 0 if no backup is expected."""
         interval_ms = self.expected_interval_ms
+        if self.task == Task.STANDBY:
+            # The first site may not know its schedule. `follow` also needs some time to find a backup and to note it.
+            interval_ms = (interval_ms or _DAY_MS) + SILENT_MS
         if not interval_ms:
             return 0
         grace_ms = min(max(2 * interval_ms, _GRACE_MIN_MS), _GRACE_MAX_MS)
@@ -95,9 +99,19 @@ class ProgressNote:
         """Return the time since the moment that was reached, or since the first attempt if there is none."""
         return max(0, now_ms - (self.reached_ms or self.since_ms))
 
+    def is_overdue(self, now_ms: int) -> bool:
+        """Whether a complete backup should have been made or reached by now."""
+        if not self.age_limit_ms:
+            return False
+        return self.age_ms(now_ms) > self.age_limit_ms or (self.is_failing and not self.reached_ms)
+
     def is_running(self, now_ms: int) -> bool:
         """Whether `follow` or `copy` still writes its notes."""
         return not self.has_ended and now_ms - self.noted_ms <= SILENT_MS
+
+    def is_copying(self, now_ms: int) -> bool:
+        """Whether `copy` runs, and has not failed for more than a moment."""
+        return self.is_running(now_ms) and not (self.is_failing and self.age_ms(now_ms) > SILENT_MS)
 
     def encode(self) -> str:
         return json.dumps(asdict(self), separators=(",", ":"), ensure_ascii=False)
@@ -112,9 +126,9 @@ class ProgressReport:
     """False if a note would raise the cluster's data format."""
     notes: list[ProgressNote]
     standby_topic_count: int = 0
-    """How many hidden topics the cluster has that are not a migration's. Counted only if a standby has a note."""
+    """How many hidden topics of a standby the cluster has, or 0 if `follow` has no note."""
     copy_topic_count: int = 0
-    """How many hidden topics of a migration it has. Counted only if a copy has a note."""
+    """How many hidden topics of a migration it has, or 0 if `copy` has no note."""
 
     @property
     def backups(self) -> list[ProgressNote]:
@@ -130,8 +144,8 @@ class ProgressReport:
     @property
     def stopped_topic_count(self) -> int:
         """How many topics of a migration no running copy follows."""
-        running = (note for note in self.of(Task.COPY) if note.is_running(self.now_ms))
-        return max(0, self.copy_topic_count - sum(note.topic_count for note in running))
+        copying = (note for note in self.of(Task.COPY) if note.is_copying(self.now_ms))
+        return max(0, self.copy_topic_count - sum(note.topic_count for note in copying))
 
     def of(self, task: Task) -> list[ProgressNote]:
         return [note for note in self.notes if note.task == task]

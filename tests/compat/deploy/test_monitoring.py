@@ -1,5 +1,6 @@
 """The files of deploy/monitoring in a real Prometheus, with three nodes under load."""
 
+import asyncio
 import json
 import re
 import subprocess
@@ -18,6 +19,7 @@ from tests.support.places import ROOT
 from tests.support.processes.clusters import OdradekFromFile
 from tests.support.processes.servers import HOST, quiet_ports
 from tests.support.processes.tls_cluster import TlsCluster
+from tests.support.progress import note_progress
 from tests.support.waiting import wait_until
 
 from odradek.client.sync import Admin
@@ -152,6 +154,8 @@ def test_every_query_has_data_and_doctor_agrees_with_the_alerts(tmp_path):
         cluster.create_topic("strict", 1, configs={"min.insync.replicas": "3"})
         with Admin(door) as admin:
             admin.create_queue("mails", replication_factor=3)
+        asyncio.run(note_progress(door))
+        of_ended_commands = {"OdradekStandbyStopped", "OdradekMigrationStopped"}
 
         def values(query):
             return [one["value"][1] for one in ask("query", query=query)["result"]]
@@ -165,7 +169,7 @@ def test_every_query_has_data_and_doctor_agrees_with_the_alerts(tmp_path):
 
             def agree():
                 alerts, findings = both()
-                return alerts == findings and alerts - of_the_machine == expected
+                return alerts == findings and alerts - of_the_machine == expected | of_ended_commands
 
             wait_until(agree, 60, lambda: f"{expected}: {both()}")
 

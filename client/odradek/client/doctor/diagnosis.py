@@ -6,7 +6,7 @@ should only know. Each says what is wrong and what to do.
 A finding names the alert of deploy/monitoring/alerts.yaml that has the same condition, if there is one. Advice has
 commands in backquotes, which the console offers to copy: a name that a client chose gets there only by `command_for`.
 
-The rules about disks and queues are in `disk_rules` and `queue_rules`."""
+The rules about disks, queues and backups are in `disk_rules`, `queue_rules` and `progress_rules`."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.client.doctor.disk_rules import filling_disks, refusing_disks, slow_fsyncs
 from odradek.client.doctor.facts import DoctorFinding, Facts, GroupSample, Severity, command_for
+from odradek.client.doctor.progress_rules import progress_findings
 from odradek.client.doctor.queue_rules import NEWS_MS, queue_findings
 from odradek.client.quantities import format_duration_ms
 from odradek.client.wording import counted, few, printable
@@ -76,6 +77,7 @@ def diagnose_in_steps(facts: Facts) -> Steps[list[DoctorFinding]]:
         _partitions(facts),
         _replication(facts),
         _unfinished(facts),
+        progress_findings(facts),
         _groups(facts),
         _lags(facts),
         _queues(facts),

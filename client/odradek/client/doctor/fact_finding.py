@@ -16,7 +16,15 @@ from itertools import chain
 from typing import Final, TypeVar
 
 from odradek.client.admin import Admin
-from odradek.client.descriptions import Cluster, ConfigResource, Group, LogDir, QuorumProbe, QuorumVoter
+from odradek.client.descriptions import (
+    Cluster,
+    ConfigResource,
+    Group,
+    LogDir,
+    QuorumProbe,
+    QuorumVoter,
+    Topic,
+)
 from odradek.client.doctor.diagnosis import CERTIFICATE_ALERT, RECENT_MS, VOTER_SILENT_MS
 from odradek.client.doctor.facts import DoctorFinding, Facts, GroupSample, LagFact, PartitionFact, StorageFact
 from odradek.client.doctor.placement import all_of, partition_facts
@@ -28,10 +36,11 @@ from odradek.client.errors import (
     UnknownGroupError,
     UnknownTopicError,
 )
-from odradek.client.filling.restore_id import RESTORE_ID, is_migrating
+from odradek.client.filling.restore_id import RESTORE_ID, Follower, followed_topic, is_migrating
 from odradek.client.queue_descriptions import Queue
 from odradek.client.records import Position
 from odradek.common.slices import Steps, collect, run
+from odradek.proto.progress_notes import REPORT, ProgressReport
 from odradek.v1.log_service_pb2 import ListOffsetsRequest
 
 T = TypeVar("T")
@@ -65,6 +74,7 @@ async def find_facts(admin: Admin, cluster: Cluster, watch_ms: int = 0, groups: 
         finder.of_groups(watch_ms, groups),
         finder.of_queues(),
         finder.of_transactions(),
+        finder.of_progress(),
     )
     return finder.facts()
 
@@ -175,11 +185,17 @@ class _FactFinder:
         self._http_access |= {one.node_id: _HTTP_OF_0_3 for one in statuses if one.version == "0.3.0"}
 
     async def of_topics(self) -> None:
-        partitions, restoring = await self._asked("the partitions", _partitions(self._admin), ((), ()))
+        partitions, hidden = await self._asked("the partitions", _partitions(self._admin), ((), []))
+        migrating = tuple(one.name for one in hidden if is_migrating(one.configs))
+        restoring = tuple(one.name for one in hidden if _is_restoring(one))
         search = _with_new_letters(self._admin, partitions, self._cluster.time_ms - NEWS_MS)
         growing = await self._asked("the dead-letter topics", search, ())
         self._facts = replace(
-            self._facts, partitions=partitions, restoring=restoring, growing_letter_topics=growing
+            self._facts,
+            partitions=partitions,
+            restoring=restoring,
+            migrating=migrating,
+            growing_letter_topics=growing,
         )
 
     async def of_groups(self, watch_ms: int, only: Sequence[str]) -> None:
@@ -202,6 +218,17 @@ class _FactFinder:
         listing = all_of(self._admin.list_transactions(_UNFINISHED))
         transactions = await self._asked("the transactions", listing, [])
         self._facts = replace(self._facts, transactions=tuple(transactions))
+
+    async def of_progress(self) -> None:
+        progress = await self._asked("the backups", _progress(self._admin), None)
+        self._facts = replace(self._facts, progress=progress)
+
+
+async def _progress(admin: Admin) -> ProgressReport | None:
+    """Read how far backups, a standby and copies are. None from a node before 0.5.0. Raises OdradekError."""
+    async for config in admin.list_configs(ConfigResource.cluster(), [REPORT]):
+        return ProgressReport.decode(config.value or "")
+    return None
 
 
 async def _security(admin: Admin, node_id: int) -> list[DoctorFinding]:
@@ -295,14 +322,16 @@ async def _voters(admin: Admin) -> tuple[QuorumVoter, ...] | None:
         return None
 
 
-async def _partitions(admin: Admin) -> tuple[tuple[PartitionFact, ...], tuple[str, ...]]:
-    """Return all partitions, and the names of the topics that are being restored."""
+async def _partitions(admin: Admin) -> tuple[tuple[PartitionFact, ...], list[Topic]]:
+    """Return all partitions, and the topics that are hidden while they are filled."""
     partitions, topics = await partition_facts(admin)
     if not all(one.min_in_sync_replicas for one in topics):  # an earlier release lists no configs
         topics = await _for_each([one.name for one in topics], admin.get_topic)
-    return partitions, tuple(
-        one.name for one in topics if RESTORE_ID in one.configs and not is_migrating(one.configs)
-    )
+    return partitions, [one for one in topics if RESTORE_ID in one.configs]
+
+
+def _is_restoring(hidden: Topic) -> bool:
+    return not is_migrating(hidden.configs) and followed_topic(hidden.configs, Follower.STANDBY) is None
 
 
 async def _with_new_letters(

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Literal
 if TYPE_CHECKING:
     from odradek.client.descriptions import ClusterNode, LogDir, NodeStatus, QuorumVoter, Transaction
     from odradek.client.queue_descriptions import Queue
+    from odradek.proto.progress_notes import ProgressReport
 
 Severity = Literal["critical", "warning", "note"]
 
@@ -143,6 +144,10 @@ class Facts:
     partitions: tuple[PartitionFact, ...] = ()
     #: The topics that a restore has not finished.
     restoring: tuple[str, ...] = ()
+    #: The topics that a migration has not finished.
+    migrating: tuple[str, ...] = ()
+    #: How far backups, a standby and copies are. None if the node does not tell.
+    progress: ProgressReport | None = None
     #: None: no leader of the quorum has answered.
     voters: tuple[QuorumVoter, ...] | None = ()
     #: The coordinator shards that have no leader although the metadata quorum has one.

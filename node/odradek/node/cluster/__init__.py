@@ -1,5 +1,5 @@
 """A broker's membership in the cluster: registration, heartbeats, its lease, the addresses of other brokers, and its
 other requests to the controller.
 
-Start with `lifecycle`.
+Start with `lifecycle`. `progress` reads how far backups, a standby and a migration are.
 """

@@ -29,6 +29,7 @@ from odradek.node.quotas.buckets import QuotaBucket, QuotaType
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
+from odradek.proto import progress_notes
 from odradek.proto.kafka.errors import ErrorCode
 
 Invoke = Callable[[RequestContext, str, Any, float], Awaitable[Any]]
@@ -151,6 +152,8 @@ class _LocalTransport:
 
     async def call(self, method: Rpc[Any, Any], request: Any) -> Any:
         needed = _ON_CLUSTER.get(method.name)
+        if needed is Operation.DESCRIBE_CONFIGS and request.names == [progress_notes.REPORT]:
+            needed = Operation.DESCRIBE
         if needed is not None and not self._access.allows(self._context, needed, Resource.CLUSTER):
             message = f"{self._context.principal} lacks {needed.name} on the cluster"
             raise AccessDeniedError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED.name, message)

@@ -18,6 +18,7 @@ from prometheus_client import Metric
 
 from odradek.common.addresses import format_address
 from odradek.common.slices import Steps, release, run
+from odradek.node.api.http.progress import write_progress
 from odradek.node.api.http.text import Page, labels
 from odradek.node.gateway.admin.unread_records import (
     FirstUnread,
@@ -117,6 +118,7 @@ def _searches(progress: TopicProgress) -> Iterator[UnreadSearch | None]:
 def write_cluster(page: Page, node: Node, offsets: ClusterOffsets) -> Iterator[None]:
     image, per_partition = offsets.image, node.config.http_metrics_partitions
     _write_brokers(page, image)
+    write_progress(page, image, node.wall_ms())
     yield from _write_replicas(page, image, per_partition)
     yield from _write_offsets(page, image, offsets.held, per_partition)
     groups = _GroupFamilies(page, image, offsets.held, per_partition)

@@ -96,7 +96,7 @@ async def test_a_result_is_kept_by_its_cost(node, monkeypatch):
 async def test_too_many_findings_are_counted(node, monkeypatch):
     monkeypatch.setattr(findings, "FINDINGS_MAX", 1)
     first, more = await Console(node).found("nobody")
-    assert (first["check"], more["problem"]) == ("unknown", "There are more findings: 3.")
+    assert (first["check"], more["problem"]) == ("unknown", "There are more findings: 4.")
 
 
 async def test_clocks_are_compared_for_those_who_may_describe_the_cluster(node, monkeypatch):

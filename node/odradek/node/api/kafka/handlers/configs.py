@@ -17,6 +17,7 @@ from odradek.common import native, slices
 from odradek.common.slices import Steps, collect, in_order, release
 from odradek.node.api.kafka.handlers import loggers
 from odradek.node.api.kafka.handlers.certificates import check_stores
+from odradek.node.cluster.progress import progress_report
 from odradek.node.config.describe import (
     STORAGE_PROBLEMS,
     ConfigEntry,
@@ -28,11 +29,10 @@ from odradek.node.config.describe import (
 from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.config.node_config import OFFSETS_PARTITIONS, SHARDS, ConfigSource, NodeConfig
 from odradek.node.controller.configs import AlterConfigOp, ConfigAlteration, ConfigOperation, ConfigOutcome
-from odradek.node.controller.features import DATA_VERSION, RULES_LEVEL, SCHEMAS_LEVEL, VALIDATION_LEVEL
+from odradek.node.controller.features import RULES_LEVEL, VALIDATION_LEVEL
 from odradek.node.controller.resource_definitions import client_metrics_definitions
 from odradek.node.gateway.call import CallError
 from odradek.node.metadata.image import Configs, ResourceType
-from odradek.node.metadata.progress import progress_report
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.node import Node
 from odradek.node.queues.limits.consent import with_consent
@@ -183,9 +183,7 @@ def _storage_problems(node: Node) -> ConfigEntry:
 
 
 def _progress(node: Node) -> ConfigEntry:
-    takes_notes = node.image.features.get(DATA_VERSION, 0) >= SCHEMAS_LEVEL
-    report = progress_report(node.image, node.wall_ms(), takes_notes=takes_notes)
-    return _report(progress_notes.REPORT, report.encode())
+    return _report(progress_notes.REPORT, progress_report(node.image, node.wall_ms()).encode())
 
 
 def _report(name: str, text: str) -> ConfigEntry:
