@@ -123,7 +123,31 @@ services:
       - data-3:/var/lib/odradek
       - secrets:/etc/kafka/secrets:ro
 
+  # Runs with `--profile backup`. By default it writes to the volume `backups`, which `down -v` deletes too.
+  backup:
+    <<: *node
+    profiles: [backup]
+    command: backup create ${BACKUP_LOCATION:-/var/lib/odradek/backups} --every ${BACKUP_EVERY:-30s} --keep ${BACKUP_KEEP:-14}
+    # The image's check is that of a node. `odradek doctor` and the nodes' metrics watch the backups.
+    healthcheck:
+      disable: true
+    environment:
+      ODRADEK_SERVER: odradek-1:50051,odradek-2:50051,odradek-3:50051
+      ODRADEK_TLS_CA: /etc/kafka/secrets/ca.pem
+      ODRADEK_USERNAME: admin
+      ODRADEK_PASSWORD_FILE: /etc/kafka/secrets/admin.password
+      # For s3://BUCKET/PREFIX. They come from deploy/.env or the shell, if they are set there.
+      AWS_ACCESS_KEY_ID:
+      AWS_SECRET_ACCESS_KEY:
+      AWS_SESSION_TOKEN:
+      AWS_REGION:
+      AWS_ENDPOINT_URL:
+    volumes:
+      - backups:/var/lib/odradek
+      - secrets:/etc/kafka/secrets:ro
+
 volumes:
+  backups:
   authority:
   secrets:
   data-1:

@@ -55,6 +55,30 @@ serviceMonitor:
   # With `auth`: an entry of its secret. The user needs Describe on the cluster.
   user: prometheus
 
+backup:
+  # `create` runs `odradek backup create --every` in a pod of its own. `follow` makes this cluster a standby of the
+  # cluster that writes to the same location.
+  run: ""
+  # One of these: s3://BUCKET/PREFIX, or a PersistentVolumeClaim that exists.
+  location: ""
+  claimName: ""
+  # For `create`: the interval, and for how many days a backup is kept.
+  every: 30s
+  keep: 14
+  # For `create` with `auth`: an entry of its secret. The user needs Alter on the cluster and Read on all topics.
+  # `follow` logs in as the first super user.
+  user: backup
+  # A secret whose entries become variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  secretName: ""
+  # Further variables, such as AWS_REGION and AWS_ENDPOINT_URL.
+  env: {}
+  serviceAccount:
+    # An account that exists. Without it, the chart creates one with these annotations, such as a cloud role.
+    name: ""
+    annotations: {}
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+
 storage:
   size: 10Gi
   # Empty means the default class.

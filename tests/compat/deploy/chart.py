@@ -23,7 +23,7 @@ from odradek.node.cli import main
 CHART = str(ROOT / "deploy" / "helm")
 SERVICE = "odradek.shop.svc.cluster.local"
 DOMAIN = "odradek-nodes.shop.svc.cluster.local"
-PASSWORDS = {"admin": "a,b]c=$d\\e f", "prometheus": "scrapes"}
+PASSWORDS = {"admin": "a,b]c=$d\\e f", "prometheus": "scrapes", "backup": "saves"}
 SECURED = {"tls": {"secretName": "certificate"}, "auth": {"secretName": "passwords", "users": ["prometheus"]}}
 
 _PROBE = "import ssl, sys, urllib.request as web; web.urlopen(sys.argv[1], context=ssl._create_unverified_context())"

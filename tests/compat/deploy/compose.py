@@ -83,9 +83,10 @@ class Compose:
             sys.stdout.write(f"== {name}\n{self.log(name)[-3000:]}")  # shown where the test failed
 
     def up(self) -> None:
-        """Runs the services with a command to their end, and the others until they are healthy."""
-        nodes = [name for name, service in self.services.items() if "command" not in service]
-        for name in self.services.keys() - nodes:
+        """Runs the services with a command to their end, and the others until they are healthy. No profile is on."""
+        services = {name: service for name, service in self.services.items() if "profiles" not in service}
+        nodes = [name for name, service in services.items() if "command" not in service]
+        for name in services.keys() - nodes:
             assert self.start(name).wait(WAIT_S) == 0
         for name in nodes:
             self.start(name)
@@ -158,6 +159,7 @@ class Compose:
         given = {
             variable: _with_defaults(value)
             for variable, value in self.services[name].get("environment", {}).items()
+            if value is not None
         }
         return {"PATH": f"{BIN}:{os.environ['PATH']}"} | of_image | given
 
