@@ -1,9 +1,9 @@
 """Makes a cluster look as if it had a backup, were a standby and had an unfinished migration."""
 
 from odradek.client import Admin
-from odradek.client.backup.calls import Calls
 from odradek.client.backup.watch import CopyWatch, StandbyWatch, watched_backup
 from odradek.client.connection import ClusterConnection
+from odradek.client.filling.calls import Calls
 from odradek.client.filling.restore_id import RESTORE_ID, Follower, RestoreId, TopicOrigin
 
 

@@ -15,8 +15,8 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Final, Self
 
-from odradek.client.backup.calls import Calls
 from odradek.client.errors import OdradekError
+from odradek.client.filling.calls import Calls
 from odradek.proto.progress_notes import (
     HEARTBEAT_MS,
     NOTES_MAX,
