@@ -5,7 +5,7 @@ import itertools
 import pytest
 from tests.migrate.moving import Move, Side
 
-from odradek.migrate import migration
+from odradek.migrate import finishing
 
 _numbers = itertools.count(100)
 
@@ -31,5 +31,5 @@ def topic():
 
 @pytest.fixture
 def move(source, target, topic, capsys, monkeypatch):
-    monkeypatch.setattr(migration, "QUIET_S", 0)
+    monkeypatch.setattr(finishing, "QUIET_S", 0)
     return Move(source, target, topic, capsys)

@@ -11,7 +11,8 @@ from tests.support.processes.servers import HOST, free_port
 from tests.support.waiting import wait_until
 
 from odradek.client import OdradekError, sync
-from odradek.migrate.migration import Migration
+from odradek.migrate.finishing import Finishing
+from odradek.migrate.problems import Problem
 from odradek.v1 import backup_service_pb2 as pb
 
 
@@ -150,12 +151,12 @@ def test_finish_waits_for_the_members_of_its_topics(move, source, target, topic,
 @pytest.mark.ci
 @pytest.mark.parametrize("reason", ["producers still write", "still change"])
 def test_finish_sees_what_changes_while_it_runs(move, source, topic, monkeypatch, reason):
-    async def disturbed(self, step=Migration._copy_state):
+    async def disturbed(self, step=Finishing._copy_state):
         await step(self)
         source.write(topic, "b=1") if "write" in reason else source.commit(topic, topic, 1)
 
     source.write(topic, "a=1")
-    monkeypatch.setattr(Migration, "_copy_state", disturbed)
+    monkeypatch.setattr(Finishing, "_copy_state", disturbed)
     assert reason in move("finish", 1)
 
 
@@ -163,7 +164,9 @@ def test_finish_sees_what_changes_while_it_runs(move, source, topic, monkeypatch
 def test_copy_leaves_the_groups_to_finish_until_that_is_given_up(move, source, target, topic, monkeypatch):
     source.write(topic, "a=1")
     source.commit(topic, topic, 1)
-    monkeypatch.setattr(Migration, "_compare", lambda self: self._refuse(["interrupted"]))
+    monkeypatch.setattr(
+        Finishing, "_compare_offsets", lambda self: self._migration.refuse([Problem("interrupted")])
+    )
     move("finish", 1)
     source.commit(topic, topic, 0)
     for expected in (1, 0):

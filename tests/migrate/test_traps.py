@@ -128,7 +128,7 @@ def test_a_first_copy_is_compared_however_quick_it_was(move, source, topic, monk
     async def disturbed(self, *arguments, step=TombstoneWatch.end_pass):
         source.write(topic, "a", "b=3")
         wait_until(lambda: source.keys(topic) == "b")
-        await step(self, *arguments)
+        return await step(self, *arguments)
 
     source.run(f"topic create {topic} -p 1 {COMPACTED} -c delete.retention.ms=1")
     source.write(topic, "a=1", "b=1", "b=2")

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from odradek.client.filling.calls import Calls
 from odradek.client.filling.cluster import create_acls, delete_acls, lacking_quotas, set_quotas
-from odradek.migrate.source import KafkaSource, SourceRefusalError, check
+from odradek.migrate.source import KafkaSource, SourceRefusalError, TryAgainError, check
 from odradek.migrate.topics import MOVED, MovingTopics
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.acls import DescribeAclsRequest
@@ -59,11 +59,26 @@ class _CopiedAcl(NamedTuple):
         return bool(topics) if self.resource_name == "*" else self.resource_name in topics
 
 
+def _narrowing(acls: Collection[_CopiedAcl], grants: Collection[_CopiedAcl]) -> set[_CopiedAcl]:
+    """Return the denials among `acls` that limit new grants, for only the principals of those.
+
+    A denial on a moved topic locks its clients out of the source, so it is copied for no other purpose."""
+    return {
+        one._replace(principal=grant.principal) if one.principal == "User:*" else one
+        for one in acls
+        for grant in grants
+        if one.deny and one.overlaps(grant)
+    }
+
+
 class MovingAccess:
     """The ACLs and quotas of the source, as they were last read."""
 
     def __init__(self, source: KafkaSource, target: Calls, topics: MovingTopics) -> None:
-        self._source, self._target, self._topics = source, target, topics
+        self._source = source
+        self._target = target
+        self._topics = topics
+        self._has_read_acls = False
         self.acls: set[_CopiedAcl] = set()
         self.quotas: list[pb.Quota] = []
 
@@ -79,8 +94,14 @@ class MovingAccess:
                     return [_HIDDEN]
             return []
         response = await self._source.ask(request)
+        if self._has_read_acls and response.error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+            # No record is copied without its ACLs, so all topics wait until the permission is back.
+            raise TryAgainError(
+                "this user may no longer read the source's ACLs: give it Describe on the cluster"
+            )
         if response.error_code != ErrorCode.SECURITY_DISABLED:
             check(response.error_code, f"its ACLs. --skip-acls goes on, but {_HIDDEN}")
+        self._has_read_acls = True
         self.acls = {
             _CopiedAcl(
                 one.principal, one.operation, its.resource_type, its.resource_name, its.pattern_type == _PREFIXED,
@@ -109,20 +130,13 @@ class MovingAccess:
         in_use = {name for name in topics.present if topics.is_open(name)}
         moved = {name for name in in_use if topics.note(MOVED, name)}
         lacking = self.acls - present
-        grants = [
-            one for one in lacking if not one.deny and (one.is_for(topics.moving) or not one.is_for(in_use))
-        ]
-        added = [
-            one for one in lacking if one.deny and (one.is_for(topics.moving) or not one.is_for(moved))
-        ] + grants
-        # A denial on a moved topic locks its clients out of the source. It is copied only to narrow a new grant.
-        widened = [one for one in grants if one.is_for(moved)]
-        narrowing = {
-            one._replace(principal=its.principal) if one.principal == "User:*" else one
-            for one in lacking.difference(added)
-            for its in widened
-            if one.deny and one.overlaps(its)
+        added = {
+            one
+            for one in lacking
+            if one.is_for(topics.moving) or not one.is_for(moved if one.deny else in_use)
         }
+        widening = [one for one in added if not one.deny and one.is_for(moved)]
+        narrowing = _narrowing(lacking - added, widening)
         await create_acls(self._target, map(_CopiedAcl.message, narrowing))
         await topics.set_notes(dict.fromkeys(map(self._note, added), "copied"))
         await create_acls(self._target, map(_CopiedAcl.message, added))

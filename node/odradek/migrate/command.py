@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from odradek.client.cli import exits
 from odradek.client.cli.commands.backup import open_calls, positive
 from odradek.client.cli.connecting.registry import add_registry_option
-from odradek.client.cli.main import CommandParser, Verbs, argument, complain, completes, open_admin, say, show
+from odradek.client.cli.main import CommandParser, Verbs, argument, completes, open_admin, say, show
 from odradek.client.cli.output.rendering import Table
 from odradek.client.cli.tasks.arguments import parse_rate
 from odradek.client.wording import counted, few, printable
@@ -55,7 +55,8 @@ def fill(parser: CommandParser) -> None:
         verb.add_argument(
             "--source-registry",
             metavar="URL",
-            help="Kafka's schema registry; default: schema.registry.url in --source-config",
+            help="Kafka's schema registry; default: schema.registry.url in --source-config, or that of an"
+            " earlier run",
         )
         for flag, text in (
             ("--topic", "copy only matching topics, such as 'orders-*'; default: all"),
@@ -122,12 +123,16 @@ async def _migration(options: argparse.Namespace) -> AsyncIterator[Migration]:
 
 
 async def plan(options: argparse.Namespace) -> int:
+    from odradek.migrate.planning import make_plan
+
     async with _migration(options) as migration:
         await migration.connect()
-        found = await migration.plan()
+        found = await make_plan(migration)
+    lines = [*found["notes"], *found["left_behind"], *(f"cannot copy {one}" for one in found["problems"])]
+    exit_code = exits.FAILED if found["problems"] or found["left_behind"] else exits.OK
     if options.output == "table" and not (found["topics"] or found["problems"]):
-        say("\n".join([_nothing_left(migration), *map(printable, found["notes"])]))
-        return exits.OK
+        say("\n".join([_nothing_left(migration), *map(printable, lines)]))
+        return exit_code
     show(
         options, found, [Table(found["topics"], ("name:topic", "partitions", "replicas", "offsets", "size"))]
     )
@@ -137,15 +142,17 @@ async def plan(options: argparse.Namespace) -> int:
                 f"groups: {few(found['groups']) or 'none'}; ACLs: {found['acls']}; quotas: {found['quotas']}"
             )
         )
-        for line in (*found["notes"], *(f"cannot copy {one}" for one in found["problems"])):
+        for line in lines:
             say(printable(line))
-    return exits.FAILED if found["problems"] else exits.OK
+    return exit_code
 
 
 async def copy(options: argparse.Namespace) -> int:
+    from odradek.migrate.following import Following
+
     async with _migration(options) as migration:
         await migration.connect()
-        if not await migration.copy(once=options.once):
+        if not await Following(migration, once=options.once).run():
             return exits.FAILED
     copied = counted(len(migration.topics.moving), "topic")
     say(
@@ -157,22 +164,21 @@ async def copy(options: argparse.Namespace) -> int:
 
 
 async def finish(options: argparse.Namespace) -> int:
+    from odradek.migrate.finishing import Finishing
+    from odradek.migrate.forcing import force
+
     async with _migration(options) as migration:
         if options.force:
-            say(f"Opened {counted(len(await migration.force()), 'topic')}.")
-            complain(
-                "what `copy` had not reached is missing, and so are quotas and the settings of groups. Open"
-                " transactions are aborted, so one may be committed in only some of its partitions"
-            )
+            say(f"Opened {counted(len(await force(migration)), 'topic')}.")
             return exits.OK
         await migration.connect()
-        await migration.finish()
+        agrees = await Finishing(migration).run()
+    if not migration.topics.moving:
+        say(_nothing_left(migration))
+        return exits.OK
     moved = f"{counted(len(migration.topics.moving), 'topic')} and {counted(len(migration.groups.groups), 'group')}"
-    say(
-        f"Moved {moved}, and both sides agree. Start the applications with the new address."
-        if migration.topics.moving
-        else _nothing_left(migration)
-    )
+    outcome = "and both sides agree" if agrees else "with the differences above"
+    say(f"Moved {moved}, {outcome}. Start the applications with the new address.")
     return exits.OK
 
 

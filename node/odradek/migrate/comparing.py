@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import Calls
-from odradek.migrate.batches import Batch, split
+from odradek.migrate.batches import Batch, CopyError, contradicts, split
+from odradek.migrate.problems import Problem, copy_again
 from odradek.migrate.source import KafkaSource, Key, TryAgainError, check
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import BatchHeader, Record, iter_records
@@ -33,11 +34,19 @@ class PartitionCopy:
     empty_fetches: int = 0
     may_have_holes: bool = True
     """Since the topic was last noted as complete."""
-    problem: str = ""
+    problem: Problem | None = None
 
     @property
     def lag(self) -> int:
         return max(0, self.end - max(self.start, self.position))
+
+
+class DecidedBatch(NamedTuple):
+    """A batch with records, whose transaction has ended if it has one."""
+
+    header: BatchHeader
+    data: memoryview
+    is_aborted: bool
 
 
 class RecordsDeletedError(TryAgainError):
@@ -73,14 +82,30 @@ async def batch_at(side: Side, key: Key, offset: int) -> Batch | None:
         return None
 
 
+def truncated(key: Key, end: int) -> CopyError:
+    return CopyError(f"the source has truncated it to offset {end}, or made it again: {copy_again(key[0])}")
+
+
+async def require_same_last_batch(target: Calls, key: Key, original: Batch, position: int) -> None:
+    """Raise CopyError unless a copy that ends at `position` fits the source's batch for the offset before that."""
+    header = original[0]
+    if header.base_offset >= position:
+        return
+    copy = await batch_at(target, key, position - 1)
+    if header.last_offset >= position or (copy and contradicts(original, copy, position - 1)):
+        raise CopyError(
+            f"the source has truncated it or made it again, and differs at offset {position - 1}: {copy_again(key[0])}"
+        )
+
+
 async def source_headers(source: KafkaSource, key: Key, offset: int) -> list[BatchHeader]:
     """Return the headers of some batches, of which the first ends at `offset` or later."""
     batches, _ = await _fetch(source, key, offset, _READ_BYTES)
     return [header for header, _ in batches]
 
 
-async def _committed(side: Side, key: Key, offset: int) -> AsyncIterator[Record]:
-    """Yield the records that a consumer with `read_committed` gets, until it is at the end."""
+async def decided_batches(side: Side, key: Key, offset: int) -> AsyncIterator[DecidedBatch]:
+    """Yield the batches up to the last stable offset."""
     while True:
         batches, found = await _fetch(side, key, offset, _READ_BYTES, committed=True)
         coming = sorted(found.aborted_transactions or (), key=lambda one: -one.first_offset)
@@ -90,12 +115,19 @@ async def _committed(side: Side, key: Key, offset: int) -> AsyncIterator[Record]
                 aborted.add(coming.pop().producer_id)
             if header.is_control:
                 aborted.discard(header.producer_id)
-            elif header.record_count and not (header.is_transactional and header.producer_id in aborted):
-                for record in iter_records(batch):
-                    yield record
+            elif header.record_count:
+                yield DecidedBatch(header, batch, header.is_transactional and header.producer_id in aborted)
             offset = header.last_offset + 1
         if not batches or offset >= found.last_stable_offset:
             return
+
+
+async def _committed(side: Side, key: Key, offset: int) -> AsyncIterator[Record]:
+    """Yield the records that a consumer with `read_committed` gets, until it is at the end."""
+    async for batch in decided_batches(side, key, offset):
+        if not batch.is_aborted:
+            for record in iter_records(batch.data):
+                yield record
 
 
 async def deleted_key_count(source: KafkaSource, target: Calls, one: PartitionCopy) -> int:

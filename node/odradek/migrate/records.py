@@ -1,7 +1,8 @@
 """Copies records as a consumer with `read_uncommitted` would read them, up to the high watermark.
 
 The copy's log end offset says where to go on. The source truncates a log only at an election or a restart. So at its
-own start and after each of these, the copier fetches the last batch again, and compares it with the copy's.
+own start and after each of these, the copier fetches the last batch again, and compares it with the copy's. A
+topic without an id may have been made again at any time, so there it does that in each pass that has new records.
 """
 
 from __future__ import annotations
@@ -19,12 +20,12 @@ from odradek.migrate.batches import (
     Batch,
     CopyError,
     abort_at_next_markers,
-    contradicts,
     first_hole,
     split,
     translated,
 )
-from odradek.migrate.comparing import PartitionCopy, batch_at, source_headers
+from odradek.migrate.comparing import PartitionCopy, require_same_last_batch, source_headers, truncated
+from odradek.migrate.problems import Problem
 from odradek.migrate.source import (
     EARLIEST,
     LATEST,
@@ -35,7 +36,7 @@ from odradek.migrate.source import (
     check,
 )
 from odradek.migrate.tombstones import TombstoneWatch, missed
-from odradek.migrate.topics import MovingTopics, copy_again
+from odradek.migrate.topics import MovingTopics
 from odradek.node.runtime.clock import wall_ms
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -63,9 +64,9 @@ class RecordCopier:
         self.copied_bytes = 0
 
     @property
-    def problems(self) -> dict[str, str]:
+    def problems(self) -> dict[str, Problem]:
         return {
-            name: f"partition {index}: {one.problem}"
+            name: one.problem.about(f"partition {index}")
             for (name, index), one in self.partitions.items()
             if one.problem
         }
@@ -78,23 +79,42 @@ class RecordCopier:
 
     async def look(self) -> None:
         """Learn the offsets of the source."""
-        topics, known, listed_ms = self._topics, self.partitions, wall_ms()
+        topics = self._topics
+        listed_ms = wall_ms()
         keys = topics.keys(topics.moving)
-        starts, failures = await self._source.offsets(keys, EARLIEST)
-        ends, self.failures = await self._source.offsets(starts, LATEST)
-        self.failures += failures
-        self.partitions = {}
+        starts, start_errors = await self._source.offsets(keys, EARLIEST)
+        ends, end_errors = await self._source.offsets(starts, LATEST)
+        errors = start_errors | end_errors
+        self.failures = [error for error in errors.values() if isinstance(error, TryAgainError)]
+        partitions = {}
         for key in keys:
-            if not (copy := topics.present.get(key[0])) or key[1] >= len(copy.partitions):
+            if (one := self._resume(key)) is None:
                 self.failures.append(TryAgainError(f"the target has no leader for a part of {key[0]}"))
                 continue
-            one, position = known.get(key), copy.partitions[key[1]].high_watermark
-            if not one or (one.topic_id, one.position) != (copy.topic_id, position):
-                one = PartitionCopy(key, copy.topic_id, position)
-            self.partitions[key], one.start, one.end = one, starts.get(key, 0), ends.get(key, -1)
-            if 0 <= one.end < position:
-                one.problem = f"the source has truncated it to offset {one.end}: {copy_again(key[0])}"
-        await self._tombstones.begin_pass(self.partitions, listed_ms)
+            partitions[key] = one
+            one.start = starts.get(key, 0)
+            one.end = ends.get(key, -1)
+            if isinstance(errors.get(key), SourceRefusalError):
+                one.problem = one.problem or Problem.of(errors[key])
+            elif 0 <= one.end < one.position:
+                one.problem = Problem.of(truncated(key, one.end))
+            elif one.position < one.end and topics.lacks_id(key[0]):
+                one.compared_leadership = None
+        self.partitions = partitions
+        await self._tombstones.begin_pass(partitions, listed_ms)
+
+    def _resume(self, key: Key) -> PartitionCopy | None:
+        """Return how far a partition is copied, or None if the target has no leader for it."""
+        copy = self._topics.copy_of(key)
+        if copy is None:
+            return None
+        topic_id = self._topics.present[key[0]].topic_id
+        one = self.partitions.get(key)
+        if not one or (one.topic_id, one.position) != (topic_id, copy.high_watermark):
+            return PartitionCopy(key, topic_id, copy.high_watermark)
+        if one.problem and one.problem.may_pass:
+            one.problem = None
+        return one
 
     async def advance(self, seconds: float, *, is_final: bool) -> None:
         """Copy up to the ends that `look` has found, for about so long."""
@@ -120,7 +140,7 @@ class RecordCopier:
             if self._topics.present[name].partitions[index].log_start_offset < one.start <= one.position:
                 starts[one.key] = one.start
         await trim(self._target, starts)
-        await self._tombstones.end_pass(is_final)
+        self.failures += await self._tombstones.end_pass(is_final)
 
     async def _fetch_some(self, queue: deque[PartitionCopy]) -> None:
         """Copy one response for the first partitions of a leader's queue, and put those back that are still behind."""
@@ -147,7 +167,7 @@ class RecordCopier:
             except TryAgainError as error:
                 self.failures.append(error)
             except (CopyError, SourceRefusalError) as error:
-                one.problem = str(error)
+                one.problem = Problem.of(error)
 
         await for_each(taken, take)
 
@@ -165,12 +185,8 @@ class RecordCopier:
             if self._topics.moving[name].tombstone_ms is None:
                 raise TryAgainError(f"the source gives no records of {name}/{index} at {one.position}")
         end = batches[-1][0].last_offset + 1 if batches else one.end
-        if batches and (first := batches[0][0]).base_offset < one.position:
-            original, copy = batches.pop(0), await batch_at(self._target, one.key, one.position - 1)
-            if first.last_offset >= one.position or (copy and contradicts(original, copy, one.position - 1)):
-                raise CopyError(
-                    f"the source has truncated it, and differs at offset {one.position - 1}: {copy_again(name)}"
-                )
+        if batches and batches[0][0].base_offset < one.position:
+            await require_same_last_batch(self._target, one.key, batches.pop(0), one.position)
         if end > one.position:
             await self._extend(one, batches, end)
         return True

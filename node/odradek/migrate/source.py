@@ -23,6 +23,7 @@ from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
 from odradek.proto.kafka.messages.log_dirs import DescribeLogDirsRequest
 from odradek.proto.kafka.messages.metadata import MetadataRequest, MetadataResponse
+from odradek.proto.kafka.messages.transactions import DescribeProducersRequest
 from odradek.proto.kafka.schema import Message
 from odradek.raft.ports import Address
 
@@ -32,6 +33,7 @@ Key = tuple[str, int]
 EARLIEST: Final = -2
 LATEST: Final = -1
 _VERSIONS: Final = {
+    ApiKey.API_VERSIONS: 3,
     ApiKey.CONSUMER_GROUP_DESCRIBE: 0,
     ApiKey.DESCRIBE_ACLS: 3,
     ApiKey.DESCRIBE_CLIENT_QUOTAS: 0,
@@ -71,18 +73,22 @@ class SourceRefusalError(CommandError):
 def check(code: int, what: str) -> None:
     """Raise the CommandError for an error code of the source."""
     if code:
-        name = next((one.name for one in ErrorCode if one == code), f"error {code}")
-        text = f"the source answers {name} for {what}"
-        if code in RETRIABLE or code == ErrorCode.UNKNOWN_SERVER_ERROR:
-            raise TryAgainError(text)
-        raise SourceRefusalError(text, exits.DENIED if "AUTHORIZATION" in name else exits.FAILED)
+        raise error_of(code, what)
+
+
+def error_of(code: int, what: str) -> TryAgainError | SourceRefusalError:
+    name = next((one.name for one in ErrorCode if one == code), f"error {code}")
+    text = f"the source answers {name} for {what}"
+    if code in RETRIABLE or code == ErrorCode.UNKNOWN_SERVER_ERROR:
+        return TryAgainError(text)
+    return SourceRefusalError(text, exits.DENIED if "AUTHORIZATION" in name else exits.FAILED)
 
 
 class KafkaSource:
     """The connections to the source, and its metadata as of the last `refresh`. Its methods raise CommandError."""
 
     def __init__(self, bootstrap: Sequence[Address], dialer: SourceDialer, rate: int) -> None:
-        self._bootstrap = bootstrap
+        self.bootstrap = bootstrap
         self._dialer = dialer
         self._answering = bootstrap[0]
         self._buffer = memoryview(bytearray(256 * 1024))
@@ -91,6 +97,7 @@ class KafkaSource:
         self._broken: Counter[Address | None] = Counter()
         self._rate, self._free_s = rate, 0.0  # bytes a second, or 0 for no limit
         self.cluster_id = ""
+        self.is_odradek = False
         self.brokers: dict[int, Address] = {}
         self.topics: dict[str, MetadataResponse.MetadataResponseTopic] = {}
 
@@ -103,17 +110,16 @@ class KafkaSource:
         """Whether a tombstone's retention counts from its first compaction. Before Kafka 3.1, its age counted."""
         return self._versions[self._answering][ApiKey.FETCH] >= 13
 
-    async def require_gone(self, brokers: Iterable[Address]) -> None:
-        for address in dict.fromkeys([*self._bootstrap, *brokers]):
-            with suppress(OSError):
-                (await asyncio.wait_for(asyncio.open_connection(*address), _CONNECT_S))[1].close()
-                raise CommandError(
-                    f"--force is for a source that is gone, and {format_address(*address)} still listens"
-                )
+    async def recognize(self) -> None:
+        """Find out whether the source is an Odradek. Its features say so to every user."""
+        request = ApiVersionsRequest(client_software_name=_CLIENT_ID, client_software_version="1")
+        response = await self.ask(request)
+        features = (*response.supported_features, *response.finalized_features)
+        self.is_odradek = any(one.name.startswith("odradek.") for one in features)
 
     async def refresh(self) -> None:
         failures = []
-        for address in dict.fromkeys([self._answering, *self.brokers.values(), *self._bootstrap]):
+        for address in dict.fromkeys([self._answering, *self.brokers.values(), *self.bootstrap]):
             try:
                 found = await self._ask_at(
                     address, MetadataRequest(topics=None, allow_auto_topic_creation=False)
@@ -148,9 +154,10 @@ class KafkaSource:
 
     async def offsets(
         self, keys: Iterable[Key], timestamp: int, *, committed: bool = False
-    ) -> tuple[dict[Key, int], list[TryAgainError]]:
-        """Return the offsets of the partitions whose leaders answer, and the errors of the others."""
-        found, failures = {}, []
+    ) -> tuple[dict[Key, int], dict[Key, CommandError]]:
+        """Return the offsets of the partitions for which the source tells them, and the errors of the others."""
+        found = {}
+        errors: dict[Key, CommandError] = {}
 
         async def ask(leader: int, led: list[Key]) -> None:
             request = ListOffsetsRequest(replica_id=-1, isolation_level=int(committed))
@@ -167,25 +174,42 @@ class KafkaSource:
             try:
                 check(0 if leader in self.brokers else ErrorCode.LEADER_NOT_AVAILABLE, f"{name}/{index}")
                 topics = (await self.ask(request, leader)).topics
-                answers = {
-                    (topic.name, one.partition_index): one for topic in topics for one in topic.partitions
-                }
-                found.update({key: one.offset for key, one in answers.items() if not one.error_code})
-                for (name, index), one in answers.items():
-                    check(one.error_code, f"{name}/{index}")
             except TryAgainError as error:
-                failures.append(error)
+                errors.update(dict.fromkeys(led, error))
+                return
+            for topic in topics:
+                for one in topic.partitions:
+                    key = (topic.name, one.partition_index)
+                    if one.error_code:
+                        errors[key] = error_of(one.error_code, f"{topic.name}/{one.partition_index}")
+                    else:
+                        found[key] = one.offset
 
         await asyncio.gather(*(ask(*one) for one in self.by_leader(sorted(keys)).items()))
-        return found, failures
+        return found, errors
 
     async def all_offsets(
         self, keys: Iterable[Key], timestamp: int, *, committed: bool = False
     ) -> dict[Key, int]:
-        found, failures = await self.offsets(keys, timestamp, committed=committed)
-        if failures:
-            raise failures[0]
+        found, errors = await self.offsets(keys, timestamp, committed=committed)
+        if errors:
+            raise next(iter(errors.values()))
         return found
+
+    async def has_transactions(self, name: str) -> bool:
+        """Whether a topic's leaders remember a producer that has used a transaction there."""
+        keys = [(name, one.partition_index) for one in self.topics[name].partitions]
+        for leader, led in self.by_leader(keys).items():
+            asked = DescribeProducersRequest.TopicRequest(
+                name=name, partition_indexes=[key[1] for key in led]
+            )
+            (topic,) = (await self.ask(DescribeProducersRequest(topics=[asked]), leader)).topics
+            for partition in topic.partitions:
+                check(partition.error_code, f"the producers of {name}")
+                for one in partition.active_producers:
+                    if one.coordinator_epoch >= 0 or one.current_txn_start_offset >= 0:
+                        return True
+        return False
 
     async def sizes(self) -> dict[str, int]:
         """Return the bytes of one replica of each topic, if the source tells them."""
@@ -259,7 +283,7 @@ class KafkaSource:
                     error, (PeerUnavailableError, ConnectionResetError, ssl.SSLError)
                 ):
                     text += f" (is it a Kafka listener with {self._dialer.protocol}? See --source-config)"
-                elif address not in (*self._bootstrap, *self._versions):
+                elif address not in (*self.bootstrap, *self._versions):
                     text += " (that address is from its advertised.listeners)"
                 raise TryAgainError(text) from None
             raise

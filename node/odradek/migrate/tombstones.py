@@ -13,8 +13,9 @@ from typing import Final
 
 from odradek.client.filling.calls import Calls
 from odradek.migrate.comparing import PartitionCopy, deleted_key_count
-from odradek.migrate.source import KafkaSource, Key
-from odradek.migrate.topics import COMPLETE, MovingTopics, copy_again
+from odradek.migrate.problems import Problem, copy_again
+from odradek.migrate.source import KafkaSource, Key, SourceRefusalError, TryAgainError
+from odradek.migrate.topics import COMPLETE, MovingTopics
 from odradek.node.runtime.clock import wall_ms
 
 _CHECK_MS: Final = 60_000
@@ -59,29 +60,45 @@ class TombstoneWatch:
         complete_ms, earlier_retention_ms, _ = self._topics.note(COMPLETE, name)
         return bool(wall_ms() >= complete_ms + min(retention_ms, earlier_retention_ms))
 
-    async def end_pass(self, is_final: bool) -> None:
-        """Note the topics that have reached their goals as complete, or else give a partition its `problem`."""
+    async def end_pass(self, is_final: bool) -> list[TryAgainError]:
+        """Note the topics that have reached their goals as complete, or else give a partition its `problem`.
+
+        Returns why topics could not be compared."""
         notes = {}
+        failures = []
         for name, its in self._partitions.items():
             if name not in self._goals or any(
                 one.position < end for one, end in zip(its, self._goals[name][1])
             ):
                 continue
-            (listed_ms, _), began_ms = self._goals.pop(name), wall_ms()
+            listed_ms, _ = self._goals.pop(name)
+            began_ms = wall_ms()
             if any(one.problem for one in its) or (began_ms < self._due_ms.get(name, 0) and not is_final):
                 continue
-            # A first copy may read a value whose tombstone is about to expire, if the cleaner's key map was full.
-            is_first = not self._topics.note(COMPLETE, name)[2]
-            for one in its if is_first or self.is_late(name) else ():
-                if one.may_have_holes and (count := await deleted_key_count(self._source, self._target, one)):
-                    one.problem = missed(name, f"the tombstones of {count} of its keys")
-                    break
-            else:
-                notes[name] = [
-                    listed_ms,
-                    self._topics.moving[name].tombstone_ms,
-                    sum(one.position for one in its),
-                ]
+            try:
+                is_complete = await self._is_complete(name)
+            except TryAgainError as error:
+                failures.append(error)
+                continue
+            if is_complete:
+                copied = sum(one.position for one in its)
+                notes[name] = [listed_ms, self._topics.moving[name].tombstone_ms, copied]
             # With a short retention the copy is always late, and must not spend its time on comparing.
             self._due_ms[name] = began_ms + max(_CHECK_MS, 10 * (wall_ms() - began_ms))
         await self._topics.write_notes(COMPLETE, notes)
+        return failures
+
+    async def _is_complete(self, name: str) -> bool:
+        # A first copy may read a value whose tombstone is about to expire, if the cleaner's key map was full.
+        is_first = not self._topics.note(COMPLETE, name)[2]
+        if not (is_first or self.is_late(name)):
+            return True
+        for one in self._partitions[name]:
+            try:
+                if one.may_have_holes and (count := await deleted_key_count(self._source, self._target, one)):
+                    one.problem = Problem(missed(name, f"the tombstones of {count} of its keys"))
+            except SourceRefusalError as error:
+                one.problem = Problem.of(error)
+            if one.problem:
+                return False
+        return True

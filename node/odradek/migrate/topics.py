@@ -11,10 +11,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from typing import Any, Final, NamedTuple
 
+from odradek.client.cli.exits import CommandError
 from odradek.client.errors import OdradekError
 from odradek.client.filling.batches import PRODUCER_IDS
 from odradek.client.filling.calls import Calls, for_each
@@ -38,11 +39,14 @@ from odradek.client.filling.topics import (
     set_topics,
     validate_topic,
 )
+from odradek.migrate import unmovable
 from odradek.migrate.brokers import SourceBrokers
-from odradek.migrate.source import LATEST, KafkaSource, Key, TryAgainError, check
+from odradek.migrate.problems import Problem, ProblemKind, copy_again
+from odradek.migrate.source import LATEST, KafkaSource, Key, TryAgainError, check, error_of
 from odradek.node.config import ConfigError
 from odradek.node.runtime.clock import wall_ms
 from odradek.proto.kafka.messages.configs import DescribeConfigsRequest
+from odradek.proto.kafka.schema import ZERO_UUID
 from odradek.storage.log_config import BY_TOPIC_NAME, SUBJECT_STRATEGIES, parse_topic_configs
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1.topic_service_pb2 import CreateTopicRequest
@@ -84,10 +88,6 @@ def moved_note(origin: TopicOrigin, ends: Iterable[int]) -> str:
     return f"{origin} {sum(ends)}"
 
 
-def copy_again(name: str) -> str:
-    return f"delete the copy with `odradek topic delete {name}`, and copy it again"
-
-
 @dataclass(slots=True)
 class MovingTopic:
     """A topic of the source that is being copied, or would be."""
@@ -106,18 +106,21 @@ class MovingTopic:
 
 
 class MovingTopics:
-    """Sorts the chosen topics into those that are `moving`, those that have `moved`, and those with `problems`."""
+    """Sorts the chosen topics into those that are `moving`, have `moved`, have `problems` or are `unavailable`."""
 
     def __init__(self, source: KafkaSource, target: Calls, scope: MigrationScope) -> None:
-        self._source, self._target, self._scope = source, target, scope
+        self._source = source
+        self._target = target
+        self._scope = scope
         self.brokers = SourceBrokers(source)
         self.snapshot = pb.ClusterSnapshot()
         self.present: dict[str, pb.TopicSnapshot] = {}
         """All topics of the target. One that is offline has no partitions."""
         self.moving: dict[str, MovingTopic] = {}
         self.moved: set[str] = set()
-        self.problems: dict[str, str] = {}
-        self._refused: dict[str, str] = {}
+        self.problems: dict[str, Problem] = {}
+        self.unavailable: dict[str, TryAgainError] = {}
+        self._refused: dict[str, Problem] = {}
         self._can_raise_epochs = True
 
     def keys(self, names: Iterable[str]) -> list[Key]:
@@ -129,6 +132,23 @@ class MovingTopics:
     def copied_origin(self, name: str) -> TopicOrigin | None:
         """Return the topic of which a topic of the target is a copy, if a migration fills it."""
         return followed_topic(self.present[name].configs, Follower.MIGRATION)
+
+    def copy_of(self, key: Key) -> pb.PartitionSnapshot | None:
+        """Return a partition of the target, unless that lacks it or has no leader for it."""
+        name, index = key
+        partitions = self.present[name].partitions if name in self.present else ()
+        return partitions[index] if index < len(partitions) else None
+
+    def lacks_id(self, name: str) -> bool:
+        """Whether topic ids cannot tell that a moving topic is the one that was copied."""
+        copied = self.copied_origin(name) if name in self.present else None
+        return any(one.topic_id == ZERO_UUID for one in (self._origin(name), copied) if one)
+
+    def moved_earlier(self) -> set[str]:
+        """Return the source's topics that earlier runs have opened, whether this run has chosen them or not."""
+        prefix = f"{Follower.MIGRATION} {self._source.cluster_id} "
+        opened = filter(self.is_open, self.present.keys() & self._source.topics.keys())
+        return {name for name in opened if (self.note(MOVED, name) or "").startswith(prefix)}
 
     def restore_id(self, name: str) -> RestoreId:
         """Return the id of a copy."""
@@ -165,76 +185,140 @@ class MovingTopics:
 
     async def set_notes(self, notes: Mapping[str, str]) -> None:
         await set_notes(self._target, notes)
-        self.snapshot.migration_notes.update({key: value for key, value in notes.items() if value})
+        for key, value in notes.items():
+            if value:
+                self.snapshot.migration_notes[key] = value
+            else:
+                self.snapshot.migration_notes.pop(key, None)
 
     async def read(self) -> None:
         """Look at both sides, and change nothing."""
-        source, names, self.problems = self._source, [], dict(self._refused)
+        source = self._source
         await source.refresh()
         await self.brokers.read()
         await self.read_target()
+        self.problems = dict(self._refused)
+        self.unavailable = {}
         self.moved &= self.present.keys()
-        for name in filter(self._scope.has_topic, sorted({*source.topics, *self.present} - self.moved)):
-            if name not in source.topics:
-                if self._is_of_source(name):
-                    self.problems[name] = (
-                        "the source no longer has it, or hides it: delete the copy, or --exclude it"
-                    )
-            elif source.topics[name].is_internal or name in _INTERNAL or name in self._refused:
-                continue
-            elif name not in self.present or self.copied_origin(name) == self._origin(name):
-                check(source.topics[name].error_code, f"topic {name}")
-                names.append(name)
-            elif not self.is_open(name):
-                self.problems[name] = f"it was made again, or is of another cluster: {copy_again(name)}"
-            elif not self.note(MOVED, name):
-                self.problems[name] = (
-                    "the target has another topic of that name: --exclude it, or delete that one if no client uses it"
-                )
-            elif await self.has_moved(name):
+        wanted = []
+        opened = []
+        for name in filter(self._is_chosen, sorted({*source.topics, *self.present} - self.moved)):
+            if name in source.topics and (code := source.topics[name].error_code):
+                self._set_aside(name, error_of(code, f"topic {name}"))
+            elif problem := self._conflict(name):
+                self.problems[name] = problem
+            elif name in self.present and self.is_open(name):
+                opened.append(name)
+            else:
+                wanted.append(name)
+        await self._check_moved(opened)
+        await self._describe(wanted)
+
+    def _is_chosen(self, name: str) -> bool:
+        if not self._scope.has_topic(name) or name in self._refused:
+            return False
+        if name not in self._source.topics:
+            return self.is_of_source(name)
+        return not self._source.topics[name].is_internal and name not in _INTERNAL
+
+    def _set_aside(self, name: str, error: CommandError) -> None:
+        if isinstance(error, TryAgainError):
+            self.unavailable[name] = error
+        else:
+            self.problems[name] = Problem.of(error)
+
+    def _conflict(self, name: str) -> Problem | None:
+        """Return why the target's topic of a name is no copy of the source's, if so."""
+        if name not in self._source.topics:
+            return Problem(
+                "the source no longer has it, or hides it: delete the copy, or --exclude it",
+                ProblemKind.ABSENT,
+            )
+        if name not in self.present:
+            return None
+        if self.is_open(name):
+            if self.note(MOVED, name):
+                return None
+            return Problem(
+                "the target has another topic of that name: --exclude it, or delete that one if no client uses it"
+            )
+        is_same = self.copied_origin(name) == self._origin(name) or (
+            self.is_of_source(name) and self.lacks_id(name)
+        )
+        if not is_same or len(self.present[name].partitions) > len(self._source.topics[name].partitions):
+            return Problem(f"it was made again, or is of another cluster: {copy_again(name)}")
+        return None
+
+    async def _check_moved(self, names: list[str]) -> None:
+        """Count opened topics as moved, unless the source has other records than it had then."""
+        ends, errors = await self._source.offsets(self.keys(names), LATEST)
+        failed = {name: error for (name, _), error in errors.items()}
+        for name in names:
+            if name in failed:
+                self._set_aside(name, failed[name])
+            elif self._is_as_noted(name, ends):
                 self.moved.add(name)
             else:
-                self.problems[name] = "it has moved, and the source has later records: is a producer left?"
-        fresh = {name: one for name, one in self.moving.items() if wall_ms() < one.read_ms + _SETTINGS_MS}
-        stale = [name for name in names if name not in fresh or name not in self.present]
-        for first in range(0, len(stale), _AT_ONCE):
-            described = await describe_configs(source, TOPIC, stale[first : first + _AT_ONCE])
-            fresh |= {
-                name: with_settings(name, its, self.snapshot.topic_defaults, self.brokers.widest_limits())
-                for name, its in described.items()
-            }
-        self.moving = {name: fresh[name] for name in names}
-        for name in self.present.keys() & names:
-            if fresh[name].tombstone_ms is None and self.note(COMPLETE, name):
-                del self.moving[name]
-                self.problems[name] = (
-                    f"the copy is compacted, and the source no longer is: {copy_again(name)}"
+                self.problems[name] = Problem(
+                    "it has moved, and the source has later records: is a producer left?"
                 )
+
+    def _is_as_noted(self, name: str, ends: Mapping[Key, int]) -> bool:
+        its_ends = [ends[key] for key in self.keys([name])]
+        origin = self._origin(name)
+        before_upgrade = replace(origin, topic_id=ZERO_UUID)
+        return self.note(MOVED, name) in (moved_note(origin, its_ends), moved_note(before_upgrade, its_ends))
+
+    async def _describe(self, names: list[str]) -> None:
+        """Make these the moving topics, except where their settings cannot be read or stand against it."""
+        fresh = {
+            name: one
+            for name, one in self.moving.items()
+            if name in self.present and wall_ms() < one.read_ms + _SETTINGS_MS
+        }
+        stale = [name for name in names if name not in fresh]
+        for first in range(0, len(stale), _AT_ONCE):
+            for result in await _config_results(self._source, TOPIC, stale[first : first + _AT_ONCE]):
+                if topic := self._with_settings(result):
+                    fresh[topic.name] = topic
+        self.moving = {name: fresh[name] for name in names if name in fresh}
+
+    def _with_settings(self, result: Any) -> MovingTopic | None:
+        name = result.resource_name
+        if result.error_code:
+            self._set_aside(name, error_of(result.error_code, f"the settings of {name} (DescribeConfigs)"))
+            return None
+        entries = [entry for entry in result.configs if entry.value is not None]
+        topic = with_settings(name, entries, self.snapshot.topic_defaults, self.brokers.widest_limits())
+        settings = {entry.name: entry.value for entry in entries}
+        if problem := unmovable.of_topic(name, settings, is_of_odradek=self._source.is_odradek):
+            self.problems[name] = problem
+        elif topic.tombstone_ms is None and name in self.present and self.note(COMPLETE, name):
+            self.problems[name] = Problem(
+                f"the copy is compacted, and the source no longer is: {copy_again(name)}"
+            )
+        return None if name in self.problems else topic
 
     def _origin(self, name: str) -> TopicOrigin:
         return TopicOrigin(
             Follower.MIGRATION, self._source.cluster_id, bytes(self._source.topics[name].topic_id)
         )
 
-    def _is_of_source(self, name: str) -> bool:
+    def is_of_source(self, name: str) -> bool:
         origin = self.copied_origin(name)
         return origin is not None and origin.cluster_id == self._source.cluster_id
 
     async def _first_producer_id(self) -> int:
         """Return where the target's ids for the source's producers begin. All copies share them."""
-        for name in filter(self._is_of_source, self.present):
+        for name in filter(self.is_of_source, self.present):
             return self.restore_id(name).first_producer_id
         return await reserve_producer_ids(self._target, PRODUCER_IDS)
 
     async def has_moved(self, name: str) -> bool:
         """Whether `finish` has opened a topic of the source at the target, and the source has no later records."""
-        if name not in self.present or not self.is_open(name) or not (note := self.note(MOVED, name)):
+        if name not in self.present or not self.is_open(name) or not self.note(MOVED, name):
             return False
-        ends = await self._source.all_offsets(self.keys([name]), LATEST)
-        return bool(note == self._moved_note(name, ends))
-
-    def _moved_note(self, name: str, ends: Mapping[Key, int]) -> str:
-        return moved_note(self._origin(name), (ends[key] for key in self.keys([name])))
+        return self._is_as_noted(name, await self._source.all_offsets(self.keys([name]), LATEST))
 
     def creation(self, name: str, hosts: int) -> CreateTopicRequest:
         partitions = self._source.topics[name].partitions
@@ -259,7 +343,8 @@ class MovingTopics:
             except OdradekError as error:
                 if error.status != "INVALID_ARGUMENT":
                     raise
-                self.problems[name] = self._refused[name] = f"the target refuses it: {error.message}"
+                self._refused[name] = Problem(f"the target refuses it: {error.message}")
+                self.problems[name] = self._refused[name]
                 del self.moving[name]
 
         await for_each(names, ask)
@@ -300,7 +385,11 @@ class MovingTopics:
         return 0 if topic is None else highest_epoch(topic.partitions)
 
     async def note_moved(self, ends: Mapping[Key, int]) -> None:
-        await self.write_notes(MOVED, {name: self._moved_note(name, ends) for name in self.moving})
+        notes = {
+            name: moved_note(self._origin(name), (ends[key] for key in self.keys([name])))
+            for name in self.moving
+        }
+        await self.write_notes(MOVED, notes)
 
     def is_finishing(self) -> bool:
         """Whether a `finish` has noted copies as moved. If one has grown since, that run was given up."""
@@ -339,6 +428,13 @@ class MovingTopics:
 async def describe_configs(
     source: KafkaSource, resource_type: int, names: Iterable[str]
 ) -> dict[str, list[Any]]:
+    results = await _config_results(source, resource_type, names)
+    for one in results:
+        check(one.error_code, f"the settings of {one.resource_name} (DescribeConfigs)")
+    return {one.resource_name: [entry for entry in one.configs if entry.value is not None] for one in results}
+
+
+async def _config_results(source: KafkaSource, resource_type: int, names: Iterable[str]) -> list[Any]:
     request = DescribeConfigsRequest()
     request.resources = [
         request.DescribeConfigsResource(
@@ -346,10 +442,7 @@ async def describe_configs(
         )
         for name in names
     ]
-    results = (await source.ask(request)).results
-    for one in results:
-        check(one.error_code, f"the settings of {one.resource_name} (DescribeConfigs)")
-    return {one.resource_name: [entry for entry in one.configs if entry.value is not None] for one in results}
+    return list((await source.ask(request)).results)
 
 
 def with_settings(

@@ -1,0 +1,49 @@
+"""Names what another Odradek has, and Kafka's protocol does not carry.
+
+A queue is more than its log and one offset: it knows which messages are finished, delayed or dead.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from odradek.client.filling.settings import QUEUE_ENABLE, is_true
+from odradek.migrate.problems import Problem, ProblemKind
+from odradek.proto.amqp.names import PREFIXES as AMQP_PREFIXES
+from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, is_queue
+
+_WAY: Final = "use `odradek backup` or `odradek standby`"
+UNSEEN: Final = (
+    "the source is an Odradek. Kafka's protocol does not show its AMQP exchanges, bindings and policies, so they are"
+    f" not copied: to move them, {_WAY}"
+)
+
+
+def of_topic(name: str, settings: Mapping[str, str], *, is_of_odradek: bool) -> Problem | None:
+    """Return why the topic with these settings cannot move, if so. Kafka has dead-letter topics too, and they can."""
+    if is_true(settings, QUEUE_ENABLE):
+        what = "is an AMQP queue" if name.startswith(AMQP_PREFIXES) else "has the messages of queues"
+    elif is_of_odradek and is_true(settings, "errors.deadletterqueue.group.enable"):
+        what = "has the dead letters of queues"
+    else:
+        return None
+    return _problem(what, "--exclude")
+
+
+def of_share_group(own_settings: Mapping[str, str]) -> Problem | None:
+    """Return why a share group of an Odradek cannot move, if so."""
+    if is_queue(own_settings) or own_settings.get(DEAD_LETTER_TOPIC):
+        return _problem("is a queue", "--skip-group")
+    return None
+
+
+def of_schemas() -> Problem:
+    return Problem(
+        f"it has the source's schemas: give --source-registry, {_WAY}, or --exclude it", ProblemKind.UNMOVABLE
+    )
+
+
+def _problem(what: str, option: str) -> Problem:
+    text = f"it {what}, whose state Kafka's protocol does not carry: {_WAY}, or leave it out with {option}"
+    return Problem(text, ProblemKind.UNMOVABLE)
