@@ -1,11 +1,16 @@
-"""Stored backups that are not whole. Never write their archives again.
+"""Stored backups that are not whole, or packed. Never write their archives again.
 
 * `backup-format-2` has a partial backup with the topic `t`, and without `scratch`.
+* `backup-format-5` has two backups by `--every`, with packs, files of their own and a chunk list. The topic `t` has
+  the numbers 0 to 29 padded to two lengths, of which 0 to 4 are trimmed in the later backup.
 * `backup-mixed` has two backups by release 0.3.0, between which the node went back to a cold copy, and the node's data.
 """
 
+import subprocess
+
 import pytest
 from tests.promises.sample_data import unpack
+from tests.support.processes.earlier_code import RELEASE_0_4_0, EarlierNode, unpack_commit
 
 from odradek.client.cli import exits
 from odradek.node.cli import main
@@ -36,3 +41,25 @@ def test_two_histories_are_damage_that_the_next_backup_does_not_inherit(tmp_path
         assert backup("create", "-s", source.grpc_servers, "--keep", "1") == exits.OK
         assert backup("verify") == backup("restore", "-s", target.grpc_servers) == exits.OK
         assert [one.value for one in target.records("t")] == [b"first", b"paid-1", b"paid-2", b"paid-3"]
+
+
+def test_a_packed_backup_is_restored(tmp_path, backup):
+    unpack("backup-format-5", tmp_path)
+    with BrokerThread(grpc=True) as target:
+        assert backup("verify") == backup("restore", "-s", target.grpc_servers) == exits.OK
+        assert [(one.offset, int(one.value)) for one in target.records("t")] == [
+            (at, at) for at in range(5, 30)
+        ]
+
+
+def test_release_0_4_0_refuses_a_packed_backup_and_deletes_nothing(tmp_path):
+    unpack_commit(RELEASE_0_4_0, tmp_path)
+    unpack("backup-format-5", tmp_path)
+    location = tmp_path / "backups"
+    files = [one for one in location.rglob("*") if one.is_file()]
+    with BrokerThread(grpc=True) as target:
+        for verb, *more in ["restore"], ["prune", "--keep", "1"], ["create", "--keep", "1"]:
+            line = EarlierNode(tmp_path).tool("backup", verb, location, "-s", target.grpc_servers, *more)
+            done = subprocess.run(line, capture_output=True, text=True)
+            assert done.returncode == exits.FAILED and "it has format 5" in done.stderr, done.stderr
+    assert all(one.exists() for one in files)

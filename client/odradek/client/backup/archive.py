@@ -41,6 +41,7 @@ RULES_FORMAT: Final = 4
 PACKED_FORMAT: Final = 5
 """Of a backup by `--every`, or with packs or chunk lists. Release 0.4.0 would miss records, and prune by count."""
 CUT_OFF: Final = "it was cut off, or is still running"
+PACKS: Final = "records/packs/"
 _FIRST_LINE: Final = re.compile(rb"odradek-backup (\d{1,9}) ([0-9a-f]{64})")
 _MANIFEST: Final = re.compile(r"backups/(\d{8}-\d{6})\.backup")
 _OF_RECORDS: Final = re.compile(
@@ -83,7 +84,7 @@ class Backup(NamedTuple):
 def name_of(chunk: BackupChunk) -> str:
     """Return the name of the file that has a chunk."""
     if chunk.pack:
-        return f"records/packs/{chunk.pack}.pack"
+        return f"{PACKS}{chunk.pack}.pack"
     return f"records/{chunk.sha256[:2]}/{chunk.sha256}.log"
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from odradek.client.backup.archive import Archive, Backup, name_of
+from odradek.client.backup.archive import PACKS, Archive, Backup, backup_of_pack, name_of
 from odradek.v1.backup_service_pb2 import BackupChunk, TopicSnapshot
 
 
@@ -45,6 +45,14 @@ class Inventory:
                 if not self._lacking():
                     break
         self.is_stale = False
+
+    async def delete_abandoned_packs(self, archive: Archive) -> None:
+        """Delete the packs of failed backups, which no later attempt can use, or failures would fill the location."""
+        last_id = max(self.manifests, default="")
+        for name in list(self.sizes) if self.is_just_listed else ():
+            if name.startswith(PACKS) and backup_of_pack(name.removeprefix(PACKS)) > last_id:
+                await archive.delete_file(name)
+                del self.sizes[name]
 
     def has(self, chunk: BackupChunk) -> bool:
         name = name_of(chunk)

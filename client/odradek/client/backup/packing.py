@@ -75,12 +75,6 @@ class ChunkWriter:
             position += chunk.size_bytes
         await self._write_file(name_of(chunks[0]), content)
 
-    async def discard(self) -> None:
-        """Delete the packs of a backup that has failed. The next attempt can use its other files."""
-        for name in self.written:
-            if name.endswith(".pack"):
-                await self._archive.delete_file(name)
-
     async def tidy(self, partitions: Sequence[list[BackupChunk]], added_bytes: int) -> None:
         """Merge, repack and list the chunks of all partitions, in place. Raises BackupError if one is damaged.
 

@@ -135,17 +135,14 @@ class BackupService:
         await inventory.refresh(archive)
         if inventory.sources:
             _check_successor(inventory.sources[0], snapshot)
+        with suppress(PermissionError):
+            await inventory.delete_abandoned_packs(archive)
         backup_id = next_id(inventory.manifests)
         writer = ChunkWriter(archive, inventory, backup_id, packs=True)
         is_full = self._options.is_full and not self._has_worked
-        try:
-            manifest = await copy_cluster(
-                calls, writer, inventory, snapshot, is_full=is_full, progress=lambda *_: None, warn=self._tell
-            )
-        except (BackupError, OdradekError, OSError):
-            with suppress(OSError):
-                await writer.discard()
-            raise
+        manifest = await copy_cluster(
+            calls, writer, inventory, snapshot, is_full=is_full, progress=lambda *_: None, warn=self._tell
+        )
         manifest.interval_ms = self._options.interval_ms
         backup = Backup(backup_id, manifest)
         inventory.add_backup(backup, await archive.write(backup_id, manifest))

@@ -40,6 +40,8 @@ class Request(BaseHTTPRequestHandler):
                 self.send_response(status)
                 self.send_header("Content-Length", str(len(body)))
                 self.send_header("ETag", "1")
+                if status == 206:
+                    self.send_header("Content-Range", self.content_range)
                 self.end_headers()
                 self.wfile.write(body[:1] if fault == "stall" else body)
             if fault in ("hang", "stall"):
@@ -53,6 +55,8 @@ class Request(BaseHTTPRequestHandler):
                 row.format(name, len(data)) for name, data in list(files.items()) if name.startswith(*prefix)
             ]
             return 200, f"<ListBucketResult>{''.join(rows)}</ListBucketResult>".encode()
+        if self.command == "GET" and key in files and "Range" in self.headers:
+            return self.part_of(files[key])
         if self.command == "GET":
             return (200, files[key]) if key in files else refusal(404, "NoSuchKey")
         if self.command == "PUT":
@@ -60,6 +64,12 @@ class Request(BaseHTTPRequestHandler):
         else:
             files.pop(key, None)
         return 200, b""
+
+    def part_of(self, data):
+        first, last = map(int, self.headers["Range"].removeprefix("bytes=").split("-"))
+        part = data[first : last + 1]
+        self.content_range = f"bytes {first}-{first + len(part) - 1}/{len(data)}"
+        return (206, part) if part else refusal(416, "InvalidRange")
 
     do_GET = do_PUT = do_DELETE = serve
 

@@ -1,0 +1,342 @@
+"""`backup create --every` in virtual time. test_backup_service.py has the command, with real nodes."""
+
+import asyncio
+import errno
+import random
+
+import pytest
+from tests.support.in_process.virtual_loop import VirtualLoop
+from tests.unit.client.backup.service_site import DAY_S, HOUR_S, Site
+
+from odradek.client.backup import archive, create, packing
+from odradek.client.backup.archive import Archive, BackupError, FinalBackupError, files_of, name_of
+from odradek.client.backup.history import common_end
+from odradek.client.backup.inventory import Inventory
+from odradek.client.backup.pruning import Pruner, newest
+from odradek.client.errors import from_reason
+from odradek.proto.kafka.record_batch import iter_headers, iter_records
+
+
+@pytest.fixture
+def site(monkeypatch):
+    """A site in which a kilobyte counts about as much as a megabyte."""
+    monkeypatch.setattr(packing, "LARGE_BYTES", 4000)
+    monkeypatch.setattr(packing, "FILE_BYTES", 16_000)
+    monkeypatch.setattr(packing, "LIST_CHUNKS", 20)
+    monkeypatch.setattr(create, "CHUNK_BYTES", 16_000)
+    monkeypatch.setattr(create, "OFFLINE_S", 0)
+    monkeypatch.setattr(archive, "_WHOLE_PACK_BYTES", 2000)
+    return Site(monkeypatch)
+
+
+def run(scenario):
+    with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        runner.run(scenario())
+
+
+async def write_and_back_up(site, count, after_s=30):
+    for _ in range(count):
+        for logs in site.cluster.topics.values():
+            for log in logs:
+                log.append(b"%d" % log.end)
+        await site.back_up(after_s)
+
+
+def refusing(verb, folder, number=errno.ENOSPC):
+    def fault(asked, name):
+        if asked == verb and name.startswith(folder):
+            raise OSError(number, "refused", name)
+
+    return fault
+
+
+@pytest.mark.parametrize(
+    ("count", "retained"),
+    [pytest.param(2000, 20, marks=pytest.mark.ci), pytest.param(10_000, 300, marks=pytest.mark.long)],
+)
+@pytest.mark.timeout(600)
+def test_bytes_files_and_manifests_stay_level_and_each_kept_backup_is_whole(site, count, retained):
+    async def scenario():
+        rng = random.Random(1)
+        logs = site.cluster.create("t", 3)
+        expected = {}
+        peaks = []
+        for _ in range(4):
+            files = size = manifest = 0
+            for _ in range(count // 4):
+                for log, size_bytes in zip(logs, (1, 300, rng.choice([0, 10, 5000])), strict=True):
+                    if size_bytes:
+                        log.append(rng.randbytes(size_bytes))
+                    log.retain(retained)
+                await site.back_up(after_s=300)
+                expected[site.backups.pop().backup_id] = hash(frozenset(site.cluster.content().items()))
+                sizes = {name: len(data) for name, data in site.store.files.items()}
+                files = max(files, len(sizes))
+                size = max(size, sum(sizes.values()))
+                manifest = max(manifest, *(one for name, one in sizes.items() if name.startswith("backups")))
+            peaks.append((files, size, manifest))
+        assert all(last < 1.3 * second for second, last in zip(peaks[1], peaks[3], strict=True)), peaks
+        needed = set()
+        async for backup in Archive(site.store).each(await site.ids()):
+            assert hash(frozenset((await site.content(backup)).items())) == expected[backup.backup_id]
+            needed |= files_of(backup.manifest)
+        assert set(site.store.sizes("records")) == needed and not site.warnings
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("size_bytes", [1, 1000])
+def test_without_retention_the_manifest_stays_small_and_uploads_grow_with_the_records(site, size_bytes):
+    async def scenario():
+        logs = site.cluster.create("t", 2)
+        for number in range(120):
+            for log in logs:
+                log.append(random.Random(number).randbytes(size_bytes))
+            await site.back_up()
+        assert max(site.store.sizes("backups").values()) < 20_000
+        assert site.store.bytes["write", "records"] < 4 * sum(map(len, site.cluster.content().values()))
+        assert await site.content() == site.cluster.content()
+
+    run(scenario)
+
+
+def test_a_backup_writes_one_pack_and_neither_lists_records_nor_reads_manifests(site):
+    async def scenario():
+        site.cluster.create("t", 20)
+        await write_and_back_up(site, 3)
+        site.store.calls.clear()
+        await write_and_back_up(site, 1)
+        calls = {key: count for key, count in site.store.calls.items() if key[1] != "locks"}
+        assert calls == {("list", "backups"): 1, ("write", "records"): 1, ("write", "backups"): 1}
+
+    run(scenario)
+
+
+def test_a_reader_at_the_end_downloads_only_what_is_new(site):
+    async def scenario():
+        (log,) = site.cluster.create("t")
+        await write_and_back_up(site, 1)
+        for _ in range(40):
+            await write_and_back_up(site, 2)
+            earlier, later = (one.manifest.chunks for one in site.backups[-3::2])
+            assert [one.first_offset for one in later if one.end_offset > log.end - 2] == [
+                log.end - 2,
+                log.end - 1,
+            ]
+            site.store.calls.clear()
+            assert await common_end(Archive(site.store), earlier, later, range(log.end - 2)) == log.end - 2
+            assert not site.store.calls
+
+    run(scenario)
+
+
+def test_records_that_were_taken_back_begin_a_new_copy(site):
+    async def scenario():
+        (log,) = site.cluster.create("t")
+        await write_and_back_up(site, 3)
+        log.end = 1
+        for value in b"x", b"y", b"z":
+            log.append(value)
+        await site.back_up()
+        earlier, later = (one.manifest.chunks for one in site.backups[-2:])
+        assert await common_end(Archive(site.store), earlier, later, range(3)) == 1
+        assert await site.content() == site.cluster.content()
+
+    run(scenario)
+
+
+def test_the_last_hour_stays_and_one_backup_of_each_hour_and_day_also_after_an_outage(site):
+    async def scenario():
+        site.cluster.create("t")
+        site.start(days=3)
+        await write_and_back_up(site, 4 * 72 - 1, after_s=1200)
+        hours = [f"20270119-{hour:02}4000" for hour in range(23)]
+        days = ["20270117-234000", "20270118-234000"]
+        assert await site.ids() == [*days, *hours, "20270119-230000", "20270119-232000", "20270119-234000"]
+        await write_and_back_up(site, 1, after_s=30 * DAY_S)
+        assert await site.ids() == [days[1], *hours[1:], "20270119-234000", "20270218-234000"]
+
+    run(scenario)
+
+
+def test_a_reader_finds_the_chunks_of_a_backup_that_was_thinned_out(site):
+    async def scenario():
+        site.cluster.create("t", 2)
+        await write_and_back_up(site, 5, after_s=300)
+        begun = site.backups[-1]
+        expected = site.cluster.content()
+        await write_and_back_up(site, 30, after_s=300)
+        assert not files_of(begun.manifest) & site.store.files.keys()
+        assert await site.content(begun) == expected
+        del site.store.files[name_of(site.backups[-1].manifest.chunks[-1])]
+        with pytest.raises(BackupError, match="is missing"):
+            await site.content()
+
+    run(scenario)
+
+
+def test_the_records_of_a_deleted_topic_leave_the_pack_that_they_share(site):
+    async def scenario():
+        site.cluster.create("idle")[0].append(bytes(1000))
+        site.cluster.create("deleted")[0].append(b"secret")
+        await site.back_up()
+        del site.cluster.topics["deleted"]
+        for _ in range(40):
+            await site.back_up(after_s=2 * HOUR_S)
+        assert not any(b"secret" in data for data in site.store.files.values())
+        assert await site.content() == site.cluster.content()
+
+    run(scenario)
+
+
+async def table_of(site):
+    (data,) = (await site.content()).values()
+    values = {one.key: one.value for at, _ in iter_headers(data) for one in iter_records(data, at)}
+    return {key: value for key, value in values.items() if value is not None}
+
+
+def filled_table(site):
+    (log,) = site.cluster.create("table", cleanup_policy="compact")
+    for key in range(100):
+        log.append(b"first", key=b"%d" % key)
+    return log
+
+
+def test_a_compacted_topic_is_copied_again_only_when_it_has_doubled(site):
+    async def scenario():
+        log = filled_table(site)
+        for number in range(60):
+            for key in range(5):
+                log.append(b"%05d" % number, key=b"%d" % key)
+            log.compact()
+            await site.back_up()
+        size_bytes = sum(map(len, log.batches.values()))
+        assert 4 * size_bytes < sum(one.manifest.added_bytes for one in site.backups) < 7 * size_bytes
+        assert all(
+            sum(chunk.size_bytes for chunk in one.manifest.chunks) < 2.2 * size_bytes for one in site.backups
+        )
+        assert list((await table_of(site)).values()).count(b"00059") == 5
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("pause_s", [30, 2 * DAY_S])
+def test_a_deleted_key_does_not_come_back(site, pause_s):
+    async def scenario():
+        log = filled_table(site)
+        await site.back_up()
+        log.append(None, key=b"7")
+        log.append(b"second", key=b"8")
+        log.compact(drops_tombstones=pause_s > DAY_S)
+        await site.back_up(pause_s)
+        table = await table_of(site)
+        assert (len(table), table.get(b"7"), table[b"8"]) == (99, None, b"second")
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("place", ["cluster", "locks", "records", "backups"])
+def test_a_failure_is_told_once_and_piles_up_no_files(site, place):
+    async def scenario():
+        site.cluster.create("t")
+        await write_and_back_up(site, 1)
+        site.cluster.fault = from_reason("UNAVAILABLE", "away") if place == "cluster" else None
+        site.store.fault = refusing("write", place)
+        await write_and_back_up(site, 3)
+        assert (len(site.backups), len(site.warnings)) == (1, 1) and len(site.store.sizes("records")) <= 2
+        site.cluster.fault = None
+        site.store.fault = refusing("", "")
+        await write_and_back_up(site, 2)
+        assert site.warnings[1:] == ["backups work again"]
+        assert await site.content() == site.cluster.content()
+
+    run(scenario)
+
+
+def test_a_refusal_ends_the_service_only_at_its_start_or_if_it_is_final(site):
+    async def scenario():
+        site.cluster.create("t")
+        await write_and_back_up(site, 1)
+        site.store.fault = refusing("write", "", errno.EACCES)
+        await site.back_up()
+        site.start()
+        with pytest.raises(PermissionError):
+            await site.back_up()
+        site.cluster.fault = FinalBackupError()
+        with pytest.raises(FinalBackupError):
+            await site.back_up()
+
+    run(scenario)
+
+
+def test_keys_that_may_not_delete_make_backups(site):
+    async def scenario():
+        site.cluster.create("t")
+        site.store.fault = refusing("delete", "", errno.EACCES)
+        await write_and_back_up(site, 40, after_s=1200)
+        assert len(await site.ids()) == 40
+        assert len(site.warnings) == 1 and "not deleted" in site.warnings[0]
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("harm", ["pruned", "emptied", "lost", "changed"])
+def test_the_service_notices_what_has_happened_to_its_files(site, harm):
+    async def scenario():
+        site.cluster.create("t")
+        await write_and_back_up(site, 3)
+        first = name_of(site.backups[0].manifest.chunks[0])
+        if harm == "pruned":
+            inventory = Inventory()
+            await inventory.refresh(other := Archive(site.store))
+            await (pruner := Pruner(inventory)).read(other)
+            await pruner.delete(other, pruner.outdated(newest(1)))
+        elif harm == "emptied":
+            site.store.files.clear()
+        elif harm == "lost":
+            del site.store.files[first]
+            await asyncio.sleep(HOUR_S)
+        else:
+            site.store.files[first] = site.store.files[first][::-1]
+        await write_and_back_up(site, 12)
+        assert await site.content() == site.cluster.content()
+        assert len(site.warnings) == {"lost": 1, "changed": 2}.get(harm, 0)
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("state", ["empty", "new topics", "half restored"])
+def test_a_successor_is_backed_up_only_when_it_is_restored_and_the_old_backups_stay(site, state):
+    async def scenario():
+        logs = site.cluster.create("t")
+        await write_and_back_up(site, 10)
+        old_ids = await site.ids()
+        site.cluster.cluster_id = "second"
+        site.cluster.topics.clear()
+        if state == "new topics":
+            site.cluster.create("t")
+        elif state == "half restored":
+            site.cluster.create("t", internal_restore_id="a")[:] = logs
+        await write_and_back_up(site, 3)
+        assert await site.ids() == old_ids and len(site.warnings) == 1
+        site.cluster.create("t")[:] = logs
+        await write_and_back_up(site, 30, after_s=DAY_S)
+        assert (await site.ids())[:-24] == old_ids
+
+    run(scenario)
+
+
+def test_an_offline_topic_stays_in_its_last_backup_and_continues_from_there(site):
+    async def scenario():
+        site.cluster.create("t")
+        site.cluster.create("offline")[0].append(bytes(3000))
+        await site.back_up()
+        site.cluster.offline = {"offline"}
+        await write_and_back_up(site, 30, after_s=DAY_S)
+        assert site.backups[0].backup_id in await site.ids() and len(site.warnings) == 1
+        site.cluster.offline = set()
+        await site.back_up()
+        assert site.backups[-1].manifest.added_bytes < 3000
+        assert await site.content() == site.cluster.content()
+
+    run(scenario)
