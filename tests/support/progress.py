@@ -21,5 +21,5 @@ async def note_progress(servers, security=None):
         async with StandbyWatch(calls, "s3://backups/orders") as standby, CopyWatch(calls, "all"):
             standby.reached(snapshot)
     async with Admin(servers, security=security) as admin:
-        for follower in Follower:
+        for follower in Follower.MIGRATION, Follower.STANDBY:
             await admin.create_topic(f"of-{follower}", configs=hidden_by(follower))

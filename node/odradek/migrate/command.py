@@ -164,15 +164,19 @@ async def copy(options: argparse.Namespace) -> int:
 
 
 async def finish(options: argparse.Namespace) -> int:
+    from odradek.client.backup.watch import end_watch
     from odradek.migrate.finishing import Finishing
     from odradek.migrate.forcing import force
+    from odradek.proto.progress_notes import Task
 
     async with _migration(options) as migration:
         if options.force:
             say(f"Opened {counted(len(await force(migration)), 'topic')}.")
+            await end_watch(migration.target, Task.COPY)
             return exits.OK
         await migration.connect()
         agrees = await Finishing(migration).run()
+        await end_watch(migration.target, Task.COPY)
     if not migration.topics.moving:
         say(_nothing_left(migration))
         return exits.OK

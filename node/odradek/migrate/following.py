@@ -6,7 +6,9 @@ import asyncio
 import math
 import time
 
+from odradek.client.backup.watch import CopyWatch, end_watch
 from odradek.client.cli.main import complain
+from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import PATIENCE_S
 from odradek.client.wording import printable
 from odradek.migrate.migration import PASS_S, REST_S, Migration
@@ -14,6 +16,7 @@ from odradek.migrate.notes import Subject
 from odradek.migrate.saving import OffsetSaver
 from odradek.migrate.source import TryAgainError
 from odradek.migrate.topics import matches
+from odradek.proto.progress_notes import Task
 
 
 class Following:
@@ -23,6 +26,8 @@ class Following:
         self._migration = migration
         self._once = once
         self._saver = OffsetSaver(migration)
+        chosen = migration.source.cluster_id, migration.scope.topics, migration.scope.excluded
+        self._watch = CopyWatch(migration.target, repr(chosen))
         self._followed: set[str] = set()
         """The topics that have worked in some pass."""
         self._stopped: set[str] = set()
@@ -30,13 +35,23 @@ class Following:
 
     async def run(self) -> bool:
         """Returns False if a topic or a group is not copied. Raises CommandError and OdradekError."""
-        await self._migration.repeat(self._pass, PATIENCE_S if self._once else math.inf)
+        async with self._watch:
+            await self._migration.repeat(self._watched_pass, PATIENCE_S if self._once else math.inf)
+        await end_watch(self._migration.target, Task.COPY)
         return not self._migration.problems()
+
+    async def _watched_pass(self) -> bool:
+        try:
+            return await self._pass()
+        except (TryAgainError, OdradekError):
+            self._watch.failed()
+            raise
 
     async def _pass(self) -> bool:
         migration = self._migration
         began_s = time.monotonic()
         await migration.prepare()
+        self._watch.follows(len(migration.working_topics()))
         # The groups are read before the ends, so the records up to those include the results of their offsets.
         group_failure = None
         try:
@@ -48,6 +63,8 @@ class Following:
         is_there = await migration.advance(max(PASS_S, 10 * overhead_s), is_final=self._once)
         working = migration.working_topics()
         self._followed |= working
+        if not migration.records.failures:
+            self._watch.passed()
         try:
             if working:
                 await self._saver.save()

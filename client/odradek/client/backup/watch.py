@@ -63,10 +63,11 @@ async def delete_notes(calls: Calls, notes: list[ProgressNote]) -> None:
 
 
 async def end_watch(calls: Calls, task: Task) -> None:
-    """Delete a task's notes, as after a promotion. Those that stay have no effect once no topic is hidden."""
+    """Delete a task's notes, as after a promotion. Those of copies stay for as long as a migration hides a topic."""
     with suppress(OdradekError, TimeoutError):
         async with asyncio.timeout(_PATIENCE_S):
-            if report := await read_report(calls):
+            report = await read_report(calls)
+            if report is not None and not (task == Task.COPY and report.copy_topic_count):
                 await delete_notes(calls, report.of(task))
 
 

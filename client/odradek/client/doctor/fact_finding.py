@@ -187,6 +187,7 @@ class _FactFinder:
     async def of_topics(self) -> None:
         partitions, hidden = await self._asked("the partitions", _partitions(self._admin), ((), []))
         migrating = tuple(one.name for one in hidden if is_migrating(one.configs))
+        promoting = tuple(one.name for one in hidden if followed_topic(one.configs, Follower.PROMOTION))
         restoring = tuple(one.name for one in hidden if _is_restoring(one))
         search = _with_new_letters(self._admin, partitions, self._cluster.time_ms - NEWS_MS)
         growing = await self._asked("the dead-letter topics", search, ())
@@ -195,6 +196,7 @@ class _FactFinder:
             partitions=partitions,
             restoring=restoring,
             migrating=migrating,
+            promoting=promoting,
             growing_letter_topics=growing,
         )
 
@@ -331,7 +333,8 @@ async def _partitions(admin: Admin) -> tuple[tuple[PartitionFact, ...], list[Top
 
 
 def _is_restoring(hidden: Topic) -> bool:
-    return not is_migrating(hidden.configs) and followed_topic(hidden.configs, Follower.STANDBY) is None
+    is_followed = any(followed_topic(hidden.configs, one) for one in Follower)
+    return not is_followed and not is_migrating(hidden.configs)
 
 
 async def _with_new_letters(

@@ -146,6 +146,8 @@ class Facts:
     restoring: tuple[str, ...] = ()
     #: The topics that a migration has not finished.
     migrating: tuple[str, ...] = ()
+    #: The topics that a promotion has not finished.
+    promoting: tuple[str, ...] = ()
     #: How far backups, a standby and copies are. None if the node does not tell.
     progress: ProgressReport | None = None
     #: None: no leader of the quorum has answered.

@@ -16,6 +16,12 @@ def progress_findings(facts: Facts) -> Iterator[DoctorFinding]:
         yield from (_backup(one, report.now_ms) for one in report.backups if one.is_overdue(report.now_ms))
         yield from _standby(report)
         yield from _copy(report)
+    if facts.promoting:
+        yield DoctorFinding(
+            "critical", "promotion", few(facts.promoting),
+            f"A promotion has not ended, so applications cannot use {counted(len(facts.promoting), 'topic')}.",
+            "Unless `odradek standby promote` still runs, repeat it.",
+        )  # fmt: skip
     if facts.migrating and not (report and report.copy_topic_count):
         yield DoctorFinding(
             "note", "migration", few(facts.migrating),
@@ -92,7 +98,7 @@ def _copy(report: ProgressReport) -> Iterator[DoctorFinding]:
         problem = f"A migration is unfinished, and no copy runs: the last was heard of {_ago(last_ms, report.now_ms)}."
         advice = "Start `odradek migrate copy` again, or end the migration with `odradek migrate finish`."
     elif any(one.is_failing for one in running):
-        problem = f"`migrate copy` runs, but keeps failing for {stopped}."
+        problem = "`migrate copy` runs, but keeps failing."
         advice = "Read its output, and check that it can reach the source."
     else:
         problem = f"`migrate copy` runs, but has stopped for {stopped}, or was started without them."

@@ -97,7 +97,7 @@ async def test_doctor_tells_running_commands_from_ended_ones(broker, calls):
     async with watched_backup(calls, "/first-site", 30_000):
         snapshot = await calls.snapshot()
     async with Admin(broker.grpc_servers) as admin:
-        for follower in Follower:
+        for follower in Follower.MIGRATION, Follower.STANDBY:
             await admin.create_topic(follower, configs=hidden_by(follower))
         async with StandbyWatch(calls, "/b") as standby, CopyWatch(calls, "all") as copy:
             standby.reached(snapshot)
@@ -111,4 +111,6 @@ async def test_doctor_tells_running_commands_from_ended_ones(broker, calls):
         note = (await read_report(calls)).standby
         assert (note.reached_ms, note.interval_ms) == (snapshot.time_ms, 30_000)
         await end_watch(calls, Task.STANDBY)
+        await end_watch(calls, Task.COPY)
+        assert [one.task for one in (await read_report(calls)).notes] == [Task.BACKUP, Task.COPY]
         assert await found() == ["migration"]

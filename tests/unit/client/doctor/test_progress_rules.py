@@ -33,7 +33,7 @@ def findings(task, hidden=2, **fields):
         (Task.STANDBY, {"reached_ms": OLD, "is_failing": True}, "runs, but fails", "Read the output"),
         (Task.COPY, {"topic_count": 2, "noted_ms": OLD}, "no copy runs", "migrate finish"),
         (Task.COPY, {"topic_count": 2, "has_ended": True}, "no copy runs", "migrate finish"),
-        (Task.COPY, {"topic_count": 2, "is_failing": True}, "keeps failing for 2 of 2", "reach the source"),
+        (Task.COPY, {"topic_count": 2, "is_failing": True}, "keeps failing", "reach the source"),
         (Task.COPY, {"topic_count": 1}, "has stopped for 1 of 2 topics", "names each stopped topic"),
     ],
 )
@@ -52,3 +52,11 @@ def test_a_note_means_nothing_once_the_topics_are_open(task):
 def test_a_copy_of_an_earlier_release_is_only_mentioned():
     (found,) = diagnose(Facts(migrating=("orders",), progress=ProgressReport(NOW, True, [])))
     assert (found.severity, found.subject) == ("note", "orders")
+
+
+def test_an_unfinished_promotion_is_to_be_repeated():
+    (found,) = diagnose(Facts(promoting=("orders",)))
+    assert (found.severity, found.advice) == (
+        "critical",
+        "Unless `odradek standby promote` still runs, repeat it.",
+    )
