@@ -6,5 +6,6 @@ does so at each interval, with `packing` for its small chunks. `pruning` deletes
 `plan` reads a backup and decides which
 batches a restore writes, and `restore` sends them. `amqp` has its queues and exchanges, and `rules` finds what an
 earlier release would ignore. A store is a folder or a `bucket`. Commands that change it hold its `lock`.
-`client/filling` has the steps that a restore shares with a migration.
+After a standby was `promoted`, its source's backups fail. `client/filling` has the steps that a restore shares with
+a migration and a standby.
 """

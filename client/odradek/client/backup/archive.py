@@ -282,6 +282,9 @@ class Archive:
                         return data
         raise BackupError(f"{describe(chunk)} is missing")
 
+    async def read_file(self, name: str) -> bytes:
+        return await asyncio.to_thread(self._store.read, name)
+
     async def write_file(self, name: str, data: bytes) -> None:
         await asyncio.to_thread(self._store.write, name, data)
 

@@ -43,6 +43,7 @@ from odradek.client.backup.archive import (
 )
 from odradek.client.backup.inventory import Inventory, topic_ids
 from odradek.client.backup.packing import ChunkWriter, checksum
+from odradek.client.backup.promoted import refuse_if_replaced
 from odradek.client.errors import OdradekError, UnknownTopicError
 from odradek.client.filling.calls import Calls, Progress, for_each
 from odradek.client.filling.restore_id import RESTORE_ID, is_migrating
@@ -125,6 +126,7 @@ async def create_backup(
 ) -> Backup:
     """Make a single backup. Unless `is_full`, it uses the chunks that the archive has, without reading them."""
     snapshot = await first_snapshot(calls, warn)
+    await refuse_if_replaced(archive, snapshot)
     inventory = Inventory()
     await inventory.refresh(archive)
     backup_id = next_id(inventory.manifests)
@@ -137,6 +139,7 @@ async def create_backup(
     for chunk in manifest.chunks:
         if not inventory.has(chunk):
             raise BackupError(f"{describe(chunk)} has vanished: is another backup running there?")
+    await refuse_if_replaced(archive, snapshot)
     await archive.write(backup_id, manifest)
     previous_id = inventory.sources[0].backup_id if inventory.sources else ""
     async for earlier in archive.each(one for one in inventory.manifests if one > previous_id):

@@ -40,6 +40,7 @@ COMMANDS: Final = (
     ("transaction", "list, describe and abort transactions"),
     ("cluster", "inspect the cluster, move partitions, and add or remove nodes"),
     ("backup", "create, list, verify and restore backups in a directory or an S3 bucket"),
+    ("standby", "keep a second cluster at the newest backup, and promote it after a disaster"),
     ("config", "read and change settings of topics, nodes and the cluster"),
     ("user", "list, set and delete users and their passwords"),
     ("token", "create, list, renew and delete delegation tokens (temporary passwords)"),

@@ -51,7 +51,7 @@ def fill(parser: CommandParser) -> None:
         examples=examples,
         output=True,
     )
-    _add_location(verb)
+    add_location(verb)
     verb.add_argument(
         "--full", action="store_true", help="copy all records instead of reusing earlier backups"
     )
@@ -68,11 +68,11 @@ def fill(parser: CommandParser) -> None:
         metavar="DURATION",
         help="run until stopped, make a backup at this interval, such as 30s, and thin out the old ones",
     )
-    _add_location(
+    add_location(
         verbs.add("list", list_backups, "list the backups in a directory or an S3 bucket", output=True)
     )
     verb = verbs.add("prune", prune, "delete old backups, and the files that no remaining backup needs")
-    _add_location(verb)
+    add_location(verb)
     rule = verb.add_mutually_exclusive_group(required=True)
     rule.add_argument(
         "--keep",
@@ -93,7 +93,7 @@ def fill(parser: CommandParser) -> None:
     verb = verbs.add(
         "verify", verify, "check backups for damage, by reading them and verifying their checksums"
     )
-    _add_location(verb)
+    add_location(verb)
     verb.add_argument("--backup", metavar="ID", help="verify only this backup")
     examples = "  odradek backup restore /mnt/backups/orders --until 2026-01-31T08:00:00Z"
     examples += "\n  odradek backup restore /mnt/backups/orders --topic orders --as orders-restored"
@@ -101,7 +101,7 @@ def fill(parser: CommandParser) -> None:
 
 
 def _fill_restore(verb: CommandParser) -> None:
-    _add_location(verb)
+    add_location(verb)
     verb.add_argument(
         "--backup",
         metavar="ID",
@@ -163,7 +163,7 @@ def _fill_restore(verb: CommandParser) -> None:
     )
 
 
-def _add_location(verb: CommandParser) -> None:
+def add_location(verb: CommandParser) -> None:
     completes(
         verb.add_argument("location", metavar="LOCATION", help="a directory, or s3://BUCKET/PREFIX"), "file"
     )
@@ -194,13 +194,13 @@ async def create(options: argparse.Namespace) -> int:
         return await _serve(options)
     async with _locked_archive(options) as archive:
         async with open_calls(options) as calls:
-            with _progress("copying") as progress:
+            with show_progress("copying") as progress:
                 backup = await create_backup(
                     calls, archive, is_full=options.full, progress=progress, warn=complain
                 )
         show(options, _row(backup), [Table([_row(backup)], _COLUMNS)])
         _report_other_owner(options.location)
-        code = _report_missing(backup)
+        code = report_missing(backup)
         if options.keep:
             await _prune(archive, options, may_count_series=False)
     return code
@@ -235,7 +235,7 @@ def _report_other_owner(location: str) -> None:
 
 
 async def prune(options: argparse.Namespace) -> int:
-    with _archive(options) as archive:
+    with open_archive(options) as archive:
         await _ids(archive, options)  # a mistyped location gets no lock
     async with _locked_archive(options, only_deletes=True) as archive:
         await _prune(archive, options, may_count_series=options.yes)
@@ -264,7 +264,7 @@ async def _prune(archive: Archive, options: argparse.Namespace, *, may_count_ser
 
 
 async def list_backups(options: argparse.Namespace) -> int:
-    with _archive(options) as archive:
+    with open_archive(options) as archive:
         ids = await _ids(archive, options)
         sizes = await archive.chunk_sizes()
         rows = [_row(one.checked(sizes)) async for one in archive.each(ids)]
@@ -273,7 +273,7 @@ async def list_backups(options: argparse.Namespace) -> int:
     return exits.OK
 
 
-def _report_missing(backup: Backup) -> int:
+def report_missing(backup: Backup) -> int:
     """Name the topics that a partial backup lacks, and return the exit code."""
     if names := ", ".join(backup.missing_topics):
         complain(
@@ -309,7 +309,7 @@ async def verify(options: argparse.Namespace) -> int:
 
     codes = set()
     problems: dict[tuple[str, str, int], str] = {}
-    with _archive(options) as archive:
+    with open_archive(options) as archive:
         ids = await _ids(archive, options)
         for backup_id in [options.backup] if options.backup else ids:
             try:
@@ -345,7 +345,7 @@ async def _damage(archive: Archive, backup: Backup, problems: dict[tuple[str, st
     chunks = {(one.pack, one.sha256, end): one for one, end in with_previous_ends(backup.manifest.chunks)}
     checked = len(problems)
     unread = [key for key in chunks if key not in problems]
-    with _progress(backup.backup_id) as progress:
+    with show_progress(backup.backup_id) as progress:
         await for_each(unread, check)
     return list(filter(None, [backup.problem, *(problems[key] for key in chunks)]))
 
@@ -357,7 +357,7 @@ def _report_verified(backup: Backup, problems: list[str]) -> int:
         complain(f"backup {backup.backup_id}: {problem}")
     if problems:
         return exits.FAILED
-    code = _report_missing(backup)
+    code = report_missing(backup)
     state = "partial, not damaged" if code else "intact"
     say(
         f"{backup.backup_id}: {state} ({counted(len(files_of(backup.manifest)), 'file')}, {_row(backup)['size']})"
@@ -372,7 +372,7 @@ async def restore(options: argparse.Namespace) -> int:
     topics = {name: options.new_name or name for name in options.topic}
     if options.new_name is not None and (len(topics) != 1 or not options.new_name):
         raise exits.usage("--as needs a name, and exactly one --topic")
-    with _archive(options) as archive:
+    with open_archive(options) as archive:
         backup, earlier = await choose_backup(
             archive, await _ids(archive, options), options.backup, options.until
         )
@@ -383,7 +383,7 @@ async def restore(options: argparse.Namespace) -> int:
         async with open_calls(options) as calls:
             if options.topic and not options.backup:
                 await _check_origin(calls, archive, backup)
-            with _progress("checking") as progress:
+            with show_progress("checking") as progress:
                 job = await prepare_restore(calls, archive, backup, earlier, asked, progress)
             plan = job.plan
             if plan.size_bytes and options.until is not None and not plan.record_count:
@@ -408,7 +408,7 @@ async def restore(options: argparse.Namespace) -> int:
     until_ms = snapshot.time_ms if options.until is None else min(options.until, snapshot.time_ms)
     done = "can be restored" if options.dry_run else "restored"
     say(f"{backup.backup_id}: {done} as of {format_time_ms(until_ms)} ({', '.join(counts)})")
-    return exits.OK if options.topic else _report_missing(backup)
+    return exits.OK if options.topic else report_missing(backup)
 
 
 def _skipped_groups(backup: Backup, options: argparse.Namespace) -> set[str]:
@@ -461,7 +461,7 @@ async def _check_origin(calls: Calls, archive: Archive, backup: Backup) -> None:
 
 async def _run(job: Restore) -> None:
     try:
-        with _progress("restoring") as progress:
+        with show_progress("restoring") as progress:
             await job.run(progress)
     except BaseException:
         complain("the restore is not complete: the same command continues it")
@@ -478,7 +478,7 @@ async def _ids(archive: Archive, options: argparse.Namespace) -> list[str]:
 
 
 @contextmanager
-def _archive(options: argparse.Namespace) -> Iterator[Archive]:
+def open_archive(options: argparse.Namespace) -> Iterator[Archive]:
     from odradek.client.backup.archive import Archive
 
     with _store(options) as store:
@@ -526,6 +526,6 @@ async def open_calls(options: argparse.Namespace) -> AsyncIterator[Calls]:
 
 
 @contextmanager
-def _progress(what: str) -> Iterator[Callable[[int, int], None]]:
+def show_progress(what: str) -> Iterator[Callable[[int, int], None]]:
     with ProgressBar(what, 1000) as bar:
         yield lambda done, total: bar.update(1000 * done // max(total, 1))

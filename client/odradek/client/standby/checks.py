@@ -1,0 +1,104 @@
+"""Refuses a cluster that must not follow a backup, and makes a standby of one that may.
+
+The functions raise StandbyError and OdradekError.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from odradek.client.backup.archive import Backup
+from odradek.client.backup.create import is_continued
+from odradek.client.filling.batches import PRODUCER_IDS
+from odradek.client.filling.calls import Calls
+from odradek.client.filling.settings import is_true
+from odradek.client.filling.topics import reserve_producer_ids
+from odradek.client.standby.state import Following, StandbyError, StandbyState, origin_of
+from odradek.client.wording import few
+from odradek.proto.progress_notes import Task, notes_in
+from odradek.proto.standby import StandbyNote
+from odradek.v1 import config_service_pb2 as config_pb
+from odradek.v1.backup_service_pb2 import ClusterSnapshot
+from odradek.v1.cluster_service_pb2 import ListNodesRequest
+
+_EARLIER_RELEASES: Final = ("", "0.3.0", "0.4.0")
+_ALLOWS_EVERYONE: Final = "allow.everyone.if.no.acl.found"
+
+
+async def check_standby(calls: Calls, state: StandbyState, backup: Backup) -> None:
+    """Refuse a cluster that cannot take a backup's records as a standby."""
+    source = backup.manifest.snapshot
+    if state.following is None:
+        _check_empty(source, state.snapshot)
+    else:
+        check_source(state.following, backup)
+    nodes = [one for one in (await calls.send(ListNodesRequest())).nodes if one.reachable]
+    if any(one.version in _EARLIER_RELEASES for one in nodes):
+        raise StandbyError("a standby needs release 0.5.0 or later on all its nodes")
+    if source.acls and source.has_authorizer:
+        brokers = [one.node_id for one in nodes if one.is_broker]
+        await _check_access(calls, state.snapshot, brokers)
+
+
+def check_source(following: Following, backup: Backup) -> None:
+    cluster_id = backup.manifest.snapshot.cluster_id
+    if cluster_id != following.source_cluster_id:
+        raise StandbyError(
+            f"backup {backup.backup_id} is of cluster {cluster_id}, and this cluster was made the standby of"
+            f" {following.source_cluster_id}: name that cluster's location, or start with empty data directories"
+        )
+
+
+def check_continued(state: StandbyState, backup: Backup) -> None:
+    """Refuse the backups of an empty cluster that has replaced the source, and has its id."""
+    if state.following is None:
+        return
+    followed = ClusterSnapshot(cluster_id=state.following.source_cluster_id)
+    for copy in state.copies:
+        origin = origin_of(copy)
+        assert origin is not None
+        followed.topics.add(name=copy.name, topic_id=origin.topic_id)
+    if not is_continued(followed, backup.manifest.snapshot):
+        raise StandbyError(
+            f"backup {backup.backup_id} has none of the standby's topics, as if an empty cluster had replaced the"
+            f" source. The standby keeps its records: promote it with --backup {state.following.backup_id or 'ID'},"
+            " or delete its topics to follow the new ones"
+        )
+
+
+def _check_empty(source: ClusterSnapshot, target: ClusterSnapshot) -> None:
+    # Two sites that were started from one file have the same cluster id.
+    makes_backups = any(one.task == Task.BACKUP for one in notes_in(target.migration_notes))
+    if source.cluster_id == target.cluster_id and (makes_backups or is_continued(source, target)):
+        raise StandbyError("the backups are of this very cluster: name the second site's with --server")
+    names = [one.name for one in (*target.topics, *target.offline_topics)]
+    if names or target.amqp.ByteSize():
+        content = f"the topics {few(names)}" if names else "AMQP definitions"
+        raise StandbyError(
+            f"a standby must begin empty, and this cluster has {content}: start it with empty data directories,"
+            " and without odradek.definitions"
+        )
+
+
+async def _check_access(calls: Calls, target: ClusterSnapshot, brokers: list[int]) -> None:
+    """gRPC clients can read hidden topics, and the ACLs come only with the promotion."""
+    why = "the backup's records are guarded by ACLs, which a standby gets only at its promotion"
+    if not target.has_authorizer:
+        raise StandbyError(f"{why}: turn on authorization in the standby")
+    for node_id in brokers:
+        node = config_pb.ConfigResource(type=config_pb.CONFIG_RESOURCE_TYPE_NODE, name=str(node_id))
+        listed = await calls.send(config_pb.ListConfigsRequest(resource=node, names=[_ALLOWS_EVERYONE]))
+        if is_true({one.name: one.value for one in listed.configs}, _ALLOWS_EVERYONE):
+            raise StandbyError(f"{why}: run node {node_id} without {_ALLOWS_EVERYONE} until then")
+
+
+async def make_standby(calls: Calls, backup: Backup, replicas: int | None) -> None:
+    """Make a standby of a cluster that has passed `check_standby`. From now on its clients cannot create topics."""
+    source = backup.manifest.snapshot
+    following = Following(
+        source_cluster_id=source.cluster_id,
+        first_producer_id=await reserve_producer_ids(calls, source.next_producer_id + PRODUCER_IDS),
+        replicas=replicas,
+        time_ms=source.time_ms,
+    )
+    await following.write(calls, StandbyNote.FOLLOWING)

@@ -1,0 +1,196 @@
+"""Keeps a standby at the newest complete backup of a location, until a promotion fences it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import AsyncExitStack, suppress
+from typing import Final
+
+from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError
+from odradek.client.backup.watch import StandbyWatch, end_watch
+from odradek.client.errors import AccessDeniedError, OdradekError
+from odradek.client.filling.calls import Calls
+from odradek.client.node_link import OTHER_CLUSTER
+from odradek.client.standby.catch_up import CatchUp, reached_backup
+from odradek.client.standby.checks import check_continued, check_source, check_standby, make_standby
+from odradek.client.standby.state import FencedError, StandbyError, StandbyState
+from odradek.client.wording import few
+from odradek.proto.progress_notes import Task
+
+POLL_S: Final = 1.0
+LOOK_S: Final = 5.0
+"""How often a follower without new backups asks whether it is fenced, and how long it pauses after a failure."""
+_FAILURES: Final = (BackupError, OdradekError, OSError)
+
+
+class NewestBackup:
+    """Finds the newest complete backup. It reads each finished manifest at most once, and lists no records."""
+
+    def __init__(self, archive: Archive, tell: Callable[[str], object]) -> None:
+        self._archive = archive
+        self._tell = tell
+        self._newest: Backup | None = None
+        self._passed: set[str] = set()
+        self.unreadable: list[Backup] = []
+        """The later backups that the last `find` has met, and that are damaged or of a newer release."""
+
+    async def find(self) -> Backup | None:
+        ids = await self._archive.ids()
+        self._passed.intersection_update(ids)
+        self.unreadable = []
+        for backup_id in reversed(ids):
+            if self._newest and backup_id <= self._newest.backup_id:
+                break
+            if backup_id not in self._passed:
+                with suppress(FileNotFoundError):  # it was pruned meanwhile
+                    self._judge(await self._archive.read(backup_id), is_last=backup_id == ids[-1])
+        return self._newest
+
+    def _judge(self, backup: Backup, *, is_last: bool) -> None:
+        if backup.problem == CUT_OFF:
+            if not is_last:  # else it may still be running
+                self._passed.add(backup.backup_id)
+        elif backup.problem:
+            self._passed.add(backup.backup_id)
+            self.unreadable.append(backup)
+        elif backup.missing_topics:
+            self._passed.add(backup.backup_id)
+            self._tell(f"backup {backup.backup_id} is passed over: it lacks {few(backup.missing_topics)}")
+        else:
+            self._newest = backup
+
+
+class Follow:
+    """The work of one `odradek standby follow`, as an asynchronous context manager.
+
+    Its methods raise FencedError once a promotion has begun. `on_reached` is told each backup that the standby has."""
+
+    def __init__(
+        self,
+        calls: Calls,
+        archive: Archive,
+        location: str,
+        replicas: int | None,
+        *,
+        tell: Callable[[str], object],
+        on_reached: Callable[[Backup], object],
+    ) -> None:
+        self._calls = calls
+        self._archive = archive
+        self._location = location
+        self._replicas = replicas
+        self._tell = tell
+        self._on_reached = on_reached
+        self._backups = NewestBackup(archive, tell)
+        self._reached: Backup | None = None
+        self._looked_s = float("-inf")
+        self._watch: StandbyWatch | None = None
+        self._exits = AsyncExitStack()
+
+    async def __aenter__(self) -> Follow:
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        await self._exits.aclose()
+        if self._watch and isinstance(error, FencedError):
+            await end_watch(self._calls, Task.STANDBY)
+
+    async def once(self) -> Backup | None:
+        """Reach the newest complete backup, if there is one. Raises BackupError, OdradekError and OSError."""
+        backup = None
+        try:
+            backup = await self._newest()
+            while backup is not None and backup is not self._reached:
+                backup = await self._reach_or_newer(backup)
+        except StandbyError:
+            raise
+        except _FAILURES as error:
+            if not isinstance(error, OdradekError) or error.status != "UNAVAILABLE":
+                with suppress(OdradekError):
+                    await self._look(backup)  # a promotion is the better reason
+            raise
+        if asyncio.get_running_loop().time() >= self._looked_s + LOOK_S:
+            await self._look(backup)
+        return backup
+
+    async def forever(self, describe: Callable[[Exception], str]) -> None:
+        """Follow through outages of the location and the cluster. Raises StandbyError and OdradekError."""
+        told = ""
+        while True:
+            pause_s = POLL_S
+            try:
+                problem = "" if await self.once() else f"there is no complete backup in {self._location} yet"
+            except _FAILURES as error:
+                if _is_lasting(error):
+                    raise
+                problem = f"{describe(error)}; trying again"
+                pause_s = LOOK_S
+                if self._watch:
+                    self._watch.failed()
+            if problem and problem != told:
+                self._tell(problem)
+            told = problem
+            await asyncio.sleep(pause_s)
+
+    async def _newest(self) -> Backup | None:
+        backup = await self._backups.find()
+        for other in self._backups.unreadable:
+            self._tell(f"backup {other.backup_id} is passed over: {with_advice(other.problem)}")
+        if self._watch and backup is not None and backup is self._reached:
+            self._watch.reached(backup.manifest.snapshot)  # an outage of the location is over
+        return backup
+
+    async def _look(self, backup: Backup | None) -> StandbyState:
+        self._looked_s = asyncio.get_running_loop().time()
+        state = StandbyState.of(await self._calls.snapshot())
+        if state.following and state.promotion:
+            if backup is not None:
+                check_source(state.following, backup)
+            raise FencedError(state)
+        return state
+
+    async def _reach_or_newer(self, backup: Backup) -> Backup | None:
+        """Reach a backup and return it. If that fails, as when it is pruned meanwhile, return a newer one."""
+        try:
+            await self._reach(backup)
+        except BackupError as error:
+            if isinstance(error, StandbyError) or (newer := await self._newest()) is backup:
+                raise
+            return newer
+        self._reached = backup
+        return backup
+
+    async def _reach(self, backup: Backup) -> None:
+        # The backup was read before this look. So a promotion that begins later chooses no older one.
+        state = await self._look(backup)
+        await check_standby(self._calls, state, backup)
+        check_continued(state, backup)
+        if state.following is None:
+            await make_standby(self._calls, backup, self._replicas)
+            state = await self._look(backup)
+        assert state.following is not None
+        if self._watch is None:  # only now, so that a cluster that is no standby gets no note
+            self._watch = await self._exits.enter_async_context(StandbyWatch(self._calls, self._location))
+        if backup.backup_id < state.following.backup_id:
+            self._tell(
+                f"the standby has backup {state.following.backup_id}, which is newer than {backup.backup_id}"
+            )
+            return
+        self._watch.saw(backup.manifest.snapshot)
+        known = [backup, self._reached] if self._reached else [backup]
+        reached = await reached_backup(self._archive, state, known)
+        await CatchUp(self._calls, self._archive, backup, state, reached, self._tell).run(self._replicas)
+        self._watch.reached(backup.manifest.snapshot)
+        self._on_reached(backup)
+
+
+def with_advice(problem: str) -> str:
+    """Return a backup's problem, and what to do if it is of a newer release."""
+    return f"{problem}: upgrade the standby and this command first" if "this release" in problem else problem
+
+
+def _is_lasting(error: Exception) -> bool:
+    if isinstance(error, OdradekError):
+        return isinstance(error, AccessDeniedError) or error.reason == OTHER_CLUSTER
+    return isinstance(error, StandbyError)

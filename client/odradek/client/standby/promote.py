@@ -1,0 +1,208 @@
+"""Ends a standby's restore with one backup. The notes of its steps let the same command continue after any of them.
+
+1. The location gets a note, after which the source's backups fail.
+2. `PROMOTING` ends the follower. Only then is the backup chosen, so it is no older than the follower's.
+3. The copies are taken over, and catch up as they would for the follower. So far another backup could continue.
+4. `OPENING` binds the standby to the backup. It gets users and ACLs, the last markers, groups and queues.
+5. All topics open at once. From then on no step is repeated, as applications may have changed anything.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from odradek.client.backup.archive import Archive, Backup
+from odradek.client.backup.promoted import note_promotion
+from odradek.client.backup.restore import Restore, RestoreOptions, choose_backup, prepare_promotion
+from odradek.client.backup.settings import has_policy
+from odradek.client.backup.watch import end_watch
+from odradek.client.filling.calls import Calls, Progress
+from odradek.client.filling.settings import effective
+from odradek.client.standby.catch_up import CatchUp, reached_backup
+from odradek.client.standby.checks import check_continued, check_standby, make_standby
+from odradek.client.standby.follow import NewestBackup, with_advice
+from odradek.client.standby.state import FencedError, Promotion, StandbyError, StandbyState
+from odradek.client.wording import few
+from odradek.proto.progress_notes import Task
+from odradek.proto.schemas import SCHEMAS_TOPIC
+from odradek.proto.standby import StandbyNote
+from odradek.v1.backup_service_pb2 import ClusterSnapshot
+
+
+class PromotionMode(Enum):
+    """How much a promotion changes."""
+
+    REAL = auto()
+    DRILL = auto()
+    """The location stays as it is, so the source's backups go on."""
+    DRY_RUN = auto()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PromoteOptions:
+    """What the operator has asked for."""
+
+    mode: PromotionMode
+    backup_id: str | None
+    replicas: int | None
+
+
+class Promote:
+    """The work of one `odradek standby promote`. Its methods raise BackupError, OdradekError and OSError."""
+
+    def __init__(
+        self, calls: Calls, archive: Archive, options: PromoteOptions, tell: Callable[[str], object]
+    ) -> None:
+        self._calls = calls
+        self._archive = archive
+        self._options = options
+        self._tell = tell
+        self._backups = NewestBackup(archive, tell)
+
+    async def look(self) -> StandbyState:
+        return StandbyState.of(await self._calls.snapshot())
+
+    async def finished(self, state: StandbyState) -> Promotion | None:
+        """Return the promotion that has opened the cluster's topics, if there was one."""
+        if state.step is StandbyNote.OPENING and not state.copies:
+            assert state.promotion is not None
+            if self._options.mode is not PromotionMode.DRY_RUN:
+                await self._finish(state.promotion)
+            return state.promotion
+        return state.promotion if state.step is StandbyNote.PROMOTED else None
+
+    async def check(self, state: StandbyState) -> Backup:
+        """Choose the backup, and refuse a promotion that cannot succeed. It changes nothing."""
+        backup = await self._choose(state)
+        await check_standby(self._calls, state, backup)
+        job = await self._restore(backup, state)
+        for note in (*job.notes, *_retention_warnings(backup.manifest.snapshot, state.snapshot.time_ms)):
+            self._tell(note)
+        return backup
+
+    async def read_all(self, backup: Backup, state: StandbyState, progress: Progress) -> list[str]:
+        """Verify all chunks, and return warnings of the records that would expire right after the promotion."""
+        job = await self._restore(backup, state)
+        await job.read(None, progress)
+        return job.expiry_warnings()
+
+    async def run(self, backup: Backup, state: StandbyState) -> Backup:
+        """Promote with the backup that `check` has returned, or with one that was completed since. Returns it."""
+        assert self._options.mode is not PromotionMode.DRY_RUN
+        if self._options.mode is PromotionMode.REAL:
+            await self._stop_backups(backup, state)
+        if state.step is not StandbyNote.OPENING:
+            backup = await self._take_over(backup, state)
+        promotion = _promotion_of(backup)
+        if state.step is not StandbyNote.OPENING and backup.manifest.snapshot.topics:
+            await self._expect(promotion)
+            # Without topics, this note would count as the end of the promotion.
+            await promotion.write(self._calls, StandbyNote.OPENING)
+        await self._open(backup)
+        await self._finish(promotion)
+        return backup
+
+    async def _choose(self, state: StandbyState) -> Backup:
+        wanted = self._options.backup_id
+        begun = state.promotion.backup_id if state.promotion else ""
+        if state.step is StandbyNote.OPENING and wanted not in (None, begun):
+            raise StandbyError(f"the promotion has gone too far with backup {begun}: run it without --backup")
+        if named := wanted or begun:
+            ids = await self._archive.ids()
+            if named not in ids:
+                raise StandbyError(f"there is no backup {named}: choose one with --backup")
+            backup, _ = await choose_backup(self._archive, ids, named, None)
+            return backup
+        return await self._newest(state)
+
+    async def _newest(self, state: StandbyState) -> Backup:
+        backup = await self._backups.find()
+        for other in self._backups.unreadable:
+            advice = f"; the newest complete one is --backup {backup.backup_id}" if backup else ""
+            raise StandbyError(f"backup {other.backup_id}: {with_advice(other.problem)}{advice}")
+        if backup is None:
+            raise StandbyError("the location has no complete backup")
+        check_continued(state, backup)
+        if all(one.name == SCHEMAS_TOPIC for one in backup.manifest.snapshot.topics):
+            raise StandbyError(f"backup {backup.backup_id} has no topics: choose one with --backup")
+        if state.following and backup.backup_id < state.following.backup_id:
+            raise StandbyError(
+                f"the standby has backup {state.following.backup_id}, which the location lacks: to go back, add"
+                f" --backup {backup.backup_id}"
+            )
+        return backup
+
+    async def _restore(self, backup: Backup, state: StandbyState) -> Restore:
+        replicas = self._options.replicas or (state.following.replicas if state.following else None)
+        options = RestoreOptions(backup.backup_id, replicas=replicas, is_promotion=True)
+        return await prepare_promotion(self._calls, self._archive, backup, state.snapshot, options)
+
+    async def _stop_backups(self, backup: Backup, state: StandbyState) -> None:
+        try:
+            await note_promotion(self._archive, backup.manifest.snapshot, state.snapshot)
+        except OSError as error:
+            self._tell(
+                f"the location cannot be written ({error.strerror}), so the first site's backups go on if it comes"
+                " back: stop them yourself"
+            )
+
+    async def _take_over(self, backup: Backup, state: StandbyState) -> Backup:
+        """End the follower, and bring the copies up to the promotion's backup, which is returned."""
+        if state.following is None:
+            await make_standby(self._calls, backup, self._options.replicas)
+        if not self._options.backup_id and not (state.promotion and state.promotion.backup_id):
+            await Promotion().write(self._calls, StandbyNote.PROMOTING)
+            backup = await self._newest(await self.look())
+            await check_standby(self._calls, state, backup)
+        await _promotion_of(backup).write(self._calls, StandbyNote.PROMOTING)
+        state = await self._expect(_promotion_of(backup))
+        reached = await reached_backup(self._archive, state, [backup])
+        catch_up = CatchUp(self._calls, self._archive, backup, state, reached, self._tell)
+        await catch_up.run(self._options.replicas)
+        return backup
+
+    async def _expect(self, promotion: Promotion) -> StandbyState:
+        """Return the state, unless a second `promote` has changed it."""
+        state = await self.look()
+        if state.step is not StandbyNote.PROMOTING or state.promotion != promotion:
+            raise FencedError(state)
+        return state
+
+    async def _open(self, backup: Backup) -> None:
+        state = await self.look()
+        has_opened = state.step is not StandbyNote.PROMOTING and not state.copies
+        if has_opened or state.promotion != _promotion_of(backup):
+            raise FencedError(state)
+        job = await self._restore(backup, state)
+        catch_up = CatchUp(self._calls, self._archive, backup, state, None, self._tell)
+        await catch_up.run(self._options.replicas)
+        await job.finish_promotion({one.name: catch_up.restore_id(one) for one in job.plan.topics})
+
+    async def _finish(self, promotion: Promotion) -> None:
+        await promotion.write(self._calls, StandbyNote.PROMOTED)
+        await end_watch(self._calls, Task.STANDBY)
+
+
+def _promotion_of(backup: Backup) -> Promotion:
+    return Promotion(backup_id=backup.backup_id, time_ms=backup.manifest.snapshot.time_ms)
+
+
+def _retention_warnings(source: ClusterSnapshot, now_ms: int) -> Iterator[str]:
+    """Name the topics whose newest records have spent half their time since the backup. It reads no records."""
+    names = []
+    for topic in source.topics:
+        retention_ms = int(effective(source, topic)["retention.ms"])
+        has_records = any(one.log_start_offset < one.high_watermark for one in topic.partitions)
+        if (
+            has_records
+            and has_policy(source, topic, "delete")
+            and 0 <= retention_ms < 2 * (now_ms - source.time_ms)
+        ):
+            names.append(topic.name)
+    if names:
+        yield (
+            f"the backup is so old that retention may delete unread records of {few(names)} after the promotion:"
+            " `odradek backup restore --keep-expired` can bring them back"
+        )

@@ -1,0 +1,92 @@
+"""What a standby knows of itself. It is stored in the cluster's notes, and in the restore ids of the copies."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict, dataclass, fields
+from typing import Self
+
+from odradek.client.backup.archive import BackupError
+from odradek.client.filling.calls import Calls
+from odradek.client.filling.cluster import set_notes
+from odradek.client.filling.restore_id import Follower, TopicOrigin, followed_topic
+from odradek.proto.standby import StandbyNote
+from odradek.v1.backup_service_pb2 import ClusterSnapshot, TopicSnapshot
+
+
+class StandbyError(BackupError):
+    """The cluster cannot be the standby of these backups, and waiting will not change that."""
+
+
+class FencedError(StandbyError):
+    """A promotion has gone beyond the step for which this command works."""
+
+    def __init__(self, state: StandbyState) -> None:
+        super().__init__("another `odradek standby promote` has taken over: run the command again")
+        self.state = state
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Note:
+    @classmethod
+    def decode(cls, text: str) -> Self:
+        """Ignore the fields of later releases."""
+        stored = json.loads(text)
+        return cls(**{one.name: stored[one.name] for one in fields(cls)})
+
+    async def write(self, calls: Calls, name: StandbyNote) -> None:
+        await set_notes(calls, {name.value: json.dumps(asdict(self))})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Following(_Note):
+    """Which cluster the standby follows, and how far it is."""
+
+    source_cluster_id: str
+    first_producer_id: int
+    replicas: int | None
+    time_ms: int
+    """Each partition was filled from a backup of this time or a later one."""
+    backup_id: str = ""
+    """The backup of that time, if each partition is known to have its records."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Promotion(_Note):
+    """The backup of a promotion. It has no id until the follower can no longer begin with a newer backup."""
+
+    backup_id: str = ""
+    time_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StandbyState:
+    """A cluster that is a standby, was one, or is to become one."""
+
+    snapshot: ClusterSnapshot
+    step: StandbyNote | None
+    """The last step that has begun."""
+    following: Following | None
+    promotion: Promotion | None
+
+    @classmethod
+    def of(cls, snapshot: ClusterSnapshot) -> StandbyState:
+        notes = snapshot.migration_notes
+        steps = [one for one in StandbyNote if one.value in notes]
+        if not steps:
+            return cls(snapshot=snapshot, step=None, following=None, promotion=None)
+        step = steps[-1]
+        following = Following.decode(notes[StandbyNote.FOLLOWING.value])
+        promotion = None if step is StandbyNote.FOLLOWING else Promotion.decode(notes[step.value])
+        return cls(snapshot=snapshot, step=step, following=following, promotion=promotion)
+
+    @property
+    def copies(self) -> list[TopicSnapshot]:
+        """The hidden topics of the standby."""
+        return [one for one in (*self.snapshot.topics, *self.snapshot.offline_topics) if origin_of(one)]
+
+
+def origin_of(topic: TopicSnapshot) -> TopicOrigin | None:
+    """Return the source's topic of which a topic is the standby's copy."""
+    followed = followed_topic(topic.configs, Follower.STANDBY)
+    return followed or followed_topic(topic.configs, Follower.PROMOTION)

@@ -1,0 +1,484 @@
+"""`odradek standby` between two test brokers: a promoted standby must read the same as a fresh restore."""
+
+import asyncio
+import json
+import shutil
+from contextlib import ExitStack
+from itertools import count
+
+import pytest
+from confluent_kafka import TopicPartition
+from tests.support.waiting import wait_until
+from tests.unit.client.cli.commands.test_backup import (
+    COMPACTED,
+    SETTINGS,
+    call,
+    commit,
+    committed,
+    producer,
+    put,
+    records,
+    send,
+    values,
+)
+
+from odradek.client.backup import create
+from odradek.client.backup.archive import Archive
+from odradek.client.backup.store import Folder
+from odradek.client.cli import exits
+from odradek.client.connection import ClusterConnection
+from odradek.client.filling.calls import Calls
+from odradek.client.standby import catch_up, follow
+from odradek.client.standby.state import FencedError
+from odradek.common.slices import collect
+from odradek.node.gateway.admin import backup_snapshot
+from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
+from odradek.testing import BrokerThread
+from odradek.v1 import backup_service_pb2 as pb
+
+ci = pytest.mark.ci
+SAME_ID = {"odradek.cluster.id": "b2RyYWRlay1jb21wb3NlMQ"}
+
+
+class Sites:
+    """Two nodes with the same cluster id, as from one compose file, and a folder of backups."""
+
+    def __init__(self, alone, folder, stack):
+        self.alone = alone
+        self.folder = folder
+        self.location = folder / "backups"
+        self._stack = stack
+        self.source = self.node(data=folder / "data")
+        self.standby = self.node()
+
+    def node(self, settings=(), **more):
+        settings = {**SETTINGS, **SAME_ID, **dict(settings)}
+        return self._stack.enter_context(BrokerThread(grpc=True, settings=settings, **more))
+
+    def run(self, line, at, code=exits.OK):
+        words = [str(self.location) if one == "LOCATION" else one for one in line.split()]
+        done = self.alone(*words, "-s", at.grpc_servers)
+        assert code is None or done.code == code, done.err
+        return done
+
+    def save(self, more="", code=exits.OK):
+        return json.loads(self.run(f"backup create LOCATION -o json {more}", self.source, code).out)["id"]
+
+    def follow(self, code=exits.OK):
+        return self.run("standby follow LOCATION --once", self.standby, code)
+
+    def save_and_follow(self):
+        self.save()
+        return self.follow().err
+
+    def promote(self, more="", code=exits.OK):
+        return self.run(f"standby promote LOCATION {more}", self.standby, code)
+
+    def copy_source(self, origin, copy):
+        self.source.stop()
+        shutil.rmtree(self.folder / copy, ignore_errors=True)
+        shutil.copytree(self.folder / origin, self.folder / copy)
+        self.source.start()
+
+    def assert_like_a_restore(self, more=""):
+        restored = self.node()
+        self.run(f"backup restore LOCATION {more}", restored, None)
+        assert content(self.standby) == content(restored)
+
+
+def snapshot_of(node):
+    return call(node, pb.GetSnapshotRequest()).snapshot
+
+
+def content(node):
+    snapshot = snapshot_of(node)
+    found = {"users": list(snapshot.users), "amqp": snapshot.amqp, "settings": list(snapshot.settings)}
+    found["groups"] = [(one.group_id, [its.offset for its in one.partitions]) for one in snapshot.groups]
+    for topic in snapshot.topics:
+        offsets = [(one.log_start_offset, one.high_watermark) for one in topic.partitions]
+        read = [records(node, topic.name, committed) for committed in (False, True)]
+        found["topic", topic.name] = dict(topic.configs), offsets, read
+    return found
+
+
+@pytest.fixture
+def sites(alone, tmp_path):
+    with ExitStack() as stack:
+        yield Sites(alone, tmp_path, stack)
+
+
+def before_request(monkeypatch, name, action):
+    """Run `action` once, in a thread, before the next request of a type is sent."""
+    real = ClusterConnection._send
+    actions = [action]
+
+    async def sending(self, link, method, request, *more):
+        if request.DESCRIPTOR.name == name and actions:
+            await asyncio.to_thread(actions.pop())
+        return await real(self, link, method, request, *more)
+
+    monkeypatch.setattr(ClusterConnection, "_send", sending)
+
+
+def test_a_standby_follows_changes_and_is_promoted_like_a_restore(sites):
+    source = sites.source
+    for name in "orders", "gone", "again":
+        source.create_topic(name)
+    sites.run("queue create q --topic orders", source)
+    for name in "orders", "gone", "again":
+        put(source, name, b"a", b"b")
+    assert sites.save_and_follow() == ""
+    for line in (
+        "topic delete gone",
+        "topic delete again",
+        "topic create again",
+        "topic add-partitions orders -n 1",
+        "topic trim-prefix orders -p 0 -o 1",
+        "config set topic:orders retention.ms=9999999999",
+    ):
+        sites.run(line, source)
+    put(source, "again", b"other")
+    said = sites.save_and_follow()
+    assert "gone is deleted" in said and "again is filled again" in said and "orders" not in said
+    put(source, "orders", b"c")
+    commit(source, "g", TopicPartition("orders", 0, 2))
+    with source.admin() as admin:
+        admin.set_user("ann", "secret")
+    backup_id = sites.save()
+
+    done = sites.promote()
+
+    assert f"{backup_id}: promoted as of" in done.out and "again ends at 0:1" in done.out
+    sites.assert_like_a_restore()
+    assert committed(sites.standby, "g") == [("orders", 2, "")]
+    with sites.standby.queue_consumer("q", credit=9) as worker:
+        assert sorted(worker.receive(20_000).value for _ in range(2)) == [b"b", b"c"]
+
+
+def test_after_a_promotion_no_command_changes_the_cluster_and_the_source_makes_no_backup(sites):
+    put(sites.source, sites.source.create_topic("t"), b"a")
+    sites.save()
+    sites.promote()
+    sites.run("topic delete t", sites.standby)
+    put(sites.standby, sites.standby.create_topic("new"), b"b")
+    before = snapshot_of(sites.standby)
+
+    assert "already promoted as of" in sites.promote().out
+    assert "it was promoted as of" in sites.follow().out
+    assert "was promoted in this cluster's place" in sites.run("backup create LOCATION", sites.source, 1).err
+
+    after = snapshot_of(sites.standby)
+    after.time_ms = before.time_ms
+    assert after == before
+
+
+def test_a_standby_begins_empty_and_takes_no_topics_from_clients(sites):
+    assert "no complete backup" in sites.follow(exits.NOT_FOUND).err
+    sites.source.create_topic("t")
+    sites.save()
+    for verb in "follow LOCATION --once", "promote LOCATION":
+        assert "this very cluster" in sites.run(f"standby {verb}", sites.source, 1).err
+    sites.standby.create_topic("own")
+    assert "must begin empty" in sites.follow(1).err
+    sites.run("topic delete own", sites.standby)
+    sites.follow()
+    for line in "topic create early", "queue create early":
+        assert "is a standby" in sites.run(line, sites.standby, 1).err
+    assert "standby promote" in sites.run("backup restore LOCATION", sites.standby, 1).err
+
+
+@ci
+@pytest.mark.parametrize("has_later_backup", [True, False])
+def test_a_commit_during_the_snapshot_waits_for_a_backup_that_counts_it(sites, monkeypatch, has_later_backup):
+    sites.source.create_topic("t")
+    by = producer(sites.source, transactional_id="late")
+    still_open = producer(sites.source, transactional_id="open")
+    for one, value in (still_open, b"open"), (by, b"late"):
+        one.begin_transaction()
+        send(one, "t", value)
+    real = backup_snapshot._export
+    parts = count()
+
+    async def export(*arguments):
+        answer = await real(*arguments)
+        if next(parts) == 2:  # the last before the high watermarks
+            await asyncio.to_thread(by.commit_transaction, 10)
+            await real(*arguments)  # which waits for the marker
+        return answer
+
+    monkeypatch.setattr(backup_snapshot, "_export", export)
+    sites.save_and_follow()
+    assert snapshot_of(sites.standby).topics[0].partitions[0].high_watermark == 2
+    if has_later_backup:
+        sites.save_and_follow()
+    sites.promote()
+    assert values(sites.standby, "t") == ([b"late"] if has_later_backup else [])
+    sites.assert_like_a_restore()
+
+
+@ci
+def test_a_transaction_whose_marker_retention_has_taken_holds_nothing_back(sites):
+    sites.source.create_topic("t")
+    by = producer(sites.source, transactional_id="x")
+    by.begin_transaction()
+    send(by, "t", b"deleted")
+    sites.save_and_follow()
+    by.commit_transaction(10)
+    put(sites.source, "t", b"kept")
+    sites.run("topic trim-prefix t -p 0 -o 2", sites.source)
+    assert sites.save_and_follow() == ""
+    sites.promote()
+    sites.assert_like_a_restore()
+
+
+@ci
+def test_a_promotion_reads_only_the_records_that_the_standby_lacks(sites, monkeypatch):
+    sites.source.create_topic("t")
+    by = producer(sites.source, transactional_id="long")
+    by.begin_transaction()
+    send(by, "t", b"open")
+    sites.save_and_follow()
+    put(sites.source, "t", b"new")
+    sites.save()
+    real = Archive.read_chunk
+    offsets = []
+
+    def read_chunk(self, chunk, *more):
+        offsets.append(chunk.first_offset)
+        return real(self, chunk, *more)
+
+    monkeypatch.setattr(Archive, "read_chunk", read_chunk)
+    sites.promote()
+    assert (offsets, values(sites.standby, "t")) == ([1], [b"new"])
+
+
+@ci
+@pytest.mark.parametrize("is_pruned", [False, True])
+def test_records_that_the_source_has_taken_back_are_replaced(sites, is_pruned):
+    for name in "t", "same":
+        put(sites.source, sites.source.create_topic(name), b"a")
+    sites.copy_source("data", "cold")
+    put(sites.source, "t", b"undone")
+    sites.save_and_follow()
+    sites.copy_source("cold", "data")
+    put(sites.source, "t", b"paid", b"more")
+    sites.save("--keep 1" if is_pruned else "")
+    said = sites.promote().err
+    assert "t is filled again" in said and "same" not in said
+    assert values(sites.standby, "t") == [b"a", b"paid", b"more"]
+
+
+@ci
+@pytest.mark.parametrize("is_late", [False, True])
+def test_a_compacted_copy_is_filled_again_only_if_it_may_have_missed_a_tombstone(sites, is_late):
+    source = sites.source
+    source.create_topic("t", 1, COMPACTED | {"delete.retention.ms": 0 if is_late else 10**9})
+    by = producer(source)
+    send(by, "t", b"old", key=b"deleted")
+    send(by, "t", b"stays", key=b"other")
+    sites.save_and_follow()
+    send(by, "t", None, key=b"deleted")
+    for value in b"1", b"2", b"3":
+        send(by, "t", value, key=b"k")
+    wait_until(lambda: len(source.records("t")) == (3 if is_late else 4), 20, "compaction")
+    assert ("tombstones" in sites.save_and_follow()) == is_late
+    send(by, "t", b"in a new segment", key=b"last")
+    sites.save_and_follow()
+    wait_until(lambda: values(sites.standby, "t")[0] == b"stays", 20, "the standby's compaction")
+
+
+@ci
+def test_a_partial_backup_needs_consent_and_an_empty_successor_deletes_nothing(sites, monkeypatch):
+    for name in "t", "offline":
+        put(sites.source, sites.source.create_topic(name), b"a")
+    complete = sites.save()
+    put(sites.source, "t", b"b")
+    with monkeypatch.context() as patch:
+        patch.setattr(create, "OFFLINE_S", 0)
+        patch.setattr(backup_snapshot, "_leaderless", lambda image: collect(["offline"]))
+        partial = sites.save(code=exits.PARTLY)
+    done = sites.follow()
+    assert complete in done.out and f"{partial} is passed over" in done.err
+    assert f"{complete}: can be promoted" in sites.promote("--dry-run").out
+    sites.run("backup create LOCATION", sites.node())
+    for done in sites.follow(1), sites.promote(code=1):
+        assert f"--backup {complete}" in done.err
+    sites.promote(f"--backup {partial}", exits.PARTLY)
+    sites.assert_like_a_restore(f"--backup {partial}")
+
+
+@ci
+@pytest.mark.parametrize(
+    "request_name",
+    ["DeleteTopicRequest", "CreateTopicRequest", "RestoreRecordsRequest", "DeleteRecordsRequest"],
+)
+def test_a_follower_that_was_paused_during_the_promotion_changes_nothing(sites, monkeypatch, request_name):
+    monkeypatch.setattr(catch_up, "_LAG_S", 0)
+    for name in "t", "gone":
+        put(sites.source, sites.source.create_topic(name), b"a", b"b")
+    sites.save_and_follow()
+    for line in "topic delete gone", "topic create new", "topic trim-prefix t -p 0 -o 1":
+        sites.run(line, sites.source)
+    put(sites.source, "t", b"c")
+    sites.save()
+    promoted = {}
+
+    def promote_and_use():
+        sites.promote()
+        for line in "topic delete new", "topic delete t", "topic create t", "topic create gone":
+            sites.run(line, sites.standby)
+        put(sites.standby, "t", b"x", b"y")
+        promoted.update(content(sites.standby))
+
+    before_request(monkeypatch, request_name, promote_and_use)
+    assert "follows no more backups" in sites.follow().out
+    assert content(sites.standby) == promoted
+
+
+@pytest.mark.parametrize("step", [pytest.param(7, marks=ci), pytest.param(1, marks=pytest.mark.long)])
+def test_a_promotion_that_is_killed_after_any_request_continues_with_its_backup(sites, monkeypatch, step):
+    source = sites.source
+    put(source, source.create_topic("t"), b"a")
+    sites.run("queue create q --topic t", source)
+    first = sites.save()
+    by = producer(source, transactional_id="x")
+    by.begin_transaction()
+    send(by, "t", b"open")
+    commit(source, "g", TopicPartition("t", 0, 1))
+    second = sites.save()
+    put(source, "t", b"later")
+    third = sites.save()
+    real = ClusterConnection._send
+    hidden = sites.folder / "hidden"
+    hidden.mkdir()
+
+    def move(backup_id, origin, to):
+        shutil.move(origin / f"{backup_id}.backup", to)
+
+    for number in count(1, step):
+        sites.standby = sites.node()
+        for one in second, third:
+            move(one, sites.location / "backups", hidden)
+        assert first in sites.follow().out
+        move(second, hidden, sites.location / "backups")
+        sent = count(1)
+
+        async def sending(*arguments, number=number, sent=sent):
+            response = await real(*arguments)
+            if next(sent) >= number:
+                raise OSError("killed")
+            return response
+
+        with monkeypatch.context() as patch:
+            patch.setattr(ClusterConnection, "_send", sending)
+            was_killed = sites.promote("--drill", None).code != exits.OK
+        is_chosen = second in snapshot_of(sites.standby).migration_notes.get("standby promoting", "")
+        move(third, hidden, sites.location / "backups")
+        expected = second if is_chosen else third
+        assert f"{expected}: " in sites.promote("--drill").out
+        sites.assert_like_a_restore(f"--backup {expected}")
+        if not was_killed:
+            break
+
+
+@ci
+def test_a_drill_and_a_location_that_cannot_be_written_leave_the_backups_running(sites, monkeypatch):
+    sites.source.create_topic("t")
+    sites.save()
+    sites.promote("--drill")
+    sites.standby = sites.node()
+
+    def refuse(*_):
+        raise PermissionError(13, "Permission denied")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Folder, "write", refuse)
+        assert "stop them yourself" in sites.promote().err
+    sites.save()
+
+
+@ci
+def test_a_backup_that_has_begun_fails_too_and_the_way_back_works(sites, monkeypatch):
+    put(sites.source, sites.source.create_topic("t"), b"first site")
+    sites.save()
+    real = Calls.send_to_leader
+    actions = [sites.promote]
+
+    async def send_to_leader(*arguments):
+        if actions:
+            await asyncio.to_thread(actions.pop())
+        return await real(*arguments)
+
+    monkeypatch.setattr(Calls, "send_to_leader", send_to_leader)
+    assert "was promoted" in sites.run("backup create LOCATION", sites.source, 1).err
+    put(sites.standby, "t", b"second site")
+    first_location = sites.location
+    sites.location = sites.folder / "back"
+    sites.source = sites.standby
+    sites.standby = sites.node()
+    sites.save_and_follow()
+    sites.promote()
+    assert values(sites.standby, "t") == [b"first site", b"second site"]
+    sites.run(f"backup create {first_location}", sites.standby)
+
+
+@ci
+def test_a_backup_with_acls_needs_a_standby_that_denies_by_default(sites):
+    secured = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:ANONYMOUS"}
+    sites.source = sites.node(secured)
+    sites.source.create_topic("t")
+    sites.run("acl add ann --topic t --operation read", sites.source)
+    sites.save()
+    assert "turn on authorization" in sites.follow(1).err
+    sites.standby = sites.node(secured | {"allow.everyone.if.no.acl.found": True})
+    assert "without allow.everyone" in sites.follow(1).err
+    sites.standby = sites.node(secured)
+    sites.follow()
+    sites.promote()
+    assert snapshot_of(sites.standby).acls == snapshot_of(sites.source).acls
+
+
+@ci
+def test_the_service_outlives_an_outage_and_a_pruned_backup_and_ends_at_the_promotion(sites, monkeypatch):
+    monkeypatch.setattr(follow, "POLL_S", 0.01)
+    monkeypatch.setattr(follow, "LOOK_S", 0.01)
+    put(sites.source, sites.source.create_topic("t"), b"a")
+    sites.save()
+    told = []
+    reached = []
+    read = []
+
+    class Flaky(Folder):
+        outages = 2
+
+        def sizes(self, folder):
+            assert folder == "backups"
+            self.outages -= 1
+            if self.outages >= 0:
+                raise OSError("no route")
+            return super().sizes(folder)
+
+        def read(self, name):
+            if name.startswith("records") and not any(one.startswith("records") for one in read):
+                sites.run("topic trim-prefix t -p 0 -o 1", sites.source)
+                put(sites.source, "t", b"b")
+                sites.save("--keep 1")
+            read.append(name)
+            return super().read(name)
+
+    async def serve():
+        async with ClusterConnection(sites.standby.grpc_servers) as connection:
+            archive = Archive(Flaky(sites.location))
+            calls = Calls(connection, told.append)
+            async with follow.Follow(
+                calls, archive, "here", None, tell=told.append, on_reached=reached.append
+            ) as job:
+                running = asyncio.create_task(job.forever(str))
+                await asyncio.to_thread(wait_until, lambda: bool(reached), 20, "a backup")
+                await asyncio.to_thread(sites.promote)
+                await running
+
+    with pytest.raises(FencedError):
+        asyncio.run(serve())
+    assert (told, len(reached), len(set(read))) == (["no route; trying again"], 1, len(read))
+    assert values(sites.standby, "t") == [b"b"]
