@@ -12,6 +12,7 @@ from typing import Final
 from odradek.client.filling.settings import BROKER
 from odradek.v1.backup_service_pb2 import ClusterSnapshot
 
+ALLOW_EVERYONE: Final = "allow.everyone.if.no.acl.found"
 HIDDEN: Final = "(hidden)"
 """Stands for a value that a broker has been given, and does not reveal."""
 
@@ -23,7 +24,7 @@ def differences(source_nodes: Sequence[Mapping[str, str]], target: ClusterSnapsh
     lines = []
     for name, ours in sorted(target.node_settings.items()):
         theirs = sorted({one[name] for one in source_nodes if name in one})
-        is_unused = name == "allow.everyone.if.no.acl.found" and not target.has_authorizer
+        is_unused = name == ALLOW_EVERYONE and not target.has_authorizer
         if theirs and theirs != [ours] and not is_unused:
             at_source = " or ".join(one or "empty" for one in theirs)
             advice = _advice(name, theirs, target)

@@ -11,6 +11,7 @@ from odradek.client.backup.archive import Backup
 from odradek.client.backup.create import is_continued
 from odradek.client.filling.batches import PRODUCER_IDS
 from odradek.client.filling.calls import Calls
+from odradek.client.filling.node_settings import ALLOW_EVERYONE
 from odradek.client.filling.settings import is_true
 from odradek.client.filling.topics import reserve_producer_ids
 from odradek.client.standby.state import Following, StandbyError, StandbyState, origin_of
@@ -22,7 +23,6 @@ from odradek.v1.backup_service_pb2 import ClusterSnapshot
 from odradek.v1.cluster_service_pb2 import ListNodesRequest
 
 _EARLIER_RELEASES: Final = ("", "0.3.0", "0.4.0")
-_ALLOWS_EVERYONE: Final = "allow.everyone.if.no.acl.found"
 
 
 async def check_standby(calls: Calls, state: StandbyState, backup: Backup) -> None:
@@ -87,9 +87,9 @@ async def _check_access(calls: Calls, target: ClusterSnapshot, brokers: list[int
         raise StandbyError(f"{why}: turn on authorization in the standby")
     for node_id in brokers:
         node = config_pb.ConfigResource(type=config_pb.CONFIG_RESOURCE_TYPE_NODE, name=str(node_id))
-        listed = await calls.send(config_pb.ListConfigsRequest(resource=node, names=[_ALLOWS_EVERYONE]))
-        if is_true({one.name: one.value for one in listed.configs}, _ALLOWS_EVERYONE):
-            raise StandbyError(f"{why}: run node {node_id} without {_ALLOWS_EVERYONE} until then")
+        listed = await calls.send(config_pb.ListConfigsRequest(resource=node, names=[ALLOW_EVERYONE]))
+        if is_true({one.name: one.value for one in listed.configs}, ALLOW_EVERYONE):
+            raise StandbyError(f"{why}: run node {node_id} without {ALLOW_EVERYONE} until then")
 
 
 async def make_standby(calls: Calls, backup: Backup, replicas: int | None) -> None:

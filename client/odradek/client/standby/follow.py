@@ -11,6 +11,7 @@ from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError
 from odradek.client.backup.watch import StandbyWatch, end_watch
 from odradek.client.errors import AccessDeniedError, OdradekError
 from odradek.client.filling.calls import Calls
+from odradek.client.filling.node_settings import ALLOW_EVERYONE, differences_after_restore
 from odradek.client.node_link import OTHER_CLUSTER
 from odradek.client.standby.catch_up import CatchUp, reached_backup
 from odradek.client.standby.checks import check_continued, check_source, check_standby, make_standby
@@ -86,6 +87,7 @@ class Follow:
         self._reached: Backup | None = None
         self._looked_s = float("-inf")
         self._watch: StandbyWatch | None = None
+        self._differences: list[str] = []
         self._exits = AsyncExitStack()
 
     async def __aenter__(self) -> Follow:
@@ -177,12 +179,22 @@ class Follow:
                 f"the standby has backup {state.following.backup_id}, which is newer than {backup.backup_id}"
             )
             return
+        self._tell_differences(backup, state)
         self._watch.saw(backup.manifest.snapshot)
         known = [backup, self._reached] if self._reached else [backup]
         reached = await reached_backup(self._archive, state, known)
         await CatchUp(self._calls, self._archive, backup, state, reached, self._tell).run(self._replicas)
         self._watch.reached(backup.manifest.snapshot)
         self._on_reached(backup)
+
+    def _tell_differences(self, backup: Backup, state: StandbyState) -> None:
+        """Name each setting in which the sites' nodes differ, when that begins."""
+        told = self._differences
+        self._differences = differences_after_restore(backup.manifest.snapshot, state.snapshot)
+        for line in self._differences:
+            # A standby must not allow everyone until it has the ACLs.
+            if line not in told and not line.startswith(ALLOW_EVERYONE):
+                self._tell(line)
 
 
 def with_advice(problem: str) -> str:

@@ -482,3 +482,12 @@ def test_the_service_outlives_an_outage_and_a_pruned_backup_and_ends_at_the_prom
         asyncio.run(serve())
     assert (told, len(reached), len(set(read))) == (["no route; trying again"], 1, len(read))
     assert values(sites.standby, "t") == [b"b"]
+
+
+def test_a_standby_names_its_other_settings_and_its_topics_keep_the_inherited_ones(sites):
+    sites.source = sites.node({"transaction.max.timeout.ms": "3600000", "log.roll.hours": "2"})
+    sites.source.create_topic("orders")
+    named = "transaction.max.timeout.ms is 3600000 at the source, and 900000 at the target"
+    assert named in sites.save_and_follow()
+    assert named in sites.promote().err
+    assert snapshot_of(sites.standby).topics[0].configs == {"segment.ms": "7200000"}
