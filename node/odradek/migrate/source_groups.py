@@ -48,7 +48,7 @@ class SourceGroup:
     """Whether a share group may have finished records beyond its offsets. The source does not tell which."""
 
 
-class _ListedGroup(NamedTuple):
+class _GroupEntry(NamedTuple):
     """What ListGroups says of a group."""
 
     broker: int
@@ -86,7 +86,7 @@ class GroupReading:
             if (group.offsets or group.activity) and name not in self.problems:
                 self.groups[name] = group
 
-    async def _list(self) -> dict[str, _ListedGroup]:
+    async def _list(self) -> dict[str, _GroupEntry]:
         source = self._source
         if stored := source.topics.get("__consumer_offsets"):
             # No broker lists the groups of an offline partition.
@@ -98,16 +98,16 @@ class GroupReading:
             check(response.error_code, "the list of groups")
             for one in response.groups:
                 has_members = one.group_state not in ("Empty", "Dead")
-                listed[one.group_id] = _ListedGroup(broker, one.group_type.lower(), has_members)
+                listed[one.group_id] = _GroupEntry(broker, one.group_type.lower(), has_members)
         return listed
 
-    async def _find(self, name: str) -> _ListedGroup:
+    async def _find(self, name: str) -> _GroupEntry:
         """Look for a group that is deleted or hidden, or whose coordinator has just moved."""
         found = await self._source.ask(FindCoordinatorRequest(key=name))
         check(found.error_code, _OFFSETS)
-        return _ListedGroup(found.node_id, kind="", has_members=False)
+        return _GroupEntry(found.node_id, kind="", has_members=False)
 
-    async def _read_group(self, name: str, listing: _ListedGroup) -> SourceGroup:
+    async def _read_group(self, name: str, listing: _GroupEntry) -> SourceGroup:
         group = SourceGroup(name, listing.kind)
         if group.kind == SHARE:
             await self._read_start_offsets(group, listing.broker)
