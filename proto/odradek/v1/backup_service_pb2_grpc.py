@@ -218,7 +218,8 @@ class BackupServiceServicer:
     def SetMigrationNotes(self, request, context):
         """Saves how far `odradek migrate` has come in copying a Kafka cluster, so that its next run can continue from there.
         GetSnapshot returns the saved values as `migration_notes`. The call raises the feature level `odradek.data.version`
-        to at least 15, after which you cannot go back to a release before 0.4.0.
+        to at least 15, after which you cannot go back to a release before 0.4.0. Notes whose names begin with `progress `
+        are those in which backups, a standby and a copy report how far they are, for metrics and `odradek doctor`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

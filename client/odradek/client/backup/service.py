@@ -21,6 +21,7 @@ from odradek.client.backup.lock import locked
 from odradek.client.backup.packing import ChunkWriter
 from odradek.client.backup.pruning import Pruner, thinned
 from odradek.client.backup.store import BackupStore
+from odradek.client.backup.watch import watched_backup
 from odradek.client.connection import ClusterConnection
 from odradek.client.errors import AccessDeniedError, OdradekError
 from odradek.client.filling.calls import Calls
@@ -117,9 +118,13 @@ class BackupService:
     async def _back_up_and_thin(self) -> None:
         calls = Calls(self._connection, self._tell)
         await calls.send(GetClusterRequest())  # the wait for a cluster that is away needs no lock
-        async with locked(self._store, self._tell) as store:
+        async with (
+            watched_backup(calls, self._options.location, self._options.interval_ms) as attempt,
+            locked(self._store, self._tell) as store,
+        ):
             archive = Archive(store)
             backup = await self._back_up(calls, archive)
+            attempt.made(backup.manifest.snapshot)
             self._has_worked = True
             self._on_backup(backup)
             if backup.missing_topics:
