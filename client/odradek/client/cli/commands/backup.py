@@ -28,7 +28,7 @@ from odradek.client.cli.main import (
 from odradek.client.cli.output.confirming import offer
 from odradek.client.cli.output.progress import ProgressBar
 from odradek.client.quantities import format_size, parse_duration_with_unit_ms
-from odradek.client.wording import counted
+from odradek.client.wording import counted, printable
 
 if TYPE_CHECKING:
     from odradek.client.backup.archive import Archive, Backup
@@ -89,6 +89,9 @@ def fill(parser: CommandParser) -> None:
     )
     verb.add_argument(
         "-y", "--yes", action="store_true", help="let --keep count the backups of `create --every` too"
+    )
+    add_location(
+        verbs.add("unwatch", unwatch, "stop the metrics and warnings about a location; its backups stay")
     )
     verb = verbs.add(
         "verify", verify, "check backups for damage, by reading them and verifying their checksums"
@@ -187,22 +190,31 @@ def _time_ms(text: str) -> int:
 
 
 async def create(options: argparse.Namespace) -> int:
+    from odradek.client.backup.archive import Archive
     from odradek.client.backup.create import create_backup
+    from odradek.client.backup.lock import locked
+    from odradek.client.backup.watch import watched_backup
     from odradek.client.cli.output.rendering import Table
 
     if options.every:
         return await _serve(options)
-    async with _locked_archive(options) as archive:
-        async with open_calls(options) as calls:
+    with _store(options) as store:
+        async with (
+            open_calls(options) as calls,
+            watched_backup(calls, options.location) as attempt,
+            locked(store, complain) as checked,
+        ):
+            archive = Archive(checked)
             with show_progress("copying") as progress:
                 backup = await create_backup(
                     calls, archive, is_full=options.full, progress=progress, warn=complain
                 )
-        show(options, _row(backup), [Table([_row(backup)], _COLUMNS)])
-        _report_other_owner(options.location)
-        code = report_missing(backup)
-        if options.keep:
-            await _prune(archive, options, may_count_series=False)
+            attempt.made(backup.manifest.snapshot)
+            show(options, _row(backup), [Table([_row(backup)], _COLUMNS)])
+            _report_other_owner(options.location)
+            code = report_missing(backup)
+            if options.keep:
+                await _prune(archive, options, may_count_series=False)
     return code
 
 
@@ -234,10 +246,27 @@ def _report_other_owner(location: str) -> None:
         )
 
 
+async def unwatch(options: argparse.Namespace) -> int:
+    from odradek.client.backup.watch import delete_notes, read_report, subject_of
+
+    subject = subject_of(options.location)
+    async with open_calls(options) as calls:
+        report = await read_report(calls)
+        notes = report.backups if report else []
+        if not (chosen := [one for one in notes if one.subject == subject]):
+            known = printable(", ".join(one.subject for one in notes)) or "none"
+            raise CommandError(
+                f"the cluster does not watch this location; it watches: {known}", exits.NOT_FOUND
+            )
+        await delete_notes(calls, chosen)
+    say(f"{subject}: no longer watched, until the next backup there")
+    return exits.OK
+
+
 async def prune(options: argparse.Namespace) -> int:
     with open_archive(options) as archive:
         await _ids(archive, options)  # a mistyped location gets no lock
-    async with _locked_archive(options, only_deletes=True) as archive:
+    async with _archive_to_prune(options) as archive:
         await _prune(archive, options, may_count_series=options.yes)
     return exits.OK
 
@@ -486,14 +515,12 @@ def open_archive(options: argparse.Namespace) -> Iterator[Archive]:
 
 
 @asynccontextmanager
-async def _locked_archive(
-    options: argparse.Namespace, *, only_deletes: bool = False
-) -> AsyncIterator[Archive]:
+async def _archive_to_prune(options: argparse.Namespace) -> AsyncIterator[Archive]:
     from odradek.client.backup.archive import Archive
     from odradek.client.backup.lock import locked
 
     with _store(options) as store:
-        async with locked(store, complain, only_deletes=only_deletes) as checked:
+        async with locked(store, complain, only_deletes=True) as checked:
             yield Archive(checked)
 
 
