@@ -23,6 +23,7 @@ WITH_ANOTHER_WAY = (
     "client/cli/commands/worker.py",
     "client/cli/processes/launching.py",
     "client/cli/records/pipe_gauges.py",
+    "client/cli/serving.py",
     "client/forking.py",
     "client/patterns/worker/forked_children.py",
     "client/sync/background.py",

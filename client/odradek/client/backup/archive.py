@@ -41,6 +41,8 @@ RULES_FORMAT: Final = 4
 PACKED_FORMAT: Final = 5
 """Of a backup by `--every`, or with packs or chunk lists. Release 0.4.0 would miss records, and prune by count."""
 CUT_OFF: Final = "it was cut off, or is still running"
+CHUNKS_AT_ONCE: Final = 4
+"""How many tasks of a command may hold chunks. Each needs up to three times the size of one."""
 PACKS: Final = "records/packs/"
 _FIRST_LINE: Final = re.compile(rb"odradek-backup (\d{1,9}) ([0-9a-f]{64})")
 _MANIFEST: Final = re.compile(r"backups/(\d{8}-\d{6})\.backup")

@@ -3,7 +3,7 @@ and an earlier restore has given them another id."""
 
 from __future__ import annotations
 
-from odradek.client.backup.archive import Archive, BackupError
+from odradek.client.backup.archive import CHUNKS_AT_ONCE, Archive, BackupError
 from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import Calls, for_each
 from odradek.client.filling.restore_id import RESTORE_ID
@@ -56,7 +56,7 @@ class PresentRecords:
             if not await self._has_last_batch(name, index):
                 differing.append(index)
 
-        await for_each(comparable, compare)
+        await for_each(comparable, compare, CHUNKS_AT_ONCE)
         was_empty = all(one.log_start_offset == one.high_watermark for one in saved)
         is_recognized = was_empty or (comparable and not differing)
         if not (self.is_original(name) or is_recognized):

@@ -32,6 +32,7 @@ from typing import Final
 
 from odradek.client.backup.amqp import queue_topics
 from odradek.client.backup.archive import (
+    CHUNKS_AT_ONCE,
     CUT_OFF,
     Archive,
     Backup,
@@ -72,8 +73,6 @@ _COMPARED_BYTES: Final = 1024 * 1024
 _SMALL_CHUNKS_MAX: Final = 32
 """So many chunks at the end of a partition are fetched again as one if they fit, or each backup would add a file."""
 _EMPTY_FETCHES_MAX: Final = 20
-_PARTITIONS_AT_ONCE: Final = 4
-"""Each may hold a chunk in memory twice."""
 _APPENDED_MS_MAX: Final = 7 * 86_400_000
 """After this time a compacted partition is copied again, so that the values of deleted keys leave the backups."""
 _COPY_MS_MIN: Final = 30_000
@@ -291,7 +290,6 @@ class _Copier:
         self._progress = progress
         self._is_full = is_full
         self._copies: defaultdict[tuple[bytes, int], _Copy] = defaultdict(_Copy)
-        self._memory = asyncio.Semaphore(_PARTITIONS_AT_ONCE)
         self._time_ms = 0
         """That of the pass's snapshot."""
         self._added_bytes = 0
@@ -357,17 +355,16 @@ class _Copier:
 
         async def copy_one(item: tuple[TopicSnapshot, int]) -> None:
             try:
-                async with self._memory:
-                    if item[0].name in queues:
-                        is_whole = await self._copy_amqp_queue(*item, warn, is_last=is_last)
-                    else:
-                        is_whole = await self._copy_partition(*item)
+                if item[0].name in queues:
+                    is_whole = await self._copy_amqp_queue(*item, warn, is_last=is_last)
+                else:
+                    is_whole = await self._copy_partition(*item)
             except UnknownTopicError:
                 is_whole = False
             if not is_whole:
                 disturbed.add(item[0].topic_id)
 
-        await for_each(work, copy_one)
+        await for_each(work, copy_one, CHUNKS_AT_ONCE)
         return disturbed
 
     async def _copy_amqp_queue(

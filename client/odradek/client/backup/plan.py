@@ -18,7 +18,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from odradek.client.backup.archive import Archive, with_previous_ends
+from odradek.client.backup.archive import CHUNKS_AT_ONCE, Archive, with_previous_ends
 from odradek.client.backup.history import common_end
 from odradek.client.backup.settings import takes_dead_letters
 from odradek.client.filling.batches import UNNUMBERED, Renumbering, aborts, gaps, marker_like
@@ -127,7 +127,7 @@ class RestorePlan:
                 self._read_bytes += chunk.size_bytes
                 progress(self._read_bytes, self.size_bytes)
 
-        await for_each(self.partitions.values(), scan)
+        await for_each(self.partitions.values(), scan, CHUNKS_AT_ONCE)
         for topic in self.topics if until_ms is not None else ():
             if takes_dead_letters(self.snapshot, topic):
                 for index in range(len(topic.partitions)):

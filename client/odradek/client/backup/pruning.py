@@ -20,7 +20,6 @@ from odradek.v1.backup_service_pb2 import ClusterSnapshot
 
 _HOUR_MS: Final = 3_600_000
 _DAY_MS: Final = 24 * _HOUR_MS
-_HOURS_KEPT: Final = 24
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,24 +47,27 @@ def newest(count: int) -> Rule:
 
 
 def thinned(days: int) -> Rule:
-    """Keep all backups of the last hour, the last of each of 24 hours and `days` days, and all that were made singly.
+    """Keep all backups of the last hour, the last of each hour for a day, and the last of each of `days` days.
 
-    Only hours and days with a backup count, so a long outage costs no backup from before it."""
+    Only days with a backup count, so a long outage costs none of those. Backups that were made singly all stay."""
 
     def rule(backups: list[Summary]) -> set[str]:
         series = [one for one in backups if one.is_of_service]
-        kept = {one.backup_id for one in backups if not one.is_of_service}
-        kept.update(one.backup_id for one in series if one.time_ms > series[0].time_ms - _HOUR_MS)
-        return kept | _last_of_each(series, _HOUR_MS, _HOURS_KEPT) | _last_of_each(series, _DAY_MS, days)
+        of_last_day = [one for one in series if one.time_ms > series[0].time_ms - _DAY_MS]
+        kept = [one for one in backups if not one.is_of_service]
+        kept += [one for one in of_last_day if one.time_ms > series[0].time_ms - _HOUR_MS]
+        kept += _last_of_each(of_last_day, _HOUR_MS)
+        kept += _last_of_each(series, _DAY_MS)[:days]
+        return {one.backup_id for one in kept}
 
     return rule
 
 
-def _last_of_each(backups: list[Summary], period_ms: int, count: int) -> set[str]:
-    last: dict[int, str] = {}
+def _last_of_each(backups: list[Summary], period_ms: int) -> list[Summary]:
+    last: dict[int, Summary] = {}
     for one in backups:
-        last.setdefault(one.time_ms // period_ms, one.backup_id)
-    return set(list(last.values())[:count])
+        last.setdefault(one.time_ms // period_ms, one)
+    return list(last.values())
 
 
 class Pruner:

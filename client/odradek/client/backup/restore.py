@@ -13,7 +13,7 @@ from copy import deepcopy
 from typing import Final, NamedTuple
 
 from odradek.client.backup.amqp import RestoredAmqp, queue_topics
-from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError
+from odradek.client.backup.archive import CHUNKS_AT_ONCE, CUT_OFF, Archive, Backup, BackupError
 from odradek.client.backup.commits import drop_partial_commits, moves_producers, whole_commits
 from odradek.client.backup.create import is_continued
 from odradek.client.backup.expiry import TopicExpiry, expiries_of
@@ -89,8 +89,8 @@ async def choose_backup(
     Without `wanted` it is the first one that has everything up to `until_ms`, else the newest. Another one never takes
     the place of one that cannot be read."""
     is_named, earlier, damaged = wanted is not None, None, None
-    for backup_id in ids if until_ms is not None else ():
-        backup = await archive.read(backup_id)
+    async for backup in archive.each(ids if until_ms is not None else ()):
+        backup_id = backup.backup_id
         if until_ms is not None and backup.manifest.snapshot.time_ms > until_ms:
             wanted = wanted or damaged or backup_id
             break
@@ -358,7 +358,7 @@ class Restore:
             if partition.start_offset > present[partition.topic][partition.index].log_start_offset:
                 await trim(calls, {(partition.topic, partition.index): partition.start_offset})
 
-        await for_each((one for one in self.plan.partitions.values() if one.end_offset), fill)
+        await for_each((one for one in self.plan.partitions.values() if one.end_offset), fill, CHUNKS_AT_ONCE)
         await self._open(dict.fromkeys(self._names, restore_id))
 
     async def finish_promotion(self, restore_ids: Mapping[str, RestoreId]) -> None:

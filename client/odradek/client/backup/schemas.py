@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
-from odradek.client.backup.archive import Archive
+from odradek.client.backup.archive import CHUNKS_AT_ONCE, Archive
 from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import Calls, for_each
 from odradek.client.wording import few
@@ -73,7 +73,7 @@ async def _used(ids: set[bytes], archive: Archive, chunks: Iterable[pb.BackupChu
         for carrier in _carriers(await archive.read_chunk(chunk)):
             used.update(ids & {carrier[:_ID_BYTES], carrier[:_GUID_BYTES]})
 
-    await for_each(chunks, search)
+    await for_each(chunks, search, CHUNKS_AT_ONCE)
     return used
 
 

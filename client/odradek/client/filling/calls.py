@@ -162,7 +162,9 @@ def is_transient(error: OdradekError) -> bool:
     )
 
 
-async def for_each(items: Iterable[T], do: Callable[[T], Awaitable[object]]) -> None:
+async def for_each(
+    items: Iterable[T], do: Callable[[T], Awaitable[object]], at_once: int = PARALLEL_MAX
+) -> None:
     """Run `do` for a few items at a time. The first error ends the others."""
     rest = iter(items)
 
@@ -171,7 +173,7 @@ async def for_each(items: Iterable[T], do: Callable[[T], Awaitable[object]]) -> 
             await do(item)
 
     # After an error, a TaskGroup of Python 3.11 leaves its task counted as cancelled, which breaks a later Ctrl-C.
-    tasks = [asyncio.create_task(work()) for _ in range(PARALLEL_MAX)]
+    tasks = [asyncio.create_task(work()) for _ in range(at_once)]
     try:
         await asyncio.gather(*tasks)
     finally:

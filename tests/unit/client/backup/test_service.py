@@ -154,7 +154,7 @@ def test_the_last_hour_stays_and_one_backup_of_each_hour_and_day_also_after_an_o
         days = ["20270117-234000", "20270118-234000"]
         assert await site.ids() == [*days, *hours, "20270119-230000", "20270119-232000", "20270119-234000"]
         await write_and_back_up(site, 1, after_s=30 * DAY_S)
-        assert await site.ids() == [days[1], *hours[1:], "20270119-234000", "20270218-234000"]
+        assert await site.ids() == [days[1], "20270119-234000", "20270218-234000"]
 
     run(scenario)
 
@@ -321,7 +321,7 @@ def test_a_successor_is_backed_up_only_when_it_is_restored_and_the_old_backups_s
         assert await site.ids() == old_ids and len(site.warnings) == 1
         site.cluster.create("t")[:] = logs
         await write_and_back_up(site, 30, after_s=DAY_S)
-        assert (await site.ids())[:-24] == old_ids
+        assert (await site.ids())[:-2] == old_ids
 
     run(scenario)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.processes.servers import HOST, free_port
-from tests.unit.client.cli.commands.test_backup_location import LOCATION, s3  # noqa: F401
+from tests.unit.client.cli.commands.fake_s3 import LOCATION, s3  # noqa: F401
 
 from odradek.client.backup import archive
 from odradek.client.backup.service import BackupService
