@@ -24,8 +24,8 @@ from odradek.client.filling.partition import FillingPartition, LogEnd
 from odradek.client.filling.restore_id import RESTORE_ID, Follower, RestoreId, TopicOrigin, restore_id_of
 from odradek.client.filling.settings import effective, filling_settings, restored_settings
 from odradek.client.filling.topics import create_topic, host_count, reserve_producer_ids, set_topics, trim
-from odradek.client.standby.history import History, Mismatch
-from odradek.client.standby.state import FencedError, Following, StandbyState, origin_of
+from odradek.client.standby.history import CopyHistory, Mismatch
+from odradek.client.standby.state import FollowingNote, StandbyFencedError, StandbyState, origin_of
 from odradek.proto.kafka.record_batch import parse_header
 from odradek.proto.kafka.schema import Buffer
 from odradek.proto.standby import FENCED, FOLLOWED, StandbyNote
@@ -42,7 +42,7 @@ class _LateError(Exception):
     """The backup has a hole where the copy may need a tombstone or a marker."""
 
 
-class CatchUp:
+class StandbyCatchUp:
     """One backup's way into a standby. Its methods raise BackupError and OdradekError.
 
     The step of `state` decides how far it goes. Before `OPENING`, a partition stops at the first marker that the backup
@@ -65,10 +65,12 @@ class CatchUp:
         self._backup = backup
         self._source = backup.manifest.snapshot
         self._state = state
-        self._following: Following = state.following
+        self._following: FollowingNote = state.following
         self._tell = tell
         self._plan = RestorePlan(archive, backup.manifest, {})
-        self._history = History(archive, backup.manifest, reached.manifest if reached else BackupManifest())
+        self._history = CopyHistory(
+            archive, backup.manifest, reached.manifest if reached else BackupManifest()
+        )
         self._topics = {one.name: one for one in self._source.topics}
         self._copies = {one.name: one for one in state.copies}
         self._mismatches: dict[str, Mismatch] = {}
@@ -104,7 +106,7 @@ class CatchUp:
             replace(self._following, backup_id=self._backup.backup_id, time_ms=self._source.time_ms)
         )
 
-    async def _note(self, following: Following) -> None:
+    async def _note(self, following: FollowingNote) -> None:
         if following != self._following:
             await following.write(self._calls, StandbyNote.FOLLOWING)
             self._following = following
@@ -112,7 +114,7 @@ class CatchUp:
     async def _look(self) -> None:
         state = StandbyState.of(await self._calls.snapshot(self._topics))
         if (state.step, state.promotion) != (self._state.step, self._state.promotion):
-            raise FencedError(state)
+            raise StandbyFencedError(state)
         self._state = state
         self._copies = {one.name: one for one in state.copies}
 

@@ -14,7 +14,7 @@ from odradek.client.filling.calls import Calls
 from odradek.client.filling.node_settings import ALLOW_EVERYONE
 from odradek.client.filling.settings import is_true
 from odradek.client.filling.topics import reserve_producer_ids
-from odradek.client.standby.state import Following, StandbyError, StandbyState, origin_of
+from odradek.client.standby.state import FollowingNote, StandbyError, StandbyState, origin_of
 from odradek.client.wording import few
 from odradek.proto.progress_notes import Task, notes_in
 from odradek.proto.standby import StandbyNote
@@ -40,7 +40,7 @@ async def check_standby(calls: Calls, state: StandbyState, backup: Backup) -> No
         await _check_access(calls, state.snapshot, brokers)
 
 
-def check_source(following: Following, backup: Backup) -> None:
+def check_source(following: FollowingNote, backup: Backup) -> None:
     cluster_id = backup.manifest.snapshot.cluster_id
     if cluster_id != following.source_cluster_id:
         raise StandbyError(
@@ -95,7 +95,7 @@ async def _check_access(calls: Calls, target: ClusterSnapshot, brokers: list[int
 async def make_standby(calls: Calls, backup: Backup, replicas: int | None) -> None:
     """Make a standby of a cluster that has passed `check_standby`. From now on its clients cannot create topics."""
     source = backup.manifest.snapshot
-    following = Following(
+    following = FollowingNote(
         source_cluster_id=source.cluster_id,
         first_producer_id=await reserve_producer_ids(calls, source.next_producer_id + PRODUCER_IDS),
         replicas=replicas,

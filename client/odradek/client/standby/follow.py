@@ -13,9 +13,9 @@ from odradek.client.errors import AccessDeniedError, OdradekError
 from odradek.client.filling.calls import Calls
 from odradek.client.filling.node_settings import ALLOW_EVERYONE, differences_after_restore
 from odradek.client.node_link import OTHER_CLUSTER
-from odradek.client.standby.catch_up import CatchUp, reached_backup
+from odradek.client.standby.catch_up import StandbyCatchUp, reached_backup
 from odradek.client.standby.checks import check_continued, check_source, check_standby, make_standby
-from odradek.client.standby.state import FencedError, StandbyError, StandbyState
+from odradek.client.standby.state import StandbyError, StandbyFencedError, StandbyState
 from odradek.client.wording import few
 from odradek.proto.progress_notes import Task
 
@@ -65,7 +65,7 @@ class NewestBackup:
 class Follow:
     """The work of one `odradek standby follow`, as an asynchronous context manager.
 
-    Its methods raise FencedError once a promotion has begun. `on_reached` is told each backup that the standby has."""
+    Its methods raise StandbyFencedError once a promotion has begun. `on_reached` is told each backup that the standby has."""
 
     def __init__(
         self,
@@ -95,7 +95,7 @@ class Follow:
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         await self._exits.aclose()
-        if self._watch and isinstance(error, FencedError):
+        if self._watch and isinstance(error, StandbyFencedError):
             await end_watch(self._calls, Task.STANDBY)
 
     async def once(self) -> Backup | None:
@@ -149,7 +149,7 @@ class Follow:
         if state.following and state.promotion:
             if backup is not None:
                 check_source(state.following, backup)
-            raise FencedError(state)
+            raise StandbyFencedError(state)
         return state
 
     async def _reach_or_newer(self, backup: Backup) -> Backup | None:
@@ -183,7 +183,9 @@ class Follow:
         self._watch.saw(backup.manifest.snapshot)
         known = [backup, self._reached] if self._reached else [backup]
         reached = await reached_backup(self._archive, state, known)
-        await CatchUp(self._calls, self._archive, backup, state, reached, self._tell).run(self._replicas)
+        await StandbyCatchUp(self._calls, self._archive, backup, state, reached, self._tell).run(
+            self._replicas
+        )
         self._watch.reached(backup.manifest.snapshot)
         self._on_reached(backup)
 

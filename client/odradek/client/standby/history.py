@@ -40,7 +40,9 @@ class Mismatch(StrEnum):
     LATE = "compaction may have removed tombstones before the standby had them (delete.retention.ms)"
 
 
-class _Batch(NamedTuple):
+class _SavedBatch(NamedTuple):
+    """A record batch of a backup or of a copy."""
+
     header: BatchHeader
     data: bytes
 
@@ -72,7 +74,7 @@ def _saved_logs(manifest: BackupManifest) -> dict[tuple[bytes, int], _SavedLog]:
     }
 
 
-class History:
+class CopyHistory:
     """Compares copies with a backup. `reached` is the backup whose records they all have, or an empty manifest."""
 
     def __init__(self, archive: Archive, manifest: BackupManifest, reached: BackupManifest) -> None:
@@ -131,9 +133,9 @@ class History:
             return None
         return Mismatch.UNPROVEN
 
-    async def _last_batches(self, saved: _SavedLog, offsets: range) -> list[_Batch]:
+    async def _last_batches(self, saved: _SavedLog, offsets: range) -> list[_SavedBatch]:
         """Return the last `_COMPARED_BYTES` of the batches that have records among these offsets."""
-        newest_first: list[_Batch] = []
+        newest_first: list[_SavedBatch] = []
         size = 0
         for chunk in reversed(saved.chunks_within(offsets)):
             data = await self._archive.read_chunk(chunk)
@@ -143,7 +145,7 @@ class History:
                     and header.last_offset >= offsets.start
                     and header.base_offset < offsets.stop
                 ):
-                    newest_first.append(_Batch(header, data[position : position + header.size]))
+                    newest_first.append(_SavedBatch(header, data[position : position + header.size]))
                     size += header.size
                 if size >= _COMPARED_BYTES:
                     return newest_first[::-1]
@@ -151,10 +153,10 @@ class History:
 
 
 async def _has_batches(
-    log: FillingPartition, saved: Iterable[_Batch], offsets: range, *, is_compacted: bool
+    log: FillingPartition, saved: Iterable[_SavedBatch], offsets: range, *, is_compacted: bool
 ) -> bool:
     """Whether a copy has these batches, except for records that it has compacted by itself."""
-    fetched: dict[int, _Batch] = {}  # by base offset
+    fetched: dict[int, _SavedBatch] = {}  # by base offset
     fetched_end = 0
     for batch in saved:
         if batch.header.last_offset >= offsets.stop:
@@ -163,7 +165,7 @@ async def _has_batches(
             data = await log.read(batch.header.last_offset)
             fetched.clear()
             for position, header in iter_headers(data):
-                fetched[header.base_offset] = _Batch(header, data[position : position + header.size])
+                fetched[header.base_offset] = _SavedBatch(header, data[position : position + header.size])
                 fetched_end = header.last_offset + 1
         copy = fetched.get(batch.header.base_offset)
         is_missing = copy is None or not copy.header.record_count
@@ -175,7 +177,7 @@ async def _has_batches(
     return True
 
 
-def _has_records(copy: _Batch, saved: _Batch, *, is_compacted: bool) -> bool:
+def _has_records(copy: _SavedBatch, saved: _SavedBatch, *, is_compacted: bool) -> bool:
     if not copy.header.record_count or _kind_of(copy.header) != _kind_of(saved.header):
         return False
     is_same_time = copy.header.max_timestamp == saved.header.max_timestamp

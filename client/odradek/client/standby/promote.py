@@ -20,10 +20,10 @@ from odradek.client.backup.settings import has_policy
 from odradek.client.backup.watch import end_watch
 from odradek.client.filling.calls import Calls, Progress
 from odradek.client.filling.settings import effective
-from odradek.client.standby.catch_up import CatchUp, reached_backup
+from odradek.client.standby.catch_up import StandbyCatchUp, reached_backup
 from odradek.client.standby.checks import check_continued, check_standby, make_standby
 from odradek.client.standby.follow import NewestBackup, with_advice
-from odradek.client.standby.state import FencedError, Promotion, StandbyError, StandbyState
+from odradek.client.standby.state import Promotion, StandbyError, StandbyFencedError, StandbyState
 from odradek.client.wording import few
 from odradek.proto.progress_notes import Task
 from odradek.proto.schemas import SCHEMAS_TOPIC
@@ -140,6 +140,10 @@ class Promote:
         return await prepare_promotion(self._calls, self._archive, backup, state.snapshot, options)
 
     async def _stop_backups(self, backup: Backup, state: StandbyState) -> None:
+        if not backup.manifest.snapshot.node_settings:  # which release 0.4.0 does not save
+            self._tell(
+                "a `backup create` of release 0.4.0 knows no promotion: stop the first site's yourself"
+            )
         try:
             await note_promotion(self._archive, backup.manifest.snapshot, state.snapshot)
         except OSError as error:
@@ -159,7 +163,7 @@ class Promote:
         await _promotion_of(backup).write(self._calls, StandbyNote.PROMOTING)
         state = await self._expect(_promotion_of(backup))
         reached = await reached_backup(self._archive, state, [backup])
-        catch_up = CatchUp(self._calls, self._archive, backup, state, reached, self._tell)
+        catch_up = StandbyCatchUp(self._calls, self._archive, backup, state, reached, self._tell)
         await catch_up.run(self._options.replicas)
         return backup
 
@@ -167,16 +171,16 @@ class Promote:
         """Return the state, unless a second `promote` has changed it."""
         state = await self.look()
         if state.step is not StandbyNote.PROMOTING or state.promotion != promotion:
-            raise FencedError(state)
+            raise StandbyFencedError(state)
         return state
 
     async def _open(self, backup: Backup) -> None:
         state = await self.look()
         has_opened = state.step is not StandbyNote.PROMOTING and not state.copies
         if has_opened or state.promotion != _promotion_of(backup):
-            raise FencedError(state)
+            raise StandbyFencedError(state)
         job = await self._restore(backup, state)
-        catch_up = CatchUp(self._calls, self._archive, backup, state, None, self._tell)
+        catch_up = StandbyCatchUp(self._calls, self._archive, backup, state, None, self._tell)
         await catch_up.run(self._options.replicas)
         await job.finish_promotion({one.name: catch_up.restore_id(one) for one in job.plan.topics})
 

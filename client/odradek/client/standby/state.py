@@ -18,7 +18,7 @@ class StandbyError(BackupError):
     """The cluster cannot be the standby of these backups, and waiting will not change that."""
 
 
-class FencedError(StandbyError):
+class StandbyFencedError(StandbyError):
     """A promotion has gone beyond the step for which this command works."""
 
     def __init__(self, state: StandbyState) -> None:
@@ -28,6 +28,8 @@ class FencedError(StandbyError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Note:
+    """The text of a note, which is stored as JSON."""
+
     @classmethod
     def decode(cls, text: str) -> Self:
         """Ignore the fields of later releases."""
@@ -39,7 +41,7 @@ class _Note:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Following(_Note):
+class FollowingNote(_Note):
     """Which cluster the standby follows, and how far it is."""
 
     source_cluster_id: str
@@ -66,7 +68,7 @@ class StandbyState:
     snapshot: ClusterSnapshot
     step: StandbyNote | None
     """The last step that has begun."""
-    following: Following | None
+    following: FollowingNote | None
     promotion: Promotion | None
 
     @classmethod
@@ -76,7 +78,7 @@ class StandbyState:
         if not steps:
             return cls(snapshot=snapshot, step=None, following=None, promotion=None)
         step = steps[-1]
-        following = Following.decode(notes[StandbyNote.FOLLOWING.value])
+        following = FollowingNote.decode(notes[StandbyNote.FOLLOWING.value])
         promotion = None if step is StandbyNote.FOLLOWING else Promotion.decode(notes[step.value])
         return cls(snapshot=snapshot, step=step, following=following, promotion=promotion)
 

@@ -68,7 +68,7 @@ def _add_common(verb: CommandParser) -> None:
 
 
 async def follow(options: argparse.Namespace) -> int:
-    from odradek.client.standby.state import FencedError
+    from odradek.client.standby.state import StandbyFencedError
 
     with open_archive(options) as archive:
         try:
@@ -76,7 +76,7 @@ async def follow(options: argparse.Namespace) -> int:
                 await _follow_once(options, archive)
             else:
                 await _serve(options, archive)
-        except FencedError as fenced:
+        except StandbyFencedError as fenced:
             say(_why_fenced(fenced.state))
     return exits.OK
 
@@ -123,7 +123,9 @@ def _why_fenced(state: StandbyState) -> str:
     if state.promotion is None or state.step is not StandbyNote.PROMOTED:
         return "the cluster follows no more backups: its promotion has begun, which `odradek standby promote` finishes"
     moment = format_time_ms(state.promotion.time_ms)
-    return f"the cluster follows no more backups: it was promoted as of {moment}, and a standby must begin empty"
+    return (
+        f"the cluster follows no more backups: it was promoted as of {moment}, and a standby must begin empty"
+    )
 
 
 async def promote(options: argparse.Namespace) -> int:

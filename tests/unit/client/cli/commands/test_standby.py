@@ -9,7 +9,7 @@ from itertools import count
 import pytest
 from confluent_kafka import TopicPartition
 from tests.support.waiting import wait_until
-from tests.unit.client.cli.commands.test_backup import (
+from tests.unit.client.cli.commands.backup_clients import (
     COMPACTED,
     SETTINGS,
     call,
@@ -29,7 +29,7 @@ from odradek.client.cli import exits
 from odradek.client.connection import ClusterConnection
 from odradek.client.filling.calls import Calls
 from odradek.client.standby import catch_up, follow
-from odradek.client.standby.state import FencedError
+from odradek.client.standby.state import StandbyFencedError
 from odradek.common.slices import collect
 from odradek.node.gateway.admin import backup_snapshot
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
@@ -478,7 +478,7 @@ def test_the_service_outlives_an_outage_and_a_pruned_backup_and_ends_at_the_prom
                 await asyncio.to_thread(sites.promote)
                 await running
 
-    with pytest.raises(FencedError):
+    with pytest.raises(StandbyFencedError):
         asyncio.run(serve())
     assert (told, len(reached), len(set(read))) == (["no route; trying again"], 1, len(read))
     assert values(sites.standby, "t") == [b"b"]

@@ -142,12 +142,17 @@ async def create_topic(call: GrpcCall, request: pb.CreateTopicRequest) -> pb.Cre
     return pb.CreateTopicResponse(topic=topic)
 
 
-async def _check_restore_id(call: GrpcCall, names: Iterable[str], restore_id: str) -> None:
+async def _check_restore_id(call: GrpcCall, method: str, names: Iterable[str], restore_id: str) -> None:
     """Refuse a late request for topics that have been opened or taken over since. Raises StatusError."""
     if not restore_id:
         return
+    if refusal := call.node.access.refusal(call.context, method, Operation.ALTER, Resource.CLUSTER):
+        raise refused(*refusal)
+    distinct = set(await run(collect(names)))
     await call.node.current()
-    for name in set(await run(collect(names))):
+    for name in distinct:
+        if call.node.image.topic(name) is None:
+            raise refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic {name[:255]}")
         if call.node.image.config(ResourceType.TOPIC, name).get(RESTORE_ID) != restore_id:
             raise refused(
                 ErrorCode.POLICY_VIOLATION, f"topic {name[:255]} is not being filled by this restore"
@@ -156,7 +161,10 @@ async def _check_restore_id(call: GrpcCall, names: Iterable[str], restore_id: st
 
 async def delete_topic(call: GrpcCall, request: pb.DeleteTopicRequest) -> pb.DeleteTopicResponse:
     topic = DeleteTopicsRequest.DeleteTopicState(name=required(request.name, "name"))
-    await _check_restore_id(call, [request.name], request.restore_id)
+    await _check_restore_id(call, "DeleteTopic", [request.name], request.restore_id)
+    if request.restore_id:  # by its id, as a repetition must not meet a successor
+        topic.topic_id = call.node.image.topics_by_name[request.name].topic_id
+        topic.name = None
     (deleted,) = (
         await call.send(DeleteTopicsRequest(topics=[topic], timeout_ms=call.timeout_ms()))
     ).responses
@@ -168,7 +176,7 @@ async def create_partitions(
     call: GrpcCall, request: pb.CreatePartitionsRequest
 ) -> pb.CreatePartitionsResponse:
     name = required(request.topic, "topic")
-    await _check_restore_id(call, [name], request.restore_id)
+    await _check_restore_id(call, "CreatePartitions", [name], request.restore_id)
     asked = CreatePartitionsRequest(timeout_ms=call.timeout_ms(), validate_only=request.validate_only)
     assignments = await run(
         collect(
@@ -187,7 +195,7 @@ async def delete_records(call: GrpcCall, request: pb.DeleteRecordsRequest) -> pb
     """Ask all partition leaders at once. The call fails with the first error, after all of them have answered."""
     non_empty(request.before, "before")
     await run(distinct_partitions(request.before, "before"))
-    await _check_restore_id(call, (one.topic for one in request.before), request.restore_id)
+    await _check_restore_id(call, "DeleteRecords", (one.topic for one in request.before), request.restore_id)
     answer = pb.DeleteRecordsResponse()
     by_leader: dict[int, list[TopicPartitionOffset]] = {}
 
