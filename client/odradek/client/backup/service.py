@@ -19,6 +19,7 @@ from odradek.client.backup.create import copy_cluster, first_snapshot, is_contin
 from odradek.client.backup.inventory import Inventory
 from odradek.client.backup.lock import locked
 from odradek.client.backup.packing import ChunkWriter
+from odradek.client.backup.promoted import refuse_if_replaced
 from odradek.client.backup.pruning import Pruner, thinned
 from odradek.client.backup.store import BackupStore
 from odradek.client.backup.watch import watched_backup
@@ -134,6 +135,7 @@ class BackupService:
     async def _back_up(self, calls: Calls, archive: Archive) -> Backup:
         inventory = self._inventory
         snapshot = await first_snapshot(calls, self._tell)
+        await refuse_if_replaced(archive, snapshot)
         if _now_s() >= self._list_at_s:
             inventory.is_stale = True
             self._list_at_s = _now_s() + _LISTING_S
@@ -148,6 +150,7 @@ class BackupService:
         manifest = await copy_cluster(
             calls, writer, inventory, snapshot, is_full=is_full, progress=lambda *_: None, warn=self._tell
         )
+        await refuse_if_replaced(archive, snapshot)
         manifest.interval_ms = self._options.interval_ms
         backup = Backup(backup_id, manifest)
         inventory.add_backup(backup, await archive.write(backup_id, manifest))

@@ -65,7 +65,7 @@ class NewestBackup:
 class Follow:
     """The work of one `odradek standby follow`, as an asynchronous context manager.
 
-    Its methods raise StandbyFencedError once a promotion has begun. `on_reached` is told each backup that the standby has."""
+    Its methods raise StandbyFencedError once a promotion has begun. `on_reached` is told of each copied backup."""
 
     def __init__(
         self,

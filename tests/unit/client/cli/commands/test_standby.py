@@ -166,6 +166,7 @@ def test_after_a_promotion_no_command_changes_the_cluster_and_the_source_makes_n
     assert "already promoted as of" in sites.promote().out
     assert "it was promoted as of" in sites.follow().out
     assert "was promoted in this cluster's place" in sites.run("backup create LOCATION", sites.source, 1).err
+    assert "was promoted" in sites.run("backup create LOCATION --every 1s", sites.source, 1).err
 
     after = snapshot_of(sites.standby)
     after.time_ms = before.time_ms
@@ -398,7 +399,8 @@ def test_a_drill_and_a_location_that_cannot_be_written_leave_the_backups_running
 
 
 @ci
-def test_a_backup_that_has_begun_fails_too_and_the_way_back_works(sites, monkeypatch):
+@pytest.mark.parametrize("every", ["", "--every 1s"])
+def test_a_backup_that_has_begun_fails_too_and_the_way_back_works(sites, monkeypatch, every):
     put(sites.source, sites.source.create_topic("t"), b"first site")
     sites.save()
     real = Calls.send_to_leader
@@ -410,7 +412,8 @@ def test_a_backup_that_has_begun_fails_too_and_the_way_back_works(sites, monkeyp
         return await real(*arguments)
 
     monkeypatch.setattr(Calls, "send_to_leader", send_to_leader)
-    assert "was promoted" in sites.run("backup create LOCATION", sites.source, 1).err
+    done = sites.run(f"backup create LOCATION {every}", sites.source, 1)
+    assert "was promoted" in done.err and not done.out
     put(sites.standby, "t", b"second site")
     first_location = sites.location
     sites.location = sites.folder / "back"
