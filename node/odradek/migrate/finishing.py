@@ -92,7 +92,8 @@ class Finishing:
         elif unstable := [key for key in keys if stable[key] < ends[key]]:
             reasons.append(
                 f"a transaction is open in {_named(unstable)} at the source: stop its producer and wait for its"
-                " timeout, or see `kafka-transactions.sh find-hanging`"
+                " timeout, or see `kafka-transactions.sh find-hanging`. A Flink job would lose records by the timeout:"
+                " run it at the source, and stop it with a savepoint"
             )
         reasons += (
             f"group {name!r} {one.activity} at the source: stop its consumers, and wait until they have left"
