@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager, closing
 from typing import TYPE_CHECKING
 
 from odradek.client.cli import exits
-from odradek.client.cli.commands.backup import open_calls, positive
+from odradek.client.cli.commands.backup_common import open_calls, positive
 from odradek.client.cli.connecting.registry import add_registry_option
 from odradek.client.cli.main import CommandParser, Verbs, argument, completes, open_admin, say, show
 from odradek.client.cli.output.rendering import Table

@@ -13,11 +13,18 @@ from odradek.proto.kafka.record_batch import BatchHeader, iter_headers, iter_rec
 from odradek.v1.backup_service_pb2 import BackupChunk
 
 
+def is_same_copy(earlier: Sequence[BackupChunk], later: Sequence[BackupChunk]) -> bool:
+    """Whether the backups between two have only appended to a partition's chunks, merged them, or let them expire."""
+    if not earlier or not later or not earlier[-1].copy_time_ms:
+        return False
+    return earlier[-1].copy_time_ms == later[-1].copy_time_ms
+
+
 async def common_end(
     archive: Archive, earlier: Sequence[BackupChunk], later: Sequence[BackupChunk], offsets: range
 ) -> int:
     """Return the first of `offsets` at which `later` has a record that `earlier` lacks, else their end."""
-    if earlier and later and earlier[-1].copy_time_ms == later[-1].copy_time_ms != 0:
+    if is_same_copy(earlier, later):
         return offsets.stop
     shared = {one.sha256 for one in earlier} & {one.sha256 for one in later}
 

@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from odradek.client.backup.archive import Archive, Backup, BackupError
+from odradek.client.backup.archive import CHUNKS_AT_ONCE, Archive, Backup, BackupError
 from odradek.client.backup.plan import RestorePlan
 from odradek.client.errors import OdradekError, UnknownTopicError
 from odradek.client.filling.batches import PRODUCER_IDS, Renumbering
@@ -93,7 +93,7 @@ class StandbyCatchUp:
             epochs = {one.name: highest_epoch(one.partitions) for one in pending}
             await raise_lagging_epochs(self._calls, self._copies.values(), epochs)
             partitions = ((topic, index) for topic in pending for index in range(len(topic.partitions)))
-            await for_each(partitions, lambda one: self._fill(*one))
+            await for_each(partitions, lambda one: self._fill(*one), CHUNKS_AT_ONCE)
             pending = [self._topics[name] for name in self._mismatches]
             if not pending:
                 break

@@ -15,6 +15,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from odradek.client.backup.archive import Archive
+from odradek.client.backup.history import is_same_copy
 from odradek.client.backup.settings import has_policy
 from odradek.client.filling.partition import FillingPartition
 from odradek.client.filling.settings import QUEUE_ENABLE, effective, is_true
@@ -102,11 +103,13 @@ class CopyHistory:
         return is_true(effective(self._source, topic), QUEUE_ENABLE)
 
     def is_unchanged(self, topic: TopicSnapshot, index: int, end: int) -> bool:
-        """Whether a partition has the chunks of the reached backup up to an offset."""
+        """Whether a partition has the chunks of the reached backup up to an offset, even if they were merged."""
         now = self._logs[topic.topic_id, index]
         before = self._reached_logs.get((topic.topic_id, index))
         if before is None or end > min(before.snapshot.high_watermark, now.snapshot.high_watermark):
             return False
+        if is_same_copy(before.chunks, now.chunks):
+            return True
         offsets = range(now.snapshot.log_start_offset, end)
         checksums = [one.sha256 for one in now.chunks_within(offsets)]
         return checksums == [one.sha256 for one in before.chunks_within(offsets)]

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from odradek.client.cli import exits
 from odradek.client.cli.arguments.times import format_time_ms
-from odradek.client.cli.commands.backup import (
+from odradek.client.cli.commands.backup_common import (
     add_location,
     open_archive,
     open_calls,

@@ -1,0 +1,204 @@
+"""`odradek backup restore`: chooses a backup, reports what its restore would do, and runs it."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from typing import TYPE_CHECKING
+
+from odradek.client.cli import exits
+from odradek.client.cli.arguments.setting_values import parse_settings
+from odradek.client.cli.arguments.times import format_time_ms, parse_time_ms
+from odradek.client.cli.commands.backup_common import (
+    add_location,
+    existing_ids,
+    open_archive,
+    open_calls,
+    positive,
+    report_missing,
+    show_progress,
+)
+from odradek.client.cli.exits import CommandError
+from odradek.client.cli.main import (
+    CommandParser,
+    argument,
+    complain,
+    say,
+)
+from odradek.client.cli.output.confirming import offer
+from odradek.client.wording import counted
+
+if TYPE_CHECKING:
+    from odradek.client.backup.archive import Archive, Backup
+    from odradek.client.backup.restore import Restore
+    from odradek.client.filling.calls import Calls
+
+
+def fill_restore(verb: CommandParser) -> None:
+    add_location(verb)
+    verb.add_argument(
+        "--backup",
+        metavar="ID",
+        help="the backup to restore; default: the newest, or the first backup made after the time in --until",
+    )
+    verb.add_argument(
+        "--until",
+        type=argument(_time_ms),
+        metavar="TIME",
+        help="restore to this point in time, such as 2026-01-31T08:00:00Z (UTC by default), leaving out later records",
+    )
+    verb.add_argument(
+        "--topic",
+        action="append",
+        default=[],
+        metavar="NAME",
+        help="restore only this topic, with its groups and queues; repeatable",
+    )
+    verb.add_argument(
+        "--as",
+        dest="new_name",
+        metavar="NAME",
+        help="restore the topic under this name; needs exactly one --topic",
+    )
+    verb.add_argument(
+        "--skip-group", action="append", default=[], metavar="NAME", help="leave out this group or queue"
+    )
+    verb.add_argument("--no-groups", action="store_true", help="leave out all groups and queues")
+    verb.add_argument(
+        "--keep-expired",
+        action="store_true",
+        help="keep records that would be deleted right after the restore, by removing the retention"
+        " limits and expiry times that they exceed",
+    )
+    verb.add_argument(
+        "--replicas",
+        "--replication-factor",
+        type=argument(positive),
+        metavar="N",
+        help="replicas per partition; default: as many as in the backup, but at most one per machine",
+    )
+    verb.add_argument(
+        "-c",
+        "--config",
+        action="append",
+        default=[],
+        metavar="KEY=VALUE",
+        help="a setting for every restored topic",
+    )
+    verb.add_argument(
+        "-y",
+        "--yes",
+        action="store_true",
+        help="do not ask whether to keep restored records that are past their retention time; they are"
+        " deleted unless you add --keep-expired",
+    )
+    verb.add_argument(
+        "--dry-run", action="store_true", help="check the backup and the cluster, and change nothing"
+    )
+
+
+def _time_ms(text: str) -> int:
+    return parse_time_ms(text, round(time.time() * 1000))
+
+
+async def restore(options: argparse.Namespace) -> int:
+    from odradek.client.backup.restore import RestoreOptions, choose_backup, prepare_restore
+
+    settings = parse_settings(options.config)
+    topics = {name: options.new_name or name for name in options.topic}
+    if options.new_name is not None and (len(topics) != 1 or not options.new_name):
+        raise exits.usage("--as needs a name, and exactly one --topic")
+    with open_archive(options) as archive:
+        backup, earlier = await choose_backup(
+            archive, await existing_ids(archive, options), options.backup, options.until
+        )
+        snapshot = backup.manifest.snapshot
+        await _check_topics(archive, backup, options.topic)
+        skipped = _skipped_groups(backup, options)
+        asked = RestoreOptions(backup.backup_id, options.until, topics, skipped, options.replicas, settings)
+        async with open_calls(options) as calls:
+            if options.topic and not options.backup:
+                await _check_origin(calls, archive, backup)
+            with show_progress("checking") as progress:
+                job = await prepare_restore(calls, archive, backup, earlier, asked, progress)
+            plan = job.plan
+            if plan.size_bytes and options.until is not None and not plan.record_count:
+                raise CommandError(
+                    f"backup {backup.backup_id} has no record from before {format_time_ms(options.until)}"
+                )
+            for note in job.notes:
+                complain(note)
+            _settle_expiry(job, options)
+            if not options.dry_run:
+                await _run(job)
+    counts = [
+        counted(len(plan.topics), "topic"),
+        counted(plan.record_count, "record"),
+        counted(len(plan.groups), "group"),
+    ]
+    if (amqp := job.amqp.rows).ByteSize():
+        counts += [counted(len(amqp.queues), "AMQP queue"), counted(len(amqp.exchanges), "exchange")]
+    if amqp.policies:
+        counts.append("1 policy" if len(amqp.policies) == 1 else f"{len(amqp.policies)} policies")
+    counts += [] if options.topic else [counted(len(snapshot.users), "user")]
+    until_ms = snapshot.time_ms if options.until is None else min(options.until, snapshot.time_ms)
+    done = "can be restored" if options.dry_run else "restored"
+    say(f"{backup.backup_id}: {done} as of {format_time_ms(until_ms)} ({', '.join(counts)})")
+    return exits.OK if options.topic else report_missing(backup)
+
+
+def _skipped_groups(backup: Backup, options: argparse.Namespace) -> set[str]:
+    saved = {group.group_id for group in backup.manifest.snapshot.groups}
+    if unknown := sorted(set(options.skip_group) - saved):
+        raise CommandError(f"backup {backup.backup_id} has no group {unknown[0]}", exits.NOT_FOUND)
+    return saved if options.no_groups else set(options.skip_group)
+
+
+def _settle_expiry(job: Restore, options: argparse.Namespace) -> None:
+    """Say which unread records would expire right after the restore, and keep them if the operator wants that."""
+    warnings = [] if options.keep_expired else job.expiry_warnings()
+    for line in warnings:
+        complain(line)
+    if options.keep_expired or (warnings and not options.dry_run and offer(options, "Keep them?")):
+        for line in job.keep_expired():
+            complain(line)
+    elif warnings:
+        complain("restore with --keep-expired to keep them")
+
+
+async def _check_topics(archive: Archive, backup: Backup, names: list[str]) -> None:
+    """Refuse a topic that the backup lacks, and name the newest backup that has it."""
+    for name in sorted(set(names) - {topic.name for topic in backup.manifest.snapshot.topics}):
+        text = f"backup {backup.backup_id} has no topic {name}"
+        text += " (it changed too fast or was offline)" if name in backup.missing_topics else ""
+        async for other in archive.each(reversed(await archive.ids())):
+            if any(topic.name == name for topic in other.manifest.snapshot.topics):
+                raise CommandError(
+                    f"{text}: the newest that has it is --backup {other.backup_id}", exits.NOT_FOUND
+                )
+        raise CommandError(f"{text}, and no other has", exits.NOT_FOUND)
+
+
+async def _check_origin(calls: Calls, archive: Archive, backup: Backup) -> None:
+    """Refuse another cluster's backup if this cluster has made an earlier one, as when two share a location."""
+    from odradek.v1.cluster_service_pb2 import GetClusterRequest
+
+    cluster_id = (await calls.send(GetClusterRequest())).cluster_id
+    if backup.manifest.snapshot.cluster_id != cluster_id:
+        async for other in archive.each(
+            one for one in reversed(await archive.ids()) if one < backup.backup_id
+        ):
+            if other.manifest.snapshot.cluster_id == cluster_id:
+                raise CommandError(
+                    f"backup {backup.backup_id} is of another cluster: name it with --backup, or take this"
+                    f" cluster's with --backup {other.backup_id}"
+                )
+
+
+async def _run(job: Restore) -> None:
+    try:
+        with show_progress("restoring") as progress:
+            await job.run(progress)
+    except BaseException:
+        complain("the restore is not complete: the same command continues it")
+        raise
