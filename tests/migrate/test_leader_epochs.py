@@ -1,4 +1,4 @@
-"""Consumers that store their position with its leader epoch go on after a restore and after a migration."""
+"""Consumers that store their position with its leader epoch go on after a restore, a migration and a promotion."""
 
 from contextlib import closing
 
@@ -102,6 +102,26 @@ def test_consumers_go_on_after_a_restore_that_lacks_what_they_have_read(tmp_path
             assert first.key() == next(in_python).key == b"c"
         assert with_librdkafka(side, topic, 1, epoch) == ["b", "c", "d", "e"]
         assert with_librdkafka(side, topic, 4, epoch + 5) == ["c", "d", "e"]
+
+
+@pytest.mark.long
+def test_librdkafka_goes_on_after_a_promotion(tmp_path):
+    location = tmp_path / "backups"
+    with Side(tmp_path / "first") as first, Side(tmp_path / "standby") as standby:
+        first.start()
+        standby.start()
+        create_far_ahead(first, "orders")
+        first.write("orders", "read=1", "unread=1")
+        first.run(f"backup create {location}")
+        standby.run(f"standby follow {location} --once")
+        first.write("orders", "lost=1")
+        epoch = epoch_of_last_record(first, "orders")
+        first.kill()
+        standby.run(f"standby promote {location}")
+        assert epoch_of_last_record(standby, "orders") > epoch
+        standby.write("orders", "new=1", "newer=1")
+        assert with_librdkafka(standby, "orders", 1, epoch) == ["unread", "new", "newer"]
+        assert with_librdkafka(standby, "orders", 3, epoch + 5) == ["new", "newer"]
 
 
 @pytest.mark.long
