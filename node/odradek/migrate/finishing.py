@@ -19,6 +19,7 @@ from odradek.migrate.problems import Problem, copy_again
 from odradek.migrate.saving import split_note_name
 from odradek.migrate.source import LATEST, Key, SourceRefusalError, TryAgainError
 from odradek.migrate.topics import MovingTopics
+from odradek.proto.schemas import SCHEMAS_TOPIC
 
 QUIET_S = 3.0
 """For how long `finish` wants to see nothing change at the source."""
@@ -131,6 +132,10 @@ class Finishing:
         self._differences = [*await migration.groups.write_settings(), *await migration.access.read_quotas()]
         migration.tell([*self._differences, *await migration.access.missing_users()])
         migration.tell(await migration.schemas.copy(is_final=True))
+        if SCHEMAS_TOPIC in migration.topics.present and not migration.schemas.has_source:
+            migration.tell(
+                ["the target has schemas, and newer ones are copied only with --source-registry URL"]
+            )
 
     async def _read_commits(self) -> None:
         migration = self._migration
@@ -193,7 +198,8 @@ class Finishing:
 async def forget_problems(notes: SourceNotes, topics: MovingTopics, opened: set[str]) -> None:
     """Delete the notes that `copy` has left for `finish --force`, except on the copies that stay hidden."""
     staying = {name for name in topics.present if topics.copied_origin(name)} - opened
-    await notes.replace(Subject.STOPPED_TOPIC, {}, owns=lambda name: name not in staying)
+    for subject in (Subject.STOPPED_TOPIC, Subject.BEHIND):
+        await notes.replace(subject, {}, owns=lambda name: name not in staying)
     await notes.replace(Subject.EARLY_OFFSETS, {}, owns=lambda name: split_note_name(name)[0] not in staying)
     await notes.replace(Subject.STOPPED_GROUP, {}, owns=lambda _: not staying)
 

@@ -93,11 +93,18 @@ def _on_stopped(stopped: Mapping[str, Problem], notes: SourceNotes) -> list[str]
 def _on_groups(migration: Migration, names: Collection[str], notes: SourceNotes) -> list[str]:
     """Say where each group resumes."""
     early = defaultdict(set)
-    for name, (how, behind) in notes.read(Subject.EARLY_OFFSETS).items():
+    for name, how in notes.read(Subject.EARLY_OFFSETS).items():
         topic, group = split_note_name(name)
         if topic in names:
-            early[_OF_EARLY[how].format(behind)].add(group)
-    lines = [f"{text}: {', '.join(sorted(groups))}" for text, groups in sorted(early.items())]
+            early[Early(how)].add(group)
+    behind = notes.read(Subject.BEHIND)
+    lines = []
+    for how, its in sorted(early.items()):
+        causes = [
+            name for name, has_transactions in behind.items() if has_transactions or how is Early.PRESENT
+        ]
+        text = _OF_EARLY[how].format(few(sorted(causes)) or "a topic")
+        lines.append(f"{text}: {', '.join(sorted(its))}")
     groups = migration.topics.snapshot.groups
     saved = {one.group_id for one in groups if any(its.topic in names for its in one.partitions)}
     if safe := sorted(saved.difference(*early.values())):

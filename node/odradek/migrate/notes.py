@@ -25,6 +25,8 @@ class Subject(StrEnum):
     """Why a group's offsets are not saved."""
     EARLY_OFFSETS = "early"
     """How a group got its offsets in a topic while the copy was behind."""
+    BEHIND = "behind"
+    """A topic that was behind then, and whether it may have transactions."""
 
 
 class SourceNotes:

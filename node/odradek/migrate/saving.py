@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
-from odradek.client.wording import few
+from odradek.client.filling.calls import for_each
 from odradek.migrate.migration import Migration
 from odradek.migrate.notes import Subject
 from odradek.migrate.source import Key, SourceRefusalError, TryAgainError
@@ -93,18 +93,21 @@ class OffsetSaver:
 
     async def _save_early(self, behind: list[str]) -> None:
         migration = self._migration
-        groups = self._lacking_safe_offsets()
-        if not groups:
+        if not self._lacking_safe_offsets():
             return
         transactional = await self._with_transactions(behind)
+        await migration.topics.read_target()  # asking the source may have taken long
+        if migration.topics.is_finishing():
+            return
+        groups = self._lacking_safe_offsets()
         if transactional:
-            note = [Early.START, few(transactional)]
             groups = [replace(group, offsets=self._starts(group.offsets)) for group in groups]
-        else:
-            note = [Early.PRESENT, few(behind)]
-        notes = {_note_name(topic, group.name): note for group in groups for topic, _ in group.offsets}
+        how = Early.START if transactional else Early.PRESENT
+        early = {_note_name(topic, group.name): how for group in groups for topic, _ in group.offsets}
+        topics = {name: name in transactional for name in behind}
         # The notes come first, or an interruption would let early offsets pass for safe ones.
-        await migration.notes.replace(Subject.EARLY_OFFSETS, notes, owns=lambda _: False)
+        await migration.notes.replace(Subject.BEHIND, topics, owns=migration.scope.has_topic)
+        await migration.notes.replace(Subject.EARLY_OFFSETS, early, owns=lambda _: False)
         await self._write(groups)
 
     def _lacking_safe_offsets(self) -> list[SourceGroup]:
@@ -128,18 +131,19 @@ class OffsetSaver:
         copies = {key: self._migration.topics.copy_of(key) for key in keys}
         return {key: GroupPosition(one.log_start_offset) for key, one in copies.items() if one is not None}
 
-    async def _with_transactions(self, names: list[str]) -> list[str]:
+    async def _with_transactions(self, names: list[str]) -> set[str]:
         """Return those of some topics that have transactions, or of which the source does not tell."""
-        migration = self._migration
-        found = []
-        for name in names:
+        unknown = set()
+
+        async def ask(name: str) -> None:
             try:
-                if name in self._transactional or await migration.source.has_transactions(name):
+                if await self._migration.source.has_transactions(name):
                     self._transactional.add(name)
-                    found.append(name)
             except (SourceRefusalError, TryAgainError):
-                found.append(name)
-        return found
+                unknown.add(name)
+
+        await for_each((name for name in names if name not in self._transactional), ask)
+        return unknown | self._transactional.intersection(names)
 
     async def _write(self, groups: list[SourceGroup]) -> None:
         await self._migration.groups.write(self._migration.groups.differing(groups))
