@@ -1,5 +1,6 @@
 """`odradek migrate` from real brokers of Apache Kafka, as clients on both sides see it."""
 
+import asyncio
 import contextlib
 import os
 import random
@@ -20,7 +21,10 @@ from tests.support.processes.grpc_cluster import GrpcCluster
 from tests.support.processes.programs import PATIENCE_S, Program, repeating, wait_for
 from tests.support.processes.servers import ApacheKafka
 
+from odradek.common.addresses import split_address
 from odradek.jepsen.db.kafka_jars import KAFKA_VERSION
+from odradek.migrate.client_properties import SourceDialer
+from odradek.migrate.source import KafkaSource
 from odradek.proto.kafka.api import ApiKey
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
@@ -246,10 +250,38 @@ def test_groups_hold_finish_up_and_resume_at_their_next_record(brokers, tmp_path
                 assert f"{kind}-readers" in move.run("finish", status=1)
             await_empty_groups(kafka)
         move.run("finish")
+        move.run("plan")
+        for kind in kinds[:-1]:  # the last has nothing left to read
+            with member_that_has_read(kafka, kind, range(ends[kind], ends[kinds[-1]])):
+                assert f"'{kind}-readers' still reads jobs" in move.run("plan", status=1)
+            await_empty_groups(kafka)
+            assert f"'{kind}-readers' has read jobs" in move.run("plan", status=1)
         end = confluent.send(target, "jobs", [b"new"] * 5)[-1] + 1
         for kind in kinds:
             with member_that_has_read(target, kind, range(ends[kind], end)):
                 pass
+
+
+def test_kafka_tells_which_topics_have_transactions(brokers):
+    async def with_transactions():
+        with contextlib.closing(KafkaSource([split_address(address)], SourceDialer({}), 0)) as source:
+            await source.refresh()
+            await source.recognize()
+            assert not source.is_odradek
+            return [name for name in ("idempotent", "transactional") if await source.has_transactions(name)]
+
+    kafka = brokers.heal()
+    address = kafka.bootstrap.split(",")[0]
+    for topic in ("idempotent", "transactional"):
+        kafka.create_topic(topic)
+    confluent.send(kafka, "idempotent", [b"one"], enable_idempotence=True)
+    producer = confluent.producer(kafka, transactional_id="told")
+    producer.init_transactions(PATIENCE_S)
+    producer.begin_transaction()
+    producer.produce("transactional", b"one")
+    producer.commit_transaction(PATIENCE_S)
+    wait_for(lambda: is_settled(kafka, "transactional"), "the marker")
+    assert asyncio.run(with_transactions()) == ["transactional"]
 
 
 def test_an_unclean_election_stops_the_topics_that_lost_records(brokers, tmp_path):
