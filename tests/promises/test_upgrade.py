@@ -202,3 +202,28 @@ def test_an_upgrade_keeps_records_and_offsets_and_then_allows_queues(cluster):
         admin.create_queue("jobs", topic="orders", start="earliest")
     assert list(work(cluster, 3)) == [b"1", b"2", b"3"]
     assert set(statuses_of_the_http_api(cluster)) == {405}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("commit", [RELEASES["0.4.0"]])
+def test_a_restore_raises_leader_epochs_once_the_last_node_is_upgraded(cluster, tmp_path, capsys):
+    location = str(tmp_path / "backups")
+    addresses = {node: one.properties["odradek.grpc.listener"] for node, one in cluster.nodes.items()}
+    cluster.create_topic("orders", 1, 3)
+    confluent.send(cluster, "orders", [b"order"])
+    assert main(["backup", "create", location, "-s", addresses[1]]) == 0
+    for node, server in cluster.nodes.items():
+        cluster.stop(node)
+        server.flavour = OdradekFromFile()
+        cluster.start([node])
+        for at in 1, 3:
+            name = f"with-{node}-at-{at}"
+            assert (
+                main(["backup", "restore", location, "--topic", "orders", "--as", name, "-s", addresses[at]])
+                == 0
+            )
+            with sync.Admin(addresses[at]) as admin:
+                (partition,) = admin.list_partitions(name)
+            is_upgraded = node == 3
+            assert (partition.leader_epoch > 1_000) == is_upgraded
+            assert capsys.readouterr().err.count("leader epochs begin anew") == (0 if is_upgraded else 1)
