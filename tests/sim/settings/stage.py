@@ -42,13 +42,13 @@ class Effect(NamedTuple):
 
 class Stage:
     """Node 1 gets all requests. With more than one broker, a further node is the controller, unless
-    `has_controller` is False: then each broker is one."""
+    `has_controller` is False: then each broker is one. Stages with one `scheduler` share their time."""
 
-    def __init__(self, settings=(), brokers=1, *, has_controller=True):
-        self.scheduler = Scheduler(Random(0))
+    def __init__(self, settings=(), brokers=1, *, has_controller=True, scheduler=None, new_random=Random):
+        self.scheduler = scheduler or Scheduler(Random(0))
         network = Network(self.scheduler, Random(0))
         settings = SETTINGS | {name: str(value) for name, value in dict(settings).items()}
-        self.cluster = Cluster(self.scheduler, network, Random, brokers, settings, lateness_us=1)
+        self.cluster = Cluster(self.scheduler, network, new_random, brokers, settings, lateness_us=1)
         self.cluster.on_node_failure = lambda node, reason: self.scheduler.problems.append(repr(reason))
         if brokers > 1 and has_controller:
             self.cluster.add_controllers(1)
