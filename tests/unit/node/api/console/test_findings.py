@@ -10,8 +10,12 @@ from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
 from odradek.node.api.console import findings
 from odradek.node.api.console.calls import ApiCalls
 from odradek.node.api.console.findings import Findings
+from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.quotas.buckets import QuotaType
 from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import after
+from odradek.proto.kafka.messages.between_nodes import RestoreMetadataRequest
+from odradek.proto.progress_notes import ProgressNote, Task
 from odradek.testing import Broker
 
 
@@ -112,6 +116,16 @@ async def test_clocks_are_compared_for_those_who_may_describe_the_cluster(node, 
     (clock,) = of_check(await Console(node).found("admin"), "clock")
     assert clock["severity"] == "critical" and "ahead of the clock of node 1" in clock["problem"]
     assert not of_check(await Console(node).found("nobody"), "clock")
+
+
+async def test_an_overdue_backup_is_shown_to_those_who_may_describe_the_cluster(node):
+    note = ProgressNote(Task.BACKUP, "/backups", reached_ms=1, interval_ms=30_000)
+    stored = RestoreMetadataRequest.Note(names=[note.key], values=[note.encode()])
+    await GrpcCall(node, node.router.own, after(30)).send(RestoreMetadataRequest(migration_notes=[stored]))
+    await grant(node, "watcher", "DESCRIBE CLUSTER")
+    (backup,) = of_check(await Console(node).found("watcher"), "backup")
+    assert backup["alert"] == "OdradekBackupOverdue"
+    assert "/backups" not in str(await Console(node).found("nobody"))
 
 
 async def test_a_slow_node_delays_a_run_once_and_not_for_each_group(node, monkeypatch):
