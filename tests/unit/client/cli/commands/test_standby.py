@@ -8,6 +8,8 @@ from itertools import count
 
 import pytest
 from confluent_kafka import TopicPartition
+from tests.support.clients.amqp_admin import bind, channel_of, declare, exchange, get, publish
+from tests.support.clients.schema_registry import Rest, record
 from tests.support.waiting import wait_until
 from tests.unit.client.cli.commands.backup_clients import (
     COMPACTED,
@@ -186,6 +188,30 @@ def test_a_standby_begins_empty_and_takes_no_topics_from_clients(sites):
     for line in "topic create early", "queue create early":
         assert "is a standby" in sites.run(line, sites.standby, 1).err
     assert "standby promote" in sites.run("backup restore LOCATION", sites.standby, 1).err
+
+
+@ci
+def test_amqp_queues_and_schemas_come_along_whatever_early_clients_do(sites):
+    with channel_of(sites.source) as client:
+        exchange(client, "shop", "fanout")
+        declare(client, "jobs")
+        bind(client, "shop", "jobs")
+        for body in b"finished", b"waits":
+            publish(client, "shop", "", body)
+        sites.save_and_follow()
+        assert get(client, "jobs").body == b"finished"
+    registry = Rest(sites.standby.schema_registry_url)
+    early = registry.add("early", record("a"))
+    assert Rest(sites.source.schema_registry_url).add("orders-value", record()) == 1
+    assert sites.save_and_follow() == ""
+
+    sites.promote()
+
+    assert (early, registry("GET /subjects")) == (50001, ["orders-value"])
+    assert registry.add("new", record("b")) > 100_000
+    with channel_of(sites.standby) as client:
+        publish(client, "shop", "", b"new")
+        assert [get(client, "jobs").body for _ in range(2)] == [b"waits", b"new"]
 
 
 @ci
