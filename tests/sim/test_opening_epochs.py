@@ -252,6 +252,20 @@ def test_a_second_restore_of_a_backup_opens_above_the_epochs_of_the_first(stage)
     assert second.end_of(used_epoch) == 1
 
 
+def test_the_next_topic_of_a_name_opens_above_a_deleted_one_that_was_restored(stage):
+    topic = RestoredTopic(stage, "successor")
+    topic.open()
+    for _ in range(2):
+        used_epoch = topic.image.leader_epoch
+        stage.ask("DELETE_TOPICS", 5, topic_names=[topic.name], timeout_ms=3000)
+        stage.create(topic.name)
+        topic.write(1)
+        assert topic.image.leader_epoch > used_epoch
+        assert topic.end_of(used_epoch) == 0
+    stage.create("unrelated")
+    assert stage.partition("unrelated").leader_epoch == 0
+
+
 @pytest.mark.parametrize(
     ("source_epoch", "opening_epoch"),
     [(1_500_000_000, 1_500_000_000 + UNKNOWN_ELECTIONS), (2**31 - 1, JUMP_MAX)],

@@ -12,6 +12,9 @@ positions by their epoch first, and would commit none that follows a position fr
 The source may have had later epochs than the program knows, and so may an earlier restore of the same backup. So the
 opening epoch is at least the number of seconds since 2020, which grows faster than a partition has elections.
 
+A running librdkafka client ignores a lower epoch even if the topic has a new id. So the cluster notes the epoch of such
+a topic when it is deleted, and opens the next topic of that name above it.
+
 Source: KIP-320; Kafka's Metadata and SubscriptionState; librdkafka's `rd_kafka_fetch_pos_cmp`.
 """
 
@@ -24,7 +27,7 @@ from odradek.common.slices import Steps
 from odradek.node.controller.operations import ControllerError
 from odradek.node.metadata.image import RESTORE_ID, MetadataImage, PartitionImage, ResourceType, TopicImage
 from odradek.node.metadata.partition_changes import PartitionChanges
-from odradek.node.metadata.records import Record
+from odradek.node.metadata.records import ConfigRecord, Record
 from odradek.proto.kafka.errors import ErrorCode
 
 UNKNOWN_ELECTIONS: Final = 1_000
@@ -32,6 +35,9 @@ UNKNOWN_ELECTIONS: Final = 1_000
 JUMP_MAX: Final = 2_000_000_000
 """Neither a clock nor a source takes an epoch further, so that the 32 bits of an epoch have room for elections."""
 _YEAR_2020_S: Final = 1_577_836_800
+_NOTES: Final = 94
+"""The type of the resources whose configs are the notes on deleted topics, by name. No request can name it."""
+_NEXT_EPOCH: Final = "next.epoch"
 
 
 class EpochRaise(NamedTuple):
@@ -57,6 +63,19 @@ def raise_epochs(image: MetadataImage, topics: Iterable[EpochRaise], now_ms: int
     return changes.records
 
 
+def notes_on_deletion(image: MetadataImage, topic: TopicImage) -> Steps[list[Record]]:
+    """Return the records from which `first_epoch` knows the epochs of a deleted topic, if they were raised."""
+    if not topic.partitions[0].opening_epoch or image.is_being_restored(topic.name):
+        return []
+    epoch = yield from _next_epoch(topic)
+    return [ConfigRecord.of(_NOTES, topic.name, {_NEXT_EPOCH: str(epoch)})]
+
+
+def first_epoch(image: MetadataImage, name: str) -> int:
+    """Return the leader epoch in which a new topic of this name opens."""
+    return int(image.config(_NOTES, name).get(_NEXT_EPOCH, 0))
+
+
 def _being_restored(image: MetadataImage, asked: EpochRaise) -> TopicImage:
     topic = image.topic(asked.name)
     restore_id = image.config(ResourceType.TOPIC, asked.name).get(RESTORE_ID)
@@ -66,11 +85,16 @@ def _being_restored(image: MetadataImage, asked: EpochRaise) -> TopicImage:
     return topic
 
 
-def _raise_topic(topic: TopicImage, least: int, changes: PartitionChanges) -> Steps[None]:
-    epoch = least
+def _next_epoch(topic: TopicImage) -> Steps[int]:
+    epoch = 0
     for partition in topic.partitions:
         epoch = max(epoch, partition.leader_epoch + 1)
         yield
+    return epoch
+
+
+def _raise_topic(topic: TopicImage, least: int, changes: PartitionChanges) -> Steps[None]:
+    epoch = max(least, (yield from _next_epoch(topic)))
     for number, before in enumerate(topic.partitions):
         changes.add(topic.topic_id, number, before, _opened_in(before, epoch))
         yield

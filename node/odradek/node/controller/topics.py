@@ -16,6 +16,7 @@ from typing import Final
 
 from odradek.common.slices import Steps, collect
 from odradek.node.controller.item_error import ItemError
+from odradek.node.controller.opening_epochs import first_epoch, notes_on_deletion
 from odradek.node.controller.placement import BrokerLoad, PlacementError, place_replicas, shared_host
 from odradek.node.metadata import guards
 from odradek.node.metadata.image import (
@@ -185,6 +186,7 @@ def delete_topics(
             outcomes.append(TopicOutcome(given, refusal.error, refusal.message, topic_id))
         elif topic is not None:
             records.append(RemoveTopicRecord(topic_id=topic_id))
+            records += yield from notes_on_deletion(image, topic)
             outcomes.append(TopicOutcome(given, topic_id=topic_id))
         elif given in INTERNAL_TOPIC_IDS or topic_id in INTERNAL_TOPIC_IDS.values():
             message = "an internal topic cannot be deleted"
@@ -290,9 +292,8 @@ def _create(
     topic_id = new_topic_id(random, is_temporary=topic.is_temporary)
     while topic_id in image.topics_by_id:
         topic_id = new_topic_id(random, is_temporary=topic.is_temporary)
-    records: list[Record] = [
-        TopicRecord(name=topic.name, topic_id=topic_id, partitions=(yield from _runs(image, placements)))
-    ]
+    runs = yield from _runs(image, placements, first_epoch(image, topic.name))
+    records: list[Record] = [TopicRecord(name=topic.name, topic_id=topic_id, partitions=runs)]
     if configs:
         records.append(ConfigRecord.of(ResourceType.TOPIC, topic.name, configs))
     outcome = TopicOutcome(
@@ -460,7 +461,7 @@ def load_of(image: MetadataImage) -> BrokerLoad:
 
 
 def _runs(
-    image: MetadataImage, placements: Sequence[tuple[int, ...]], opening_epoch: int = 0
+    image: MetadataImage, placements: Sequence[tuple[int, ...]], opening_epoch: int
 ) -> Steps[list[PartitionRun]]:
     partitions = {}
     for replicas in dict.fromkeys(placements):
