@@ -175,3 +175,16 @@ def test_a_commit_during_the_snapshot_is_left_out(stage):
     with patch.object(backup_snapshot, "_export", commit_first):
         assert saved(stage) == []
     assert saved(stage) == [("sink", producer["producer_id"], 0)]
+
+
+@pytest.mark.parametrize("is_used", [False, True])
+def test_no_other_producer_gets_an_id_that_one_of_the_source_may_still_use(stage, is_used):
+    count = 5_000
+    of_source = range(2 * count)  # it went on after its backup
+    if is_used:
+        stage.new_producer()
+    first = Clients(stage).grpc("ReserveProducerIds", count=count).first_producer_id
+    assert first not in of_source if is_used else first == 0
+    new_id = stage.new_producer()["producer_id"]
+    assert new_id not in of_source
+    assert new_id >= first + count

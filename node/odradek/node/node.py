@@ -146,7 +146,7 @@ class Node:
         self._directory_reports = DirectoryReports(self.node_id, self.broker_epoch, self.router)
         self.auto_topics = AutoTopicCreation(self.router, lambda: self.node_config)
         self.producer_id_allocator = ProducerIdAllocator(
-            self.router, self.node_id if config.is_broker else -1, self.broker_epoch
+            self.router, self.node_id if config.is_broker else -1, self.broker_epoch, lambda: self.image
         )
         self.markers = MarkerSender(self.router, self.coordinators, self.current)
         access = partial(HttpAccess, config, lambda: self.node_config, lambda: self.image, self.certificates)

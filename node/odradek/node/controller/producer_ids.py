@@ -10,10 +10,12 @@ from typing import Final
 
 from odradek.node.controller.isr import broker_epoch_error
 from odradek.node.metadata.image import MetadataImage
-from odradek.node.metadata.records import ControllerResult, ProducerIdsRecord
+from odradek.node.metadata.records import ControllerResult, ProducerIdsRecord, Record
 from odradek.proto.kafka.errors import ErrorCode
 
 PRODUCER_IDS_PER_BLOCK: Final = 1000
+RESERVED_MARGIN: Final = 2**20
+"""For the ids that a source has given out since its backup. A broker drops its block when it is so far behind."""
 _PRODUCER_ID_MAX: Final = 2**63 - 1
 
 
@@ -22,6 +24,22 @@ def allocate_block(image: MetadataImage, broker_id: int, count: int) -> Controll
     first = image.next_producer_id
     assert count > 0 and first <= _PRODUCER_ID_MAX - count, (first, count)
     return ControllerResult([ProducerIdsRecord(broker_id=broker_id, next_producer_id=first + count)], first)
+
+
+def first_reserved(image: MetadataImage, count: int) -> int:
+    """Return where a range begins for the records of a source that has given out `count` ids.
+
+    A producer of the source may keep running and write here under its old id. So that id must be in no records but its
+    own: a new cluster keeps the source's ids, and any other moves them above all that the source may have used."""
+    if not image.next_producer_id:
+        return 0
+    return max(image.next_producer_id, count + RESERVED_MARGIN)
+
+
+def reserve(image: MetadataImage, count: int) -> list[Record]:
+    """Return the records that set aside `count` ids from `first_reserved` on."""
+    end = first_reserved(image, count) + count + RESERVED_MARGIN
+    return [ProducerIdsRecord(broker_id=-1, next_producer_id=end)]
 
 
 @dataclass(frozen=True, slots=True)

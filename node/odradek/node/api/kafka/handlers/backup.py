@@ -7,10 +7,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from odradek.common.slices import Steps, collect, run
-from odradek.node.controller import amqp_authorization, opening_epochs
+from odradek.node.controller import amqp_authorization, opening_epochs, producer_ids
 from odradek.node.controller.features import AMQP_LEVEL, MOVES_LEVEL
 from odradek.node.controller.operations import ControllerError
-from odradek.node.controller.producer_ids import allocate_block
 from odradek.node.coordinator.runtime import Shard
 from odradek.node.dataplane.restore import RestoredAppend
 from odradek.node.groups.group import SHARE
@@ -266,7 +265,8 @@ async def restore_metadata(
         await node.data_format.require_level(AMQP_LEVEL)
 
     def restore(image: MetadataImage) -> Steps[ControllerResult[RestoreMetadataResponse]]:
-        first, count = image.next_producer_id, request.producer_id_count
+        count = request.producer_id_count
+        first = producer_ids.first_reserved(image, count)
         if not 0 <= count < FIRST_SPARSE_PRODUCER_ID // 2 - first:
             message = f"there is no room for {count} producer ids"
             return ControllerResult(
@@ -284,7 +284,7 @@ async def restore_metadata(
         records += yield from amqp_authorization.decision(
             image, node.node_config, records, for_new=amqp_authorization.AT_EACH_QUEUE
         )
-        records += allocate_block(image, -1, count).records if count else ()
+        records += producer_ids.reserve(image, count) if count else ()
         return ControllerResult(records, RestoreMetadataResponse(first_producer_id=first))
 
     return await node.controller.run(restore)
