@@ -16,6 +16,7 @@ SETTINGS = {
     # The test asks for each checkpoint, so that it knows which transaction holds a record.
     "execution.checkpointing.interval": "1000 d",
     "execution.checkpointing.externalized-checkpoint-retention": "RETAIN_ON_CANCELLATION",
+    "execution.checkpointing.num-retained": "100",
     "restart-strategy.type": "none",
     "rest.bind-address": HOST,
     "rest.bind-port": "0",

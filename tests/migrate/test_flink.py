@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from tests.migrate.flink_job import FLINK_1, FLINK_2, PARTITIONS, FlinkJob
 from tests.migrate.kafka_moves import Move, one_node
+from tests.support.clients.exactly_once import read
 from tests.support.processes.clusters import Cluster
 from tests.support.processes.presets import PROPERTIES
 from tests.support.processes.programs import PATIENCE_S
@@ -58,6 +59,16 @@ class Restore(Sites):
         odradek(self.target, "backup", "restore", self.location)
 
 
+class Promotion(Sites):
+    def copy(self):
+        odradek(self.source, "backup", "create", self.location)
+        odradek(self.target, "standby", "follow", self.location, "--once")
+
+    def switch(self):
+        self.source.kill_all()
+        odradek(self.target, "standby", "promote", self.location)
+
+
 @contextlib.contextmanager
 def two_sites(kind, folder):
     with contextlib.ExitStack() as stack:
@@ -80,7 +91,7 @@ def go_on(job, cluster, state, parallelism):
     job.assert_each_record_once(cluster)
 
 
-@pytest.mark.parametrize("kind", [Migration, Restore])
+@pytest.mark.parametrize("kind", [Migration, Restore, Promotion])
 @pytest.mark.parametrize(
     ("release", "naming", "before", "after"),
     [
@@ -105,3 +116,51 @@ def test_a_job_goes_on_from_the_savepoint_of_its_stop(tmp_path, kind, release, n
     # Kafka 4 raises the epoch at Flink 2's commit. So it refuses the repeated commit itself, and so does its copy.
     if not (kind is Migration and release is FLINK_2):
         assert job.refused_commits() == 0
+
+
+@pytest.mark.parametrize("kind", [Restore, Promotion])
+def test_after_a_disaster_a_job_goes_on_from_the_last_checkpoint_before_the_backup(tmp_path, kind):
+    job = FlinkJob(tmp_path, FLINK_2, "POOLING")
+    with two_sites(kind, tmp_path) as sites:
+        with job.running(sites.source, parallelism=2) as program:
+            job.process(sites.source, program)
+            sites.copy()
+            checkpoint = job.checkpoint(sites.source, program)
+            job.process(sites.source, program)
+            sites.copy()
+            job.checkpoint(sites.source, program)  # commits what the backup has as open
+        sites.switch()
+        # A run that dies before its first checkpoint has used the transactional ids in the new cluster.
+        with job.running(sites.target, checkpoint, parallelism=2) as program:
+            job.process(sites.target, program)
+        go_on(job, sites.target, checkpoint, parallelism=2)
+    assert job.refused_commits() == 0
+
+
+@pytest.mark.parametrize("kind", [Restore, Promotion])
+def test_a_commit_that_the_backup_lacks_is_refused(tmp_path, kind):
+    job = FlinkJob(tmp_path)
+    with two_sites(kind, tmp_path) as sites:
+        with job.running(sites.source) as program:
+            job.process(sites.source, program)
+            sites.copy()
+            savepoint = program.ask("stop")
+        sites.switch()
+        with job.running(sites.target, savepoint) as program:
+            program.ask("stop")
+        assert job.refused_commits() == 1
+        assert read(sites.target, "counts") == []
+
+
+def test_a_migration_waits_for_the_transaction_of_a_killed_job(tmp_path):
+    job = FlinkJob(tmp_path)
+    with two_sites(Migration, tmp_path) as sites:
+        with job.running(sites.source) as program:
+            job.process(sites.source, program)
+            savepoint = program.ask("savepoint")
+        refusal = Move(sites.source.bootstrap, sites.target).run("finish", status=1)
+        assert "stop it with a savepoint" in refusal
+        with job.running(sites.source, savepoint) as program:
+            savepoint = program.ask("stop")
+        sites.switch()
+        go_on(job, sites.target, savepoint, parallelism=1)
