@@ -123,7 +123,9 @@ class StandbyCatchUp:
             await self._fence()
         if any(one.name in self._topics for one in self._state.snapshot.offline_topics):
             await self._look()  # which waits for them
-        following = replace(self._following, replicas=replicas or self._following.replicas)
+        following = replace(
+            self._following, replicas=replicas or self._following.replicas, begun_id=self._backup.backup_id
+        )
         if self._source.time_ms < following.time_ms:
             following = replace(following, backup_id="", time_ms=self._source.time_ms)
         await self._note(following)
@@ -161,6 +163,9 @@ class StandbyCatchUp:
         if not outdated:
             return
         await self._look()
+        noted = self._state.following
+        if self._state.step is StandbyNote.FOLLOWING and noted and noted.begun_id > self._backup.backup_id:
+            raise BackupError(f"another `odradek standby follow` is ahead, with backup {noted.begun_id}")
         await self._note(replace(self._following, backup_id=""))
         await for_each(outdated, self._delete)
         self._mismatches.clear()

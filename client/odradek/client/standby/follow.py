@@ -174,9 +174,9 @@ class Follow:
         assert state.following is not None
         if self._watch is None:  # only now, so that a cluster that is no standby gets no note
             self._watch = await self._exits.enter_async_context(StandbyWatch(self._calls, self._location))
-        if backup.backup_id < state.following.backup_id:
+        if backup.backup_id < state.following.begun_id:
             self._tell(
-                f"the standby has backup {state.following.backup_id}, which is newer than {backup.backup_id}"
+                f"the standby has begun backup {state.following.begun_id}, which is newer than {backup.backup_id}"
             )
             return
         self._tell_differences(backup, state)

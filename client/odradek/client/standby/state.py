@@ -34,7 +34,7 @@ class _Note:
     def decode(cls, text: str) -> Self:
         """Ignore the fields of later releases."""
         stored = json.loads(text)
-        return cls(**{one.name: stored[one.name] for one in fields(cls)})
+        return cls(**{one.name: stored[one.name] for one in fields(cls) if one.name in stored})
 
     async def write(self, calls: Calls, name: StandbyNote) -> None:
         await set_notes(calls, {name.value: json.dumps(asdict(self))})
@@ -51,6 +51,8 @@ class FollowingNote(_Note):
     """Each partition was filled from a backup of this time or a later one."""
     backup_id: str = ""
     """The backup of that time, if each partition is known to have its records."""
+    begun_id: str = ""
+    """The newest backup that a command has begun to copy. It tells a follower that a second one is ahead."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -362,6 +362,19 @@ def test_a_follower_that_was_paused_during_the_promotion_changes_nothing(sites, 
     assert content(sites.standby) == promoted
 
 
+@ci
+def test_a_second_follower_that_is_ahead_does_not_count_as_a_rollback(sites, monkeypatch):
+    put(sites.source, sites.source.create_topic("t"), b"a")
+    sites.save()
+
+    def overtake():
+        put(sites.source, "t", b"b")
+        sites.save_and_follow()
+
+    before_request(monkeypatch, "RestoreRecordsRequest", overtake)
+    assert sites.follow().err == ""
+
+
 @pytest.mark.parametrize("step", [pytest.param(7, marks=ci), pytest.param(1, marks=pytest.mark.long)])
 def test_a_promotion_that_is_killed_after_any_request_continues_with_its_backup(sites, monkeypatch, step):
     source = sites.source
