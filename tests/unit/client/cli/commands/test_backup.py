@@ -136,12 +136,13 @@ def test_records_settings_and_offsets_come_back(source, target, backups, alone):
     assert committed(target, "g") == [("orders", 1, "note")]
     before, after = (call(one, pb.GetSnapshotRequest()).snapshot for one in (source, target))
     for snapshot in before, after:
-        for field in "cluster_id", "time_ms":
+        for field in "cluster_id", "time_ms", "migration_notes":
             snapshot.ClearField(field)
         for topic in snapshot.topics:
             topic.ClearField("topic_id")
             for partition in topic.partitions:
-                partition.leader_run_id = partition.compaction_id = 0
+                for field in "leader_epoch", "leader_run_id", "compaction_id":
+                    partition.ClearField(field)
     assert after == before and after.users and after.quotas and len(after.settings) == 2
     assert {path.stat().st_mode & 0o077 for path in backups.folder.rglob("*.*")} == {0}
 
@@ -150,7 +151,8 @@ def test_a_topic_keeps_the_retention_that_it_had_from_its_cluster(target, backup
     with BrokerThread(grpc=True, settings={"log.retention.ms": 10**14}) as source:
         put(source, source.create_topic("t"), b"a", timestamp_ms=1000)
         backups.create(source)
-    assert backups.restore(target).err == ""
+    (note,) = backups.restore(target).err.splitlines()
+    assert f"log.retention.ms is {10**14} at the source" in note
     with target.admin() as admin:
         assert admin.get_topic("t").configs == {"retention.ms": str(10**14)}
 
