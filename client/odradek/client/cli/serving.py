@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
+import logging
 import os
 import signal
 import sys
@@ -12,6 +13,7 @@ from collections.abc import Coroutine
 from contextlib import suppress
 from typing import Any
 
+from odradek.client import connection
 from odradek.client.cli.connecting import credentials
 from odradek.client.cli.main import cluster_of, say, show
 from odradek.client.connection import ClusterConnection
@@ -34,7 +36,17 @@ def show_line(options: argparse.Namespace, data: dict[str, Any], text: str) -> N
 
 
 async def until_stopped(work: Coroutine[Any, Any, object]) -> None:
-    """Run `work`. SIGTERM cancels it, and the call returns when it has cleaned up."""
+    """Run `work`. SIGTERM cancels it, and the call returns when it has cleaned up.
+
+    Meanwhile the connection gives each warning once, and not twice a minute: the service reports each outage itself."""
+    told: set[str] = set()
+
+    def is_new(record: logging.LogRecord) -> bool:
+        was_told = record.getMessage() in told
+        told.add(record.getMessage())
+        return not was_told
+
+    connection.log.addFilter(is_new)
     loop = asyncio.get_running_loop()
     task = loop.create_task(work)
     with suppress(NotImplementedError):  # Windows has no SIGTERM
@@ -45,3 +57,5 @@ async def until_stopped(work: Coroutine[Any, Any, object]) -> None:
         waiter = asyncio.current_task()
         if waiter and waiter.cancelling():  # by Ctrl-C
             raise
+    finally:
+        connection.log.removeFilter(is_new)
