@@ -37,7 +37,7 @@ class TopicSelection:
         self._archive = archive
         self._present = {one.name: one for one in (*target.topics, *target.offline_topics)}
         self._saved = {one.name: one for one in manifest.snapshot.topics}
-        self._present_groups = {one.group_id for one in target.groups}
+        self._read = {(group.group_id, one.topic) for group in target.groups for one in group.partitions}
         self._records = PresentRecords(calls, archive, manifest, target)
         self.manifest = pb.BackupManifest()
         self.manifest.CopyFrom(manifest)
@@ -109,7 +109,7 @@ class TopicSelection:
 
     async def _fit_queues_to_copy(self, old: str, new: str) -> None:
         """Let the queues get only those messages from the copy that they cannot get from the original."""
-        queues = [one for one in self._queues_of([old]) if one.group_id in self._present_groups]
+        queues = [one for one in self._queues_of([old]) if (one.group_id, old) in self._read]
         firsts = await self._records.first_offsets(old) if queues else None
         if firsts is None:
             return
