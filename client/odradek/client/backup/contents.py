@@ -78,6 +78,10 @@ class PresentRecords:
         except OdradekError as error:
             if error.reason in ("OFFSET_OUT_OF_RANGE", "UNKNOWN_TOPIC_OR_PARTITION"):
                 return False
+            if error.reason == "TOPIC_AUTHORIZATION_FAILED" and self.is_original(name):
+                return (
+                    True  # the user need not read a topic that is not restored, and its offsets tell enough
+                )
             raise
         if not found.record_batches:
             return False

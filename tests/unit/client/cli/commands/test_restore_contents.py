@@ -6,6 +6,8 @@ import pytest
 from tests.support.clients.schema_registry import Rest, record
 from tests.support.waiting import wait_until
 
+from odradek.client.errors import from_reason
+from odradek.client.filling.calls import Calls
 from odradek.testing import BrokerThread
 
 pytestmark = pytest.mark.ci
@@ -89,6 +91,32 @@ def test_a_deleted_queue_comes_back_beside_its_topic(broker, run):
     run("queue create q --topic t")
     put(broker, "t", b"waits")
     run("save", "queue delete q", "restore --topic t --as old")
+    assert work(broker, 1) == [b"waits"]
+
+
+def test_a_queue_that_has_another_topic_by_now_gets_its_messages(broker, run):
+    run("queue create q --topic t")
+    put(broker, "t", b"waits")
+    run("save", "queue delete q", "queue create q --topic other")
+    put(broker, "other", b"new")
+    assert work(broker, 1) == [b"new"]
+    run("restore --topic t --as old")
+    await_ready(broker, 1)
+
+
+def test_a_user_need_not_read_the_dead_letters_that_the_cluster_still_has(broker, run, monkeypatch):
+    async def refuse_fetch(calls, topic, index, request):
+        if topic == "dlq.q":
+            raise from_reason("TOPIC_AUTHORIZATION_FAILED", topic)
+        return await send_to_leader(calls, topic, index, request)
+
+    run("queue create q")
+    put(broker, "q", b"waits")
+    put(broker, "dlq.q", b"letter")
+    run("save", "topic delete q")
+    send_to_leader = Calls.send_to_leader
+    monkeypatch.setattr(Calls, "send_to_leader", refuse_fetch)
+    run("restore --topic q")
     assert work(broker, 1) == [b"waits"]
 
 
