@@ -226,4 +226,7 @@ def test_a_restore_raises_leader_epochs_once_the_last_node_is_upgraded(cluster, 
                 (partition,) = admin.list_partitions(name)
             is_upgraded = node == 3
             assert (partition.leader_epoch > 1_000) == is_upgraded
-            assert capsys.readouterr().err.count("leader epochs begin anew") == (0 if is_upgraded else 1)
+            notes = capsys.readouterr().err
+            assert notes.count("leader epochs begin anew") == (0 if is_upgraded else 1)
+            if is_upgraded:
+                assert ("rolled back to 0.4.0" in notes) == (at == 1)

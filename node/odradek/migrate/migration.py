@@ -17,6 +17,7 @@ from odradek.client.cli.exits import CommandError
 from odradek.client.cli.main import complain
 from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import Calls, is_transient
+from odradek.client.filling.epochs import notes_on_rollback
 from odradek.client.quantities import format_size
 from odradek.client.wording import few, printable
 from odradek.migrate import unmovable
@@ -132,6 +133,7 @@ class Migration:
         notes = await self.access.read_acls(self.scope.skips_acls)
         notes += self.topics.brokers.notes(self.topics.snapshot)
         notes += self.schemas.recall(self.notes.read(Subject.REGISTRY).get("url"))
+        notes += await notes_on_rollback(self.target)
         if self.source.is_odradek:
             notes.append(unmovable.UNSEEN)
         return notes + self._notes_on_topics()

@@ -28,7 +28,7 @@ from odradek.client.filling.batches import Renumbering
 from odradek.client.filling.calls import Calls, Progress, for_each
 from odradek.client.filling.cluster import add_users, create_acls, lacking_quotas, set_notes, set_quotas
 from odradek.client.filling.commits import replace_commits
-from odradek.client.filling.epochs import highest_epoch, raise_lagging_epochs
+from odradek.client.filling.epochs import highest_epoch, notes_on_rollback, raise_lagging_epochs
 from odradek.client.filling.node_settings import differences, differences_after_restore
 from odradek.client.filling.opening import FilledTopic, open_topics
 from odradek.client.filling.partition import FillingPartition
@@ -206,6 +206,7 @@ class Restore:
             )
         if any(one.reachable and one.version in _RELEASES_WITHOUT_RULES for one in nodes):
             self._refuse_rules()
+        self.notes += await notes_on_rollback(self._calls)
         self.notes += self.amqp.check()
         if self._options.topics:
             self.notes += self._groups.notes_on_rules()

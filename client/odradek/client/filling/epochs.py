@@ -12,7 +12,10 @@ from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import Calls
 from odradek.client.filling.restore_id import RESTORE_ID
 from odradek.v1 import backup_service_pb2 as pb
+from odradek.v1.cluster_service_pb2 import ListFeaturesRequest
 
+_DATA_FORMAT: Final = "odradek.data.version"
+_MOVES_LEVEL: Final = 21
 _LEFT_OUT: Final = (
     "leader epochs begin anew, because not all nodes are up with release 0.5.0 or later: a consumer that stores an"
     " epoch with its offset must drop that epoch, or it may skip records or wait forever"
@@ -29,6 +32,17 @@ class SourcePartition(Protocol):
 def highest_epoch(partitions: Iterable[SourcePartition]) -> int:
     """Return the highest leader epoch of a topic's partitions. It is 0 for a source that tells no epochs."""
     return max([0, *(one.leader_epoch for one in partitions)])
+
+
+async def notes_on_rollback(calls: Calls) -> list[str]:
+    """Tell an operator beforehand that raising epochs will raise the cluster's data format, if it will."""
+    features = (await calls.send(ListFeaturesRequest())).features
+    if not any(one.name == _DATA_FORMAT and one.level < _MOVES_LEVEL <= one.max_level for one in features):
+        return []
+    return [
+        f"if all nodes run release 0.5.0 or later, this raises {_DATA_FORMAT} to {_MOVES_LEVEL}, and they can no longer"
+        " be rolled back to 0.4.0"
+    ]
 
 
 async def raise_lagging_epochs(
