@@ -153,7 +153,7 @@ def test_every_query_has_data_and_doctor_agrees_with_the_alerts(tmp_path):
         cluster.create_topic("orders.dlq", 1)
         cluster.create_topic("strict", 1, configs={"min.insync.replicas": "3"})
         with Admin(door) as admin:
-            admin.create_queue("mails", replication_factor=3)
+            admin.create_queue("mails", replication_factor=3, ordered=True, max_length=1_000_000)
         asyncio.run(note_progress(door))
         of_ended_commands = {"OdradekStandbyStopped", "OdradekMigrationStopped"}
 
