@@ -11,6 +11,7 @@ from tests.support.processes.servers import ApacheKafka
 
 from odradek.jepsen.db.kafka_jars import KAFKA_VERSION
 from odradek.migrate.source import KafkaSource, SourceRefusalError
+from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
 from odradek.proto.kafka.messages.transactions import DescribeProducersRequest, ListTransactionsRequest
 
 
@@ -66,6 +67,24 @@ def test_a_source_that_does_not_tell_leaves_all_commits_lost(
     monkeypatch.setattr(KafkaSource, "ask", refuse)
     assert "outcomes of transactions are not copied" in move("finish")
     assert answers(target, old) == [LOST]
+
+
+@pytest.mark.ci
+def test_no_commit_is_done_while_acls_hide_a_topic(target, topic, move, tmp_path):
+    properties = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": "true"}
+    with Side(tmp_path, properties) as move.source:
+        source = move.source
+        source.start()
+        secret = f"{topic}-secret"
+        for name in topic, secret:
+            source.run(f"topic create {name}")
+        split = transact(source, topic, topic, secret)
+        source.run(f"acl add other --operation read --topic {secret}")
+        assert "may not describe" in move("finish --skip-acls")
+        assert answers(target, split) == [LOST]
+        source.run(f"acl delete other --operation read --topic {secret}")
+        move("finish --skip-acls")
+        assert answers(target, split) == [DONE]
 
 
 @pytest.mark.ci

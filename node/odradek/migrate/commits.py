@@ -2,7 +2,8 @@
 
 Kafka's coordinator forgets the partitions of a transaction when it ends. So if topics stay behind, the partitions'
 leaders are asked which producers they know. They forget a producer after `producer.id.expiration.ms`, so a commit
-counts only if a copied partition still knows its producer, and no other does.
+counts only if a copied partition still knows its producer, and no other does. A topic that ACLs hide cannot be asked,
+so then none counts.
 """
 
 from __future__ import annotations
@@ -27,6 +28,8 @@ _COMMITTED: Final = "CompleteCommit"
 _IDS_AT_ONCE: Final = 1_000
 _PARTITIONS_AT_ONCE: Final = 10
 """Each may know a hundred thousand of Flink's producers."""
+_OWN_PREFIXES: Final = ("__", "_schemas", "_confluent")
+"""Those of the topics of brokers and registries."""
 _GONE: Final = (ErrorCode.TRANSACTIONAL_ID_NOT_FOUND, ErrorCode.NOT_COORDINATOR)
 _UNKNOWN: Final = (
     "the outcomes of transactions are not copied ({}): Flink will log its last commits as failed, and go on"
@@ -52,7 +55,9 @@ class MovingCommits:
         except SourceRefusalError as error:  # as by Kafka before 3.0
             return [_UNKNOWN.format(error)]
         try:
-            self._commits = await self._whole(commits, may_hide_topics) if commits else []
+            if commits and may_hide_topics and await self._has_hidden_topics():
+                return [_UNKNOWN.format("they may have written to topics that this user may not describe")]
+            self._commits = await self._whole(commits) if commits else []
         except CommandError as error:  # a topic that stays behind must not hold up the others
             return [_UNKNOWN.format(error)]
         return []
@@ -81,13 +86,15 @@ class MovingCommits:
                     commits.append(commit)
         return commits
 
-    async def _whole(
-        self, commits: list[TransactionCommit], may_hide_topics: bool
-    ) -> list[TransactionCommit]:
+    async def _has_hidden_topics(self) -> bool:
+        hidden = await self._source.hidden_topics()
+        return any(not name.startswith(_OWN_PREFIXES) for name in hidden)
+
+    async def _whole(self, commits: list[TransactionCommit]) -> list[TransactionCommit]:
         topics = self._topics
         names = {name for name, one in self._source.topics.items() if not one.is_internal}
         left = {name for name in names - topics.moving.keys() if not await topics.has_moved(name)}
-        if not left and not may_hide_topics:
+        if not left:
             return commits
         elsewhere = await self._producers_in(topics.keys(left))
         producers = await self._producers_in(topics.keys(names - left)) - elsewhere

@@ -223,6 +223,18 @@ class KafkaSource:
                         )
         return {name: sum(its.values()) for name, its in sizes.items()}
 
+    async def hidden_topics(self) -> set[str]:
+        """Return the topics that ACLs hide from this user. Raises SourceRefusalError.
+
+        DescribeLogDirs needs only Describe on the cluster, and names them all."""
+        names = set()
+        for broker in list(self.brokers):
+            response = await self.ask(DescribeLogDirsRequest(topics=None), broker)
+            if not response.results:
+                raise SourceRefusalError("the source does not describe its log directories to this user")
+            names |= {topic.name for directory in response.results for topic in directory.topics}
+        return names - self.topics.keys()
+
     async def fetch(
         self, offsets: Mapping[Key, int], max_bytes: int, *, committed: bool = False, waits: bool = True
     ) -> dict[Key, Any]:
