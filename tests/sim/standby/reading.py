@@ -1,0 +1,176 @@
+"""Reads a cluster as its applications do, into facts that can be compared one by one."""
+
+from collections import defaultdict
+from typing import NamedTuple
+
+from tests.sim.guards.clients import Refused
+from tests.sim.standby.traffic import ANCHOR, amqp_client, work
+
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.schemas import SCHEMAS_TOPIC
+
+_UNFINISHED = "ready", "delayed", "backing_off", "in_progress"
+
+
+class Fact(NamedTuple):
+    """The key of one thing that a cluster says about a topic, group or queue."""
+
+    kind: str
+    name: str = ""
+    detail: object = ""
+
+
+class Message(NamedTuple):
+    """A record. `label` is that of its transaction, or "plain"."""
+
+    partition: int
+    offset: int
+    time_ms: int
+    key: bytes
+    value: bytes | None
+    label: str
+
+
+def records_of(site, topic, isolation):
+    found = []
+    token = ""
+    while True:
+        level = f"ISOLATION_LEVEL_READ_{isolation.upper()}"
+        start = {"edge": "EDGE_EARLIEST"}
+        page = site.grpc(
+            "ReadRecords", topic=topic, start=start, limit=500, isolation_level=level, page_token=token
+        )
+        found += map(_message, page.records)
+        token = page.next_page_token
+        if not page.remaining_offsets:
+            return sorted(found, key=lambda one: (one.partition, one.offset))
+
+
+def _message(found):
+    one = found.record
+    labels = [header.value.decode() for header in one.headers if header.key == "label"]
+    value = one.value if one.HasField("value") else None
+    return Message(found.partition, one.offset, one.timestamp_ms, one.key, value, [*labels, "plain"][0])
+
+
+def read(site, ledger=None):
+    """Return the facts of a cluster, and change nothing.
+
+    With the `ledger` of a source, return those of a copy, in which the open transactions are aborted."""
+    snapshot = site.grpc("GetSnapshot").snapshot
+    facts = {
+        Fact("users"): sorted(one.SerializeToString() for one in snapshot.users),
+        Fact("acls"): sorted(map(str, snapshot.acls)),
+        Fact("amqp"): sorted(
+            map(str, (*snapshot.amqp.exchanges, *snapshot.amqp.queues, *snapshot.amqp.bindings))
+        ),
+        Fact("schemas"): site.clients.http("GET /schemas"),
+    }
+    for one in snapshot.settings:
+        facts[Fact("settings", one.name, one.resource_type)] = dict(one.values) or None
+    for topic in snapshot.topics:
+        facts[Fact("topic", topic.name)] = len(topic.partitions), dict(topic.configs)
+        # A cluster removes the finished messages of AMQP queues at its own pace, and adds a record to its schemas.
+        if not topic.name.startswith("amqp.") and topic.name != SCHEMAS_TOPIC:
+            facts |= _topic_facts(site, topic, ledger)
+    for group in snapshot.groups:
+        for one in () if group.is_share_group else group.partitions:
+            facts[Fact("offset", group.group_id, (one.topic, one.partition))] = one.offset, one.metadata
+    for name in site.admin("list_queues"):
+        facts |= _queue_facts(site, name)
+    return facts
+
+
+def _topic_facts(site, topic, ledger):
+    name = topic.name
+    facts = {Fact("start", name, at): one.log_start_offset for at, one in enumerate(topic.partitions)}
+    written = records_of(site, name, "uncommitted")
+    if ledger:
+        committed = [one for one in written if one.label == "plain" or one.label in ledger.committed]
+    else:
+        committed = records_of(site, name, "committed")
+        facts |= {Fact("end", name, at): one.high_watermark for at, one in enumerate(topic.partitions)}
+    if "compact" in topic.configs.get("cleanup.policy", ""):
+        for one in committed:
+            facts[Fact("last value", name, (one.partition, one.key))] = None if one.value is None else one
+        return facts
+    facts |= {Fact("uncommitted", name, (one.partition, one.offset)): one for one in written}
+    return facts | {Fact("committed", name, (one.partition, one.offset)): one for one in committed}
+
+
+def _queue_facts(site, name):
+    queue = site.admin("describe_queue", name)
+    if name.startswith("amqp.") and not queue.topics:  # it is being deleted
+        return {}
+    counts = queue.counts
+    facts = {
+        Fact("queue", name): (dict(queue.topics), queue.max_deliveries, queue.dead_letter_topic),
+        Fact("dead", name): counts.dead + counts.dead_pending,
+        Fact("unfinished", name): sum(getattr(counts, state) for state in _UNFINISHED),
+        Fact("counts", name): counts._replace(oldest_ready_age_ms=0)._asdict(),
+    }
+    for state in (one for one in (*_UNFINISHED, "dead") if getattr(counts, one)):
+        for one in site.admin("peek_queue", name, state, limit=500):
+            kind = "dead letter" if state == "dead" else "message"
+            facts[Fact(kind, name, one.message_id)] = one.record.value or b"", one.delivery_count
+    return facts
+
+
+def use(site, ledger):
+    """Return the facts that applications find when they go on: this finishes the messages of all queues."""
+    facts = {}
+    for name in site.admin("list_queues"):
+        if name.startswith("amqp."):
+            facts[Fact("delivered", name)] = _drain(site, name.removeprefix("amqp."))
+        elif any(map(site.clients.node.image.topic, site.admin("describe_queue", name).topics)):
+            facts[Fact("delivered", name)] = sorted(work(site, name, 500))
+    for transaction in (*ledger.committed.values(), *ledger.last.values()):
+        name = transaction.transactional_id
+        answer = site.ask("END_TXN", 3, transactional_id=name, committed=True, **transaction.producer)
+        facts[Fact("repeated commit", transaction.label)] = ErrorCode(answer.error_code).name
+    for topic, request in ledger.named.items():
+        if site.clients.node.image.topic(topic):
+            facts[Fact("repeated publish", topic)] = _publish(site, request)
+            following = request | {"sequence": request["sequence"] + 1}
+            facts[Fact("next publish", topic)] = _publish(site, following)
+    return facts
+
+
+def _drain(site, queue):
+    with amqp_client(site) as client:
+        return [one.body for one in iter(lambda: client.get(queue, no_ack=True), None)]
+
+
+def _publish(site, request):
+    try:
+        return list(site.grpc("Publish", **request).offsets)
+    except Refused as refusal:
+        return refusal.reason
+
+
+def differences(expected, found):
+    keys = sorted({*expected, *found}, key=str)
+    return [
+        f"{key}: {expected.get(key)} != {found.get(key)}"
+        for key in keys
+        if expected.get(key) != found.get(key)
+    ]
+
+
+def torn_transactions(facts, ledger):
+    """Name the transactions that a copy has in part. `ledger` is from the end of its backup."""
+    outcomes = defaultdict(set)
+    for fact, value in facts.items():
+        if fact.kind == "uncommitted" and value.label != "plain":
+            outcomes[value.label].add(fact._replace(kind="committed") in facts)
+        elif fact.kind == "last value" and value and value.label != "plain":
+            outcomes[value.label].add(True)
+        elif fact.kind == "repeated commit" and value == "NONE":
+            outcomes[fact.name].add(True)
+    for label, seen in outcomes.items():
+        if transaction := ledger.committed.get(label):
+            _, metadata = facts.get(Fact("offset", transaction.transactional_id, (ANCHOR, 0)), (0, "txn-0"))
+            seen.add(int(metadata.removeprefix("txn-")) >= transaction.number)
+        else:
+            seen.add(False)
+    return [label for label, seen in outcomes.items() if len(seen) > 1]

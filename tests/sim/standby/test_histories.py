@@ -1,0 +1,263 @@
+"""After a random history, a promoted standby reads the same as a fresh restore, and as the source did at that backup.
+
+`STANDBY_SEEDS=1000-2000 pytest tests/sim/standby/test_histories.py` runs other seeds. A failure prints its history.
+"""
+
+import asyncio
+import os
+from contextlib import contextmanager
+from copy import deepcopy
+from dataclasses import dataclass
+from itertools import count
+from random import Random
+from unittest.mock import patch
+
+import pytest
+from tests.sim.amqp.stored import limit_segments
+from tests.sim.standby.reading import Fact, differences, read, torn_transactions, use
+from tests.sim.standby.sites import Sites
+from tests.sim.standby.traffic import TOPICS, Ledger, Traffic
+
+from odradek.client.backup import create, packing
+from odradek.client.backup.archive import Archive
+from odradek.client.standby import history
+from odradek.common.slices import collect
+from odradek.node.gateway.admin import backup_snapshot
+
+CI_SEEDS = 5
+FIRST_SEED, END_SEED = map(int, os.environ.get("STANDBY_SEEDS", "0-100").split("-"))
+COPY_SETTINGS = {"log.retention.check.interval.ms": 10**9}
+"""Retention would delete from the two copies at different moments."""
+_OF_COPIES_ONLY = "end", "counts"
+_OF_QUEUES = "unfinished", "message"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Model:
+    """The source before and after one backup."""
+
+    before: dict
+    after: dict
+    ledger_before: Ledger
+    ledger: Ledger
+
+    def differences(self, facts):
+        """Compare a copy with what has not changed during the backup."""
+        unknown = {Fact(kind, name) for kind in _OF_QUEUES for name in self._held_queues()}
+
+        def known(found):
+            return {
+                fact: value
+                for fact, value in found.items()
+                if self.before.get(fact) == self.after.get(fact)
+                and fact.kind not in _OF_COPIES_ONLY
+                and Fact(fact.kind, fact.name) not in unknown
+            }
+
+        return differences(known(self.before), known(facts))
+
+    def _held_queues(self):
+        """Yield the queues that do not see the messages behind an open transaction."""
+        transactions = (*self.ledger_before.open.values(), *self.ledger.open.values())
+        held = {topic for one in transactions for topic, _ in one.sequences}
+        for fact, value in self.before.items():
+            if fact.kind == "queue" and not held.isdisjoint(value[0]):
+                yield fact.name
+
+
+class History:
+    """The random choices of one seed."""
+
+    def __init__(self, sites, random):
+        self._sites = sites
+        self._random = random
+        self._traffic = Traffic(sites.source, random)
+        self._service_share = random.choice([0, 0.7, 1])
+        self._follower = sites.run(sites.follow())
+        self.models = {}
+        """By the id of their backup."""
+        self.newest_id = ""
+
+    def _note(self, *what):
+        print(f"{self._sites.scheduler.now_ms / 1000:9.3f}", *what, *self._sites.told)  # noqa: T201
+        self._sites.told.clear()
+
+    def play(self, rounds):
+        for _ in range(rounds):
+            self._change_source()
+            self._disturb_follower()
+            match self._random.choice(["whole"] * 10 + ["modelled", "partial", "cut off"]):
+                case "whole":
+                    self._back_up()
+                case "modelled":
+                    self._back_up_with_model()
+                case "partial":
+                    with self._offline(self._random.choice(TOPICS)):
+                        self._back_up_with_model()
+                case "cut off":
+                    self._back_up(killed_at=self._random.randint(1, 30))
+            self._let_time_pass()
+        self._change_source()
+        self._disturb_follower()
+        self._back_up_with_model()
+        self._let_time_pass()
+
+    def _change_source(self):
+        for _ in range(self._random.randint(0, 7)):
+            self._note(self._traffic.step())
+        if not self._traffic.ledger.open:
+            self._traffic.transact()
+
+    def _let_time_pass(self):
+        if self._random.random() < 0.15:
+            self._sites.skip(self._random.choice([30, 400, 4000]))
+        self._sites.source.wait(self._random.choice([0, 1.1, 1.1, 3]))
+
+    def _disturb_follower(self):
+        follower = self._follower
+        if follower.has_ended or follower.is_killed:
+            follower.result()
+            if self._random.random() < 0.6:
+                self._follower = self._sites.run(self._sites.follow())
+                self._note("the follower starts")
+        elif follower.loop.is_frozen:
+            if self._random.random() < 0.4:
+                follower.resume()
+                self._note("the follower goes on")
+        elif self._random.random() < 0.4:
+            action = self._random.choice([follower.pause, follower.kill])
+            number = self._random.randint(1, 60)
+            follower.at_call(number, action)
+            self._note(f"the follower is to {action.__name__} at call {number}")
+        if self._random.random() < 0.05:
+            node = self._random.choice(self._sites.standby.cluster.nodes)
+            node.kill()
+            self._sites.standby.start(node)
+            self._note(f"{node} of the standby was killed")
+
+    @contextmanager
+    def _offline(self, name):
+        source = self._sites.source.clients.node
+        real = backup_snapshot._leaderless
+
+        def leaderless(image):
+            return collect([name]) if image is source.image and image.topic(name) else real(image)
+
+        with patch.object(backup_snapshot, "_leaderless", leaderless):
+            yield
+
+    def _back_up(self, killed_at=0):
+        sites = self._sites
+        is_served = self._random.random() < self._service_share
+        command = sites.run(sites.serve_once() if is_served else sites.create())
+        command.at_call(killed_at, command.kill)
+        if self._random.random() < 0.5:
+            self._end_transaction_during_snapshot(command)
+        backup = command.result()
+        if backup is None:
+            sites.start_service()
+            self._note("a backup was cut off")
+            return None
+        if not backup.missing_topics:
+            self.newest_id = backup.backup_id
+        self._note("backup", backup.backup_id, "served" if is_served else "plain", backup.missing_topics)
+        return backup
+
+    def _end_transaction_during_snapshot(self, command):
+        source_loop = self._sites.source.node.machine.loop
+        real = backup_snapshot._export
+        parts = count()
+        chosen = self._random.choice([0, 1, 2, 2, 2, 3])
+        held = []
+
+        async def export(*arguments):
+            answer = await real(*arguments)
+            if asyncio.get_running_loop() is source_loop and next(parts) == chosen:
+                held.append(source_loop.create_future())
+                await held[0]
+            return answer
+
+        with patch.object(backup_snapshot, "_export", export):
+            command.run_until(lambda: held)
+        if held:
+            self._traffic.end_transaction()
+            self._note("end_transaction after part", chosen, "of the snapshot")
+            held[0].set_result(None)
+
+    def _back_up_with_model(self):
+        source = self._sites.source
+        ledger_before = deepcopy(self._traffic.ledger)
+        before = read(source, ledger_before)
+        backup = self._back_up()
+        ledger = deepcopy(self._traffic.ledger)
+        model = Model(before=before, after=read(source, ledger), ledger_before=ledger_before, ledger=ledger)
+        self.models[backup.backup_id] = model, backup.missing_topics
+
+    def promote(self):
+        """Lose the source, and promote the standby with some interruptions. Returns the id of the backup."""
+        sites = self._sites
+        if self._random.random() < 0.3:
+            self._traffic.write()
+            self._back_up(killed_at=3)
+        sites.source.node.kill()
+        kept = sites.run(Archive(sites.store).ids()).result()
+        wanted = None
+        if self._random.random() < 0.25:
+            wanted = self._random.choice([one for one in self.models if one in kept])
+        for _ in range(self._random.choice([0, 1, 1, 3])):
+            command = sites.run(sites.promote(wanted))
+            command.at_call(self._random.randint(1, 150), command.kill)
+            self._note("an interrupted promotion:", command.result())
+            if self._random.random() < 0.3:
+                self._follower.resume()
+        backup_id = sites.run(sites.promote(wanted)).result()
+        self._note("promoted", backup_id, "wanted", wanted)
+        assert backup_id == (wanted or self.newest_id)
+        self._follower.resume()
+        self._follower.run_until(lambda: False)
+        return backup_id
+
+
+def assert_none(problems):
+    assert not problems, "\n".join(problems)
+
+
+def shrink(monkeypatch, random):
+    """Let some kilobytes take the paths of gigabytes."""
+    limit_segments(monkeypatch, 500)
+    monkeypatch.setattr(create, "OFFLINE_S", 0)
+    monkeypatch.setattr(create, "CHUNK_BYTES", random.choice([300, 4000]))
+    monkeypatch.setattr(create, "_SMALL_CHUNKS_MAX", 3)
+    monkeypatch.setattr(packing, "LARGE_BYTES", 1000)
+    monkeypatch.setattr(packing, "FILE_BYTES", 4000)
+    monkeypatch.setattr(packing, "LIST_CHUNKS", 8)
+    if random.random() < 0.5:
+        monkeypatch.setattr(history, "_COMPARED_BYTES", 1)
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(seed, marks=pytest.mark.ci if seed < CI_SEEDS else pytest.mark.long)
+        for seed in range(FIRST_SEED, END_SEED)
+    ],
+)
+def test_a_promoted_standby_reads_like_a_restore_and_like_the_source(monkeypatch, seed):
+    random = Random(seed)
+    shrink(monkeypatch, random)
+    with Sites(monkeypatch, seed, COPY_SETTINGS, random.choice([1, 1, 1, 1, 3])) as sites:
+        played = History(sites, random)
+        played.play(random.randint(4, 20))
+        backup_id = played.promote()
+        fresh = sites.new_site("fresh", COPY_SETTINGS)
+        sites.run(sites.restore(backup_id, fresh)).result()
+        fresh.wait(2)
+        model, missing = played.models[backup_id]
+        promoted = read(sites.standby)
+        restored = read(fresh)
+        assert_none(differences(restored, promoted))
+        assert_none([] if missing else model.differences(promoted))
+        promoted |= use(sites.standby, model.ledger)
+        restored |= use(fresh, model.ledger)
+        assert_none(differences(restored, promoted))
+        assert_none(torn_transactions(promoted, model.ledger))
