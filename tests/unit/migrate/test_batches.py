@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from odradek.client.filling.batches import PRODUCER_IDS, Renumbering
+from odradek.client.filling.batches import PRODUCER_IDS, RANGE_MAX, Renumbering
 from odradek.migrate.batches import CopyError, contradicts, split, translated
-from odradek.proto.kafka.record_batch import Record, build_batch, iter_headers
+from odradek.proto.kafka.record_batch import Record, build_batch, iter_headers, parse_header
 
 RENUMBERING = Renumbering(first_producer_id=100, count=PRODUCER_IDS)
 
@@ -20,6 +20,14 @@ def test_holes_of_any_size_are_spanned_and_a_cut_batch_waits():
     headers = [one for _, one in iter_headers(b"".join(translated(batches, range(2**33 + 6), RENUMBERING)))]
     assert [one.base_offset for one in headers] == [0] + [one.last_offset + 1 for one in headers[:-1]]
     assert [one.base_offset for one in headers if one.record_count] == [2**33, 2**33 + 5]
+
+
+def test_the_ids_of_a_cluster_that_was_often_restored_stay_apart_in_a_limited_range():
+    renumbering = replace(RENUMBERING, count=2**60)
+    batches = [batch(0, producer_id=2**power) for power in range(60)]
+    ids = {parse_header(renumbering.apply(parse_header(one), one)).producer_id for one in batches}
+    assert len(ids) == len(batches)
+    assert max(ids) < renumbering.first_producer_id + RANGE_MAX
 
 
 @pytest.mark.parametrize(

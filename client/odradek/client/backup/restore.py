@@ -24,7 +24,7 @@ from odradek.client.backup.schemas import RestoredSchemas
 from odradek.client.backup.selection import TopicSelection
 from odradek.client.backup.settings import group_settings, has_policy
 from odradek.client.errors import OdradekError
-from odradek.client.filling.batches import Renumbering
+from odradek.client.filling.batches import RANGE_MAX, Renumbering
 from odradek.client.filling.calls import Calls, Progress, for_each
 from odradek.client.filling.cluster import add_users, create_acls, lacking_quotas, set_notes, set_quotas
 from odradek.client.filling.commits import replace_commits
@@ -341,7 +341,8 @@ class Restore:
             await self._groups.restore_settings()
         self._target = await calls.snapshot(self._names)
         if not (restore_id := self._restore_id(self._target)):
-            first_producer_id = await reserve_producer_ids(calls, self._source.next_producer_id)
+            count = min(self._source.next_producer_id, RANGE_MAX)
+            first_producer_id = await reserve_producer_ids(calls, count)
             restore_id = RestoreId(self._origin, first_producer_id)
         counts = {topic.name: len(topic.partitions) for topic in self._target.topics}
         await for_each(topics, lambda topic: self._create(topic, counts.get(topic.name, 0), restore_id))

@@ -17,6 +17,9 @@ from odradek.proto.kafka.schema import Buffer
 
 PRODUCER_IDS: Final = 2**40
 """How many ids are set aside for the new producers of a source that is still in use."""
+RANGE_MAX: Final = 2**48 - 59
+"""Higher ids wrap around, or each restore into the backup's own cluster would double the ids that it has used up.
+Nearly all ids were only set aside, and a prime keeps apart the few in use."""
 UNNUMBERED: Final = -1
 """The coordinator epoch of a marker that came from Kafka. Odradek's markers have their transaction's number there, and
 Kafka repeats one value. So each partition decides on such a transaction by itself."""
@@ -32,17 +35,18 @@ class Renumbering:
 
     first_producer_id: int
     count: int
-    """The size of the range. Higher ids are those of named producers."""
+    """How many ids the source may have given out. Higher ids are those of named producers."""
     forgotten_ms: int = 0
     """A named producer's batches from before this time lose their id. The source has forgotten them, and the target
     would drop the producer's next records as duplicates."""
 
     def apply(self, header: BatchHeader, batch: Buffer) -> Buffer:
         is_named = header.producer_id >= self.count
+        new_id = self.first_producer_id + header.producer_id % RANGE_MAX
         if is_named and header.written_ms < self.forgotten_ms and not header.is_transactional:
             header = header._replace(producer_id=-1, producer_epoch=-1, base_sequence=-1)
-        elif self.first_producer_id and header.producer_id >= 0 and not is_named:
-            header = header._replace(producer_id=self.first_producer_id + header.producer_id)
+        elif header.producer_id >= 0 and not is_named and new_id != header.producer_id:
+            header = header._replace(producer_id=new_id)
         else:
             return batch
         return assemble(header, batch[HEADER_SIZE:])
