@@ -135,8 +135,9 @@ def test_records_settings_and_offsets_come_back(source, target, backups, alone):
     assert [one[:2] for one in records(target, "orders")] == [(0, 2), (0, 3), (2, 0)]
     assert committed(target, "g") == [("orders", 1, "note")]
     before, after = (call(one, pb.GetSnapshotRequest()).snapshot for one in (source, target))
+    assert after.next_producer_id > before.next_producer_id
     for snapshot in before, after:
-        for field in "cluster_id", "time_ms", "migration_notes":
+        for field in "cluster_id", "time_ms", "migration_notes", "next_producer_id":
             snapshot.ClearField(field)
         for topic in snapshot.topics:
             topic.ClearField("topic_id")
