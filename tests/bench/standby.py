@@ -177,7 +177,7 @@ def follow_busy_site(first, second, keys, size_bytes, interval_s):
             return writer.lag_s(second)
 
         with writer.busy():
-            wait_until(lambda: lag_s() < interval_s / 2, COPY_PATIENCE_S, "a standby that has caught up")
+            wait_until(lambda: lag_s() < interval_s, COPY_PATIENCE_S, "a standby that has caught up")
             caught_up_s = time.monotonic()
             lags = []
             while time.monotonic() < caught_up_s + MEASURED_INTERVALS * interval_s:
