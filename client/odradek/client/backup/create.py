@@ -37,7 +37,6 @@ from odradek.client.backup.archive import (
     Archive,
     Backup,
     BackupError,
-    describe,
     list_name,
     name_of,
     next_id,
@@ -135,9 +134,7 @@ async def create_backup(
         calls, writer, inventory, snapshot, is_full=is_full, progress=progress, warn=warn
     )
     inventory.sizes = await archive.chunk_sizes()
-    for chunk in manifest.chunks:
-        if not inventory.has(chunk):
-            raise BackupError(f"{describe(chunk)} has vanished: is another backup running there?")
+    inventory.require(manifest.chunks)
     await refuse_if_replaced(archive, snapshot)
     await archive.write(backup_id, manifest)
     previous_id = inventory.sources[0].backup_id if inventory.sources else ""

@@ -9,7 +9,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from odradek.client.backup.archive import PACKS, Archive, Backup, backup_of_pack, name_of
+from odradek.client.backup.archive import (
+    PACKS,
+    Archive,
+    Backup,
+    BackupError,
+    backup_of_pack,
+    describe,
+    name_of,
+)
 from odradek.v1.backup_service_pb2 import BackupChunk, TopicSnapshot
 
 
@@ -59,6 +67,14 @@ class Inventory:
         return (
             self.sizes.get(name) == (chunk.pack_size_bytes or chunk.size_bytes) and name not in self.damaged
         )
+
+    def require(self, chunks: Iterable[BackupChunk]) -> None:
+        """Raise BackupError unless all chunks of a new manifest are stored.
+
+        A topic that goes offline cancels the writes of its pass, and a pack also has chunks of the other topics."""
+        for chunk in chunks:
+            if not self.has(chunk):
+                raise BackupError(f"{describe(chunk)} was not stored, or has vanished")
 
     def add_file(self, name: str, size_bytes: int) -> None:
         self.sizes[name] = size_bytes

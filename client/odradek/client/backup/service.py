@@ -150,6 +150,7 @@ class BackupService:
         manifest = await copy_cluster(
             calls, writer, inventory, snapshot, is_full=is_full, progress=lambda *_: None, warn=self._tell
         )
+        inventory.require(manifest.chunks)
         await refuse_if_replaced(archive, snapshot)
         manifest.interval_ms = self._options.interval_ms
         backup = Backup(backup_id, manifest)

@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import random
+from hashlib import sha256
 
 import pytest
 from tests.support.in_process.virtual_loop import VirtualLoop
@@ -339,4 +340,32 @@ def test_an_offline_topic_stays_in_its_last_backup_and_continues_from_there(site
         assert site.backups[-1].manifest.added_bytes < 3000
         assert await site.content() == site.cluster.content()
 
+    run(scenario)
+
+
+def test_no_backup_names_a_pack_whose_write_was_cancelled(site, monkeypatch):
+    async def slow_checksum(data):
+        await asyncio.sleep(1)
+        return sha256(data).hexdigest()
+
+    async def send_to_leader(topic, index, request):
+        if topic == "z":
+            await asyncio.sleep(0.5)
+            site.cluster.offline = {"z"}
+            raise from_reason("UNAVAILABLE", "away")
+        return await fetch(topic, index, request)
+
+    async def scenario():
+        for log in site.cluster.create("t", 6):
+            log.append(bytes(3000))
+        site.cluster.create("z")[0].append(b"z")
+        await site.back_up()
+        await site.back_up()
+        assert site.backups
+        for backup in site.backups:
+            assert len(await site.content(backup)) == 6
+
+    fetch = site.cluster.send_to_leader
+    monkeypatch.setattr(site.cluster, "send_to_leader", send_to_leader)
+    monkeypatch.setattr(packing, "checksum", slow_checksum)
     run(scenario)
