@@ -76,7 +76,7 @@ class ChunkWriter:
         await self._write_file(name_of(chunks[0]), content)
 
     async def tidy(self, partitions: Sequence[list[BackupChunk]], added_bytes: int) -> None:
-        """Merge, repack and list the chunks of all partitions, in place. Raises BackupError if one is damaged.
+        """Merge, repack and list the chunks of all partitions, in place. Raises BackupError if one is unreadable.
 
         Partitions with equal traffic are due at once, so a budget spreads their merges over several backups."""
         await self.flush()  # the new chunks will be merged long before the rewritten ones
@@ -115,7 +115,7 @@ class ChunkWriter:
         async def read(at: int) -> None:
             try:
                 parts[at] = await self._archive.read_chunk(chunks[at])
-            except BackupError as error:
+            except (BackupError, OSError) as error:  # a bad sector, or a storage class for archives
                 self._inventory.damaged.add(name_of(chunks[at]))
                 raise BackupError(f"{error}; the next backup copies its records again") from None
 

@@ -281,7 +281,7 @@ def test_keys_that_may_not_delete_make_backups(site):
     run(scenario)
 
 
-@pytest.mark.parametrize("harm", ["pruned", "emptied", "lost", "changed"])
+@pytest.mark.parametrize("harm", ["pruned", "emptied", "lost", "changed", "unreadable"])
 def test_the_service_notices_what_has_happened_to_its_files(site, harm):
     async def scenario():
         site.cluster.create("t")
@@ -297,11 +297,13 @@ def test_the_service_notices_what_has_happened_to_its_files(site, harm):
         elif harm == "lost":
             del site.store.files[first]
             await asyncio.sleep(HOUR_S)
+        elif harm == "unreadable":
+            site.store.fault = refusing("read", first, errno.EIO)
         else:
             site.store.files[first] = site.store.files[first][::-1]
         await write_and_back_up(site, 12)
         assert await site.content() == site.cluster.content()
-        assert len(site.warnings) == {"lost": 1, "changed": 2}.get(harm, 0)
+        assert len(site.warnings) == {"lost": 1, "changed": 2, "unreadable": 2}.get(harm, 0)
 
     run(scenario)
 
