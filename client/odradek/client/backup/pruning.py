@@ -2,7 +2,10 @@
 
 A rule chooses among the backups of the newest one's cluster. Those of other clusters stay, or a few backups of the
 empty cluster after a disaster would replace them. For each topic that a chosen backup lacks, the last one before it
-that has the topic stays too. Nothing is deleted while a backup that stays is damaged.
+that has the topic stays too.
+
+A backup that lacks files takes no whole one's place. If a service made it, pruning goes on, as the service would
+otherwise fill the location. For any other damaged backup that stays, nothing is deleted.
 """
 
 from __future__ import annotations
@@ -99,18 +102,20 @@ class Pruner:
             self._add(at_hand.get(backup_id) or await archive.read(backup_id))
         return True
 
+    def has_damaged(self) -> bool:
+        return any(one.problem not in ("", CUT_OFF) for one in self._backups.values())
+
     def outdated(self, rule: Rule) -> list[Summary]:
         """Return the backups to delete, oldest first. Raises BackupError."""
         backups = [self._backups[one] for one in sorted(self._backups, reverse=True)]
         own = _of_newest_cluster(one for one in backups if one.problem != CUT_OFF)
-        kept = rule(own)
-        kept |= _last_copies(own, kept)
+        kept = _kept(rule, own) | _kept(rule, [one for one in own if not one.problem])
         unwanted = {one.backup_id for one in own if one.is_readable} - kept
         outdated = []
         for one in backups:
             if one.backup_id in unwanted or one.problem == CUT_OFF:  # with the lock held, none is running
                 outdated.append(one)
-            elif one.problem:
+            elif one.problem and not (one.is_readable and one.is_of_service):
                 advice = f"to give it up, delete the file backups/{one.backup_id}.backup"
                 raise BackupError(
                     f"nothing is deleted because of backup {one.backup_id}: {one.problem}; {advice}"
@@ -173,6 +178,11 @@ def _of_newest_cluster(backups: Iterable[Summary]) -> list[Summary]:
         if not own or one.topics is own[-1].topics or is_continued(one.topics, own[-1].topics):
             own.append(one)
     return own
+
+
+def _kept(rule: Rule, backups: list[Summary]) -> set[str]:
+    chosen = rule(backups)
+    return chosen | _last_copies(backups, chosen)
 
 
 def _last_copies(backups: list[Summary], kept: set[str]) -> set[str]:

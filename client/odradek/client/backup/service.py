@@ -164,9 +164,12 @@ class BackupService:
         until_s = _now_s() + max(self._options.interval_ms / 4000, _THINNING_S_MIN)
         try:
             if await self._pruner.read(archive, until_s):
-                await self._pruner.delete(
-                    archive, self._pruner.outdated(thinned(self._options.days)), until_s
-                )
+                outdated = self._pruner.outdated(thinned(self._options.days))
+                await self._pruner.delete(archive, outdated, until_s)
+                if self._pruner.has_damaged():
+                    self._tell(
+                        "earlier backups are damaged, as files are missing: `odradek backup list` names them"
+                    )
         except (BackupError, OSError) as error:
             self._tell_failure("old backups are not deleted", error)
             if isinstance(error, OSError):

@@ -371,3 +371,19 @@ def test_no_backup_names_a_pack_whose_write_was_cancelled(site, monkeypatch):
     monkeypatch.setattr(site.cluster, "send_to_leader", send_to_leader)
     monkeypatch.setattr(packing, "checksum", slow_checksum)
     run(scenario)
+
+
+def test_damaged_backups_neither_stop_the_thinning_nor_replace_whole_ones(site):
+    async def scenario():
+        site.cluster.create("t")
+        await write_and_back_up(site, 2)
+        whole, damaged = await site.ids()
+        del site.store.files[name_of(site.backups[-1].manifest.chunks[-1])]
+        site.start()
+        await asyncio.sleep(DAY_S)
+        await write_and_back_up(site, 12, after_s=600)
+        ids = await site.ids()
+        assert ids[:2] == [whole, damaged] and len(ids) < 12
+        assert len(site.warnings) == 1 and "damaged" in site.warnings[0]
+
+    run(scenario)
