@@ -107,7 +107,7 @@ def _queue_facts(site, name):
         Fact("queue", name): (dict(queue.topics), queue.max_deliveries, queue.dead_letter_topic),
         Fact("dead", name): counts.dead + counts.dead_pending,
         Fact("unfinished", name): sum(getattr(counts, state) for state in _UNFINISHED),
-        Fact("counts", name): counts._replace(oldest_ready_age_ms=0)._asdict(),
+        Fact("counts", name): counts._replace(oldest_ready_age_ms=0, held_bytes=0)._asdict(),
     }
     for state in (one for one in (*_UNFINISHED, "dead") if getattr(counts, one)):
         for one in site.admin("peek_queue", name, state, limit=500):
@@ -130,9 +130,7 @@ def use(site, ledger):
         facts[Fact("repeated commit", transaction.label)] = ErrorCode(answer.error_code).name
     for topic, request in ledger.named.items():
         if site.clients.node.image.topic(topic):
-            facts[Fact("repeated publish", topic)] = _publish(site, request)
-            following = request | {"sequence": request["sequence"] + 1}
-            facts[Fact("next publish", topic)] = _publish(site, following)
+            facts[Fact("named producer", topic)] = _continue_producer(site, request)
     return facts
 
 
@@ -141,11 +139,19 @@ def _drain(site, queue):
         return [one.body for one in iter(lambda: client.get(queue, no_ack=True), None)]
 
 
-def _publish(site, request):
+def _continue_producer(site, last):
+    """Repeat a named producer's last request, if its record is there, and send the next. Returns what was written."""
+    topic = last["topic"]
+    before = [one.value for one in records_of(site, topic, "uncommitted")]
     try:
-        return list(site.grpc("Publish", **request).offsets)
+        if last["records"][0]["value"] in before:
+            site.grpc("Publish", **last)
+        records = [last["records"][0] | {"value": b"next"}]
+        site.grpc("Publish", **last | {"sequence": last["sequence"] + 1, "records": records})
     except Refused as refusal:
         return refusal.reason
+    values = [one.value for one in records_of(site, topic, "uncommitted")]
+    return [one for one in values if one == b"next" or (one == last["records"][0]["value"] and values.count(one) > 1)]
 
 
 def differences(expected, found):
