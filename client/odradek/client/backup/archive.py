@@ -158,7 +158,7 @@ class Archive:
         return sorted(await self.manifest_sizes())
 
     async def manifest_sizes(self) -> dict[str, int]:
-        sizes = await asyncio.to_thread(self._store.sizes, "backups")
+        sizes = await self.sizes("backups")
         return {found[1]: sizes[found[0]] for found in map(_MANIFEST.fullmatch, sizes) if found}
 
     async def read(self, backup_id: str) -> Backup:
@@ -232,10 +232,10 @@ class Archive:
         return len(content)
 
     async def delete(self, backup_id: str) -> None:
-        await asyncio.to_thread(self._store.delete, f"backups/{backup_id}.backup")
+        await self.delete_file(f"backups/{backup_id}.backup")
 
     async def chunk_sizes(self) -> dict[str, int]:
-        return await asyncio.to_thread(self._store.sizes, "records")
+        return await self.sizes("records")
 
     async def read_chunk(self, chunk: BackupChunk, previous_end: int = 0) -> bytes:
         """Return a chunk's batches. Raises BackupError if it is missing or damaged, or begins below `previous_end`."""
@@ -284,6 +284,9 @@ class Archive:
                         return data
         raise BackupError(f"{describe(chunk)} is missing")
 
+    async def sizes(self, folder: str) -> dict[str, int]:
+        return await asyncio.to_thread(self._store.sizes, folder)
+
     async def read_file(self, name: str) -> bytes:
         return await asyncio.to_thread(self._store.read, name)
 
@@ -291,9 +294,12 @@ class Archive:
         await asyncio.to_thread(self._store.write, name, data)
 
     async def delete_file(self, name: str) -> None:
+        await asyncio.to_thread(self._store.delete, name)
+
+    async def delete_records(self, name: str) -> None:
         """Delete a file of records, or what a killed process has left of one. Other files stay."""
         if _OF_RECORDS.fullmatch(name):
-            await asyncio.to_thread(self._store.delete, name)
+            await self.delete_file(name)
 
 
 def _with_listed(manifest: BackupManifest, lists: Iterable[BackupManifest]) -> BackupManifest:

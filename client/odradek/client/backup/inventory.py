@@ -59,7 +59,7 @@ class Inventory:
         last_id = max(self.manifests, default="")
         for name in list(self.sizes) if self.is_just_listed else ():
             if name.startswith(PACKS) and backup_of_pack(name.removeprefix(PACKS)) > last_id:
-                await archive.delete_file(name)
+                await archive.delete_records(name)
                 del self.sizes[name]
 
     def has(self, chunk: BackupChunk) -> bool:

@@ -18,6 +18,7 @@ from typing import Final
 
 from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError, files_of
 from odradek.client.backup.create import is_continued
+from odradek.client.backup.holds import held_ids
 from odradek.client.backup.inventory import Inventory
 from odradek.v1.backup_service_pb2 import ClusterSnapshot
 
@@ -123,13 +124,14 @@ class Pruner:
         return outdated[::-1]
 
     async def delete(self, archive: Archive, backups: list[Summary], until_s: float = math.inf) -> list[str]:
-        """Delete these backups, and then the files that none needs. Returns the ids of the deleted backups."""
+        """Delete these backups unless they are held, and then the files that none needs. Returns the deleted ids."""
         inventory = self._inventory
         assert self._backups.keys() == inventory.manifests.keys(), "an unread backup may need any file"
+        held = await held_ids(archive) if backups else set()
         deleted = []
         for one in backups:
-            if _is_over(until_s):
-                break
+            if one.backup_id in held or _is_over(until_s):
+                continue
             await archive.delete(one.backup_id)
             del inventory.manifests[one.backup_id]
             deleted.append(one)
@@ -137,7 +139,7 @@ class Pruner:
         for name in inventory.sizes.keys() - self._users.keys():
             if _is_over(until_s):
                 break
-            await archive.delete_file(name)
+            await archive.delete_records(name)
             del inventory.sizes[name]
         return [one.backup_id for one in deleted]
 

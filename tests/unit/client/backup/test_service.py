@@ -3,13 +3,14 @@
 import asyncio
 import errno
 import random
+from contextlib import nullcontext
 from hashlib import sha256
 
 import pytest
 from tests.support.in_process.virtual_loop import VirtualLoop
 from tests.unit.client.backup.service_site import DAY_S, HOUR_S, Site
 
-from odradek.client.backup import archive, create, packing
+from odradek.client.backup import archive, create, holds, packing
 from odradek.client.backup.archive import Archive, BackupError, FinalBackupError, files_of, name_of
 from odradek.client.backup.history import common_end
 from odradek.client.backup.inventory import Inventory
@@ -387,3 +388,26 @@ def test_damaged_backups_neither_stop_the_thinning_nor_replace_whole_ones(site):
         assert len(site.warnings) == 1 and "damaged" in site.warnings[0]
 
     run(scenario)
+
+
+@pytest.mark.parametrize("may_write", [True, False])
+def test_a_restore_holds_its_backup_for_a_week_or_fails_clearly(site, monkeypatch, may_write):
+    async def scenario():
+        (log,) = site.cluster.create("t")
+        await write_and_back_up(site, 1)
+        expected = site.cluster.content()
+        site.store.fault = refusing("" if may_write else "write", "backups", errno.EACCES)
+        async with holds.held(Archive(site.store), site.backups[0], None, site.warnings.append) as hold:
+            site.store.fault = refusing("", "")
+            hold.is_still_needed = True
+            log.retain(0)
+            await write_and_back_up(site, 8, after_s=600)
+            assert await site.content(site.backups[0]) == expected
+        await site.back_up(6 * DAY_S)
+        assert await site.content(site.backups[0]) == expected
+        await site.back_up(DAY_S)
+        assert len(site.store.sizes("backups")) == 2 and not site.warnings
+
+    monkeypatch.setattr(holds, "time", archive.time)
+    with nullcontext() if may_write else pytest.raises(BackupError, match="was deleted meanwhile"):
+        run(scenario)

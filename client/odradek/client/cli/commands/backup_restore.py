@@ -102,6 +102,7 @@ def _time_ms(text: str) -> int:
 
 
 async def restore(options: argparse.Namespace) -> int:
+    from odradek.client.backup.holds import held
     from odradek.client.backup.restore import RestoreOptions, choose_backup, prepare_restore
 
     settings = parse_settings(options.config)
@@ -116,7 +117,7 @@ async def restore(options: argparse.Namespace) -> int:
         await _check_topics(archive, backup, options.topic)
         skipped = _skipped_groups(backup, options)
         asked = RestoreOptions(backup.backup_id, options.until, topics, skipped, options.replicas, settings)
-        async with open_calls(options) as calls:
+        async with held(archive, backup, earlier, complain) as hold, open_calls(options) as calls:
             if options.topic and not options.backup:
                 await _check_origin(calls, archive, backup)
             with show_progress("checking") as progress:
@@ -130,7 +131,9 @@ async def restore(options: argparse.Namespace) -> int:
                 complain(note)
             _settle_expiry(job, options)
             if not options.dry_run:
-                await _run(job)
+                hold.is_still_needed = True
+                await _run(job, backup)
+                hold.is_still_needed = False
     counts = [
         counted(len(plan.topics), "topic"),
         counted(plan.record_count, "record"),
@@ -195,10 +198,12 @@ async def _check_origin(calls: Calls, archive: Archive, backup: Backup) -> None:
                 )
 
 
-async def _run(job: Restore) -> None:
+async def _run(job: Restore, backup: Backup) -> None:
     try:
         with show_progress("restoring") as progress:
             await job.run(progress)
     except BaseException:
-        complain("the restore is not complete: the same command continues it")
+        complain(
+            f"the restore is not complete: the same command continues it, with --backup {backup.backup_id}"
+        )
         raise

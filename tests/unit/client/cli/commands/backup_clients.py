@@ -59,3 +59,17 @@ def call(broker, request):
             return await Calls(connection, print).send(request)
 
     return asyncio.run(sending())
+
+
+def fail_at(monkeypatch, name, number=1):
+    """Lose the answer to one call, and the process with it."""
+    real, seen = ClusterConnection._send, []
+
+    async def sending(self, link, method, request, *more):
+        response = await real(self, link, method, request, *more)
+        seen.append(request.DESCRIPTOR.name)
+        if seen[-1] == name and seen.count(name) == number:
+            raise OSError("killed")
+        return response
+
+    monkeypatch.setattr(ClusterConnection, "_send", sending)

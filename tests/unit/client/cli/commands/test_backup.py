@@ -13,6 +13,7 @@ from tests.unit.client.cli.commands.backup_clients import (
     call,
     commit,
     committed,
+    fail_at,
     producer,
     put,
     records,
@@ -22,7 +23,6 @@ from tests.unit.client.cli.commands.backup_clients import (
 
 from odradek.client.backup import create
 from odradek.client.cli import exits
-from odradek.client.connection import ClusterConnection
 from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import Calls
 from odradek.node.gateway.admin import backup_snapshot
@@ -88,20 +88,6 @@ def after_first_snapshot(monkeypatch, action):
         return taken
 
     monkeypatch.setattr(Calls, "snapshot", snapshot)
-
-
-def fail_at(monkeypatch, name, number=1):
-    """Lose the answer to one call, and the process with it."""
-    real, seen = ClusterConnection._send, []
-
-    async def sending(self, link, method, request, *more):
-        response = await real(self, link, method, request, *more)
-        seen.append(request.DESCRIPTOR.name)
-        if seen[-1] == name and seen.count(name) == number:
-            raise OSError("killed")
-        return response
-
-    monkeypatch.setattr(ClusterConnection, "_send", sending)
 
 
 def test_records_settings_and_offsets_come_back(source, target, backups, alone):

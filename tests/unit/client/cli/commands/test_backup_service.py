@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.processes.servers import HOST, free_port
+from tests.unit.client.cli.commands.backup_clients import fail_at
 from tests.unit.client.cli.commands.fake_s3 import LOCATION, s3  # noqa: F401
 
 from odradek.client.backup import archive
@@ -79,11 +80,14 @@ def test_keep_does_not_count_the_services_backups_without_consent(serve, source,
 
 
 @pytest.mark.ci
-def test_packs_in_a_bucket_are_read_in_parts(s3, serve, source, alone, monkeypatch):  # noqa: F811
+def test_a_restore_holds_its_backup_and_reads_packs_in_parts(s3, serve, source, alone, monkeypatch):  # noqa: F811
     monkeypatch.setattr(archive, "_WHOLE_PACK_BYTES", 0)
     assert serve(LOCATION, 13).err == ""
     with BrokerThread(grpc=True) as target:
-        assert alone("backup", "restore", LOCATION, "-s", target.grpc_servers).code == exits.OK
+        fail_at(monkeypatch, "RestoreRecordsRequest")
+        for code in exits.FAILED, exits.OK:
+            assert alone("backup", "restore", LOCATION, "-s", target.grpc_servers).code == code
+            assert sum(name.endswith(".hold") for name in s3.files) == 1
         assert records(target) == records(source)
     last = max(name for name in s3.files if name.endswith(".pack"))
     s3.files[last] = s3.files[last][:10]
