@@ -20,6 +20,7 @@ from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError,
 from odradek.client.backup.create import is_continued
 from odradek.client.backup.holds import held_ids
 from odradek.client.backup.inventory import Inventory
+from odradek.client.filling.calls import for_each
 from odradek.v1.backup_service_pb2 import ClusterSnapshot
 
 _HOUR_MS: Final = 3_600_000
@@ -136,11 +137,14 @@ class Pruner:
             del inventory.manifests[one.backup_id]
             deleted.append(one)
         self._forget(deleted)
-        for name in inventory.sizes.keys() - self._users.keys():
-            if _is_over(until_s):
-                break
-            await archive.delete_records(name)
-            del inventory.sizes[name]
+
+        async def delete_unused(name: str) -> None:
+            if not _is_over(until_s):
+                await archive.delete_records(name)
+                del inventory.sizes[name]
+
+        # One at a time, a bucket would delete fewer files in its part of an interval than a busy cluster adds.
+        await for_each(inventory.sizes.keys() - self._users.keys(), delete_unused)
         return [one.backup_id for one in deleted]
 
     def _add(self, backup: Backup) -> None:
