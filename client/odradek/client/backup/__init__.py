@@ -1,6 +1,6 @@
 """Backups of a cluster, behind `odradek backup`. It is no public API of the client.
 
-**The location.** Begin with `archive`, which has the format of the files. They are in a `store`: a folder or a `bucket`.
+**The location.** Begin with `archive`, which has the files' format. They are in a `store`: a folder or a `bucket`.
 A command that makes or deletes backups has the `lock`, and knows the files from its `inventory`. A restore `holds` its
 backup. After a standby was `promoted`, its source's backups fail.
 

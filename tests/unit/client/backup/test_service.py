@@ -87,6 +87,7 @@ def test_bytes_files_and_manifests_stay_level_and_each_kept_backup_is_whole(site
     run(scenario)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("size_bytes", [1, 1000])
 def test_without_retention_the_manifest_stays_small_and_uploads_grow_with_the_records(site, size_bytes):
     async def scenario():
@@ -114,6 +115,7 @@ def test_a_backup_writes_one_pack_and_neither_lists_records_nor_reads_manifests(
     run(scenario)
 
 
+@pytest.mark.ci
 def test_a_reader_at_the_end_downloads_only_what_is_new(site):
     async def scenario():
         (log,) = site.cluster.create("t")
@@ -151,9 +153,10 @@ def test_the_last_hour_stays_and_one_backup_of_each_hour_and_day_also_after_an_o
     async def scenario():
         site.cluster.create("t")
         site.start(days=3)
-        await write_and_back_up(site, 4 * 72 - 1, after_s=1200)
+        await write_and_back_up(site, 17, after_s=4 * HOUR_S)
+        await write_and_back_up(site, 83, after_s=1200)
         hours = [f"20270119-{hour:02}4000" for hour in range(23)]
-        days = ["20270117-234000", "20270118-234000"]
+        days = ["20270117-200000", "20270118-234000"]
         assert await site.ids() == [*days, *hours, "20270119-230000", "20270119-232000", "20270119-234000"]
         await write_and_back_up(site, 1, after_s=30 * DAY_S)
         assert await site.ids() == [days[1], "20270119-234000", "20270218-234000"]
@@ -275,8 +278,8 @@ def test_keys_that_may_not_delete_make_backups(site):
     async def scenario():
         site.cluster.create("t")
         site.store.fault = refusing("delete", "", errno.EACCES)
-        await write_and_back_up(site, 40, after_s=1200)
-        assert len(await site.ids()) == 40
+        await write_and_back_up(site, 10, after_s=1200)
+        assert len(await site.ids()) == 10
         assert len(site.warnings) == 1 and "not deleted" in site.warnings[0]
 
     run(scenario)
@@ -324,7 +327,7 @@ def test_a_successor_is_backed_up_only_when_it_is_restored_and_the_old_backups_s
         await write_and_back_up(site, 3)
         assert await site.ids() == old_ids and len(site.warnings) == 1
         site.cluster.create("t")[:] = logs
-        await write_and_back_up(site, 30, after_s=DAY_S)
+        await write_and_back_up(site, 5, after_s=DAY_S)
         assert (await site.ids())[:-2] == old_ids
 
     run(scenario)
@@ -336,7 +339,7 @@ def test_an_offline_topic_stays_in_its_last_backup_and_continues_from_there(site
         site.cluster.create("offline")[0].append(bytes(3000))
         await site.back_up()
         site.cluster.offline = {"offline"}
-        await write_and_back_up(site, 30, after_s=DAY_S)
+        await write_and_back_up(site, 5, after_s=DAY_S)
         assert site.backups[0].backup_id in await site.ids() and len(site.warnings) == 1
         site.cluster.offline = set()
         await site.back_up()

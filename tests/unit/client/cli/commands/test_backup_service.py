@@ -61,6 +61,7 @@ def test_a_location_that_is_a_file_ends_the_service(serve, tmp_path):
     assert done.code == exits.FAILED and done.err.count("\n") == 1
 
 
+@pytest.mark.ci
 def test_keep_does_not_count_the_services_backups_without_consent(serve, source, alone, tmp_path):
     def backup(verb, *more):
         return alone("backup", verb, str(tmp_path), "-s", source.grpc_servers, *more)
