@@ -197,7 +197,7 @@ def _check_successor(last: Backup, snapshot: ClusterSnapshot) -> None:
 
     A restore would choose the new backups. A restored topic has a new id, but its name and about its offsets."""
     saved = last.manifest.snapshot
-    if is_continued(saved, snapshot):
+    if is_continued(saved, snapshot) or _leader_runs(saved) & _leader_runs(snapshot):
         return
     ends = {topic.name: sum(one.high_watermark for one in topic.partitions) for topic in snapshot.topics}
     saved_ends = {topic.name: sum(one.high_watermark for one in topic.partitions) for topic in saved.topics}
@@ -207,6 +207,11 @@ def _check_successor(last: Backup, snapshot: ClusterSnapshot) -> None:
             f"the cluster lacks the topics or records of backup {last.backup_id}: restore it, or use another"
             " location, or run `odradek backup create` once without --every to go on here"
         )
+
+
+def _leader_runs(snapshot: ClusterSnapshot) -> set[int]:
+    """Return the ids of the processes that lead partitions. No successor has them, and they outlast all topics."""
+    return {one.leader_run_id for topic in snapshot.topics for one in topic.partitions} - {0}
 
 
 def _now_s() -> float:

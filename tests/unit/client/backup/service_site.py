@@ -54,6 +54,7 @@ class Cluster:
 
     def __init__(self):
         self.cluster_id = "first"
+        self.run_id = 1
         self.topics = {}
         self.configs = {}
         self.offline = set()
@@ -84,7 +85,7 @@ class Cluster:
                 topic.partitions.add(
                     log_start_offset=log.start,
                     high_watermark=log.end,
-                    leader_run_id=1,
+                    leader_run_id=self.run_id,
                     compaction_id=log.compaction_id,
                 )
         return taken

@@ -319,6 +319,7 @@ def test_a_successor_is_backed_up_only_when_it_is_restored_and_the_old_backups_s
         await write_and_back_up(site, 10)
         old_ids = await site.ids()
         site.cluster.cluster_id = "second"
+        site.cluster.run_id = 2
         site.cluster.topics.clear()
         if state == "new topics":
             site.cluster.create("t")
@@ -329,6 +330,18 @@ def test_a_successor_is_backed_up_only_when_it_is_restored_and_the_old_backups_s
         site.cluster.create("t")[:] = logs
         await write_and_back_up(site, 5, after_s=DAY_S)
         assert (await site.ids())[:-2] == old_ids
+
+    run(scenario)
+
+
+def test_a_running_cluster_whose_only_topic_is_replaced_is_no_successor(site):
+    async def scenario():
+        site.cluster.create("old")
+        await write_and_back_up(site, 3)
+        site.cluster.topics.clear()
+        site.cluster.create("new")
+        await write_and_back_up(site, 1)
+        assert await site.content() == site.cluster.content() and not site.warnings
 
     run(scenario)
 
