@@ -9,7 +9,7 @@ Each request names the copy's restore id, so the nodes refuse those of a followe
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -29,7 +29,7 @@ from odradek.client.standby.state import FollowingNote, StandbyFencedError, Stan
 from odradek.proto.kafka.record_batch import parse_header
 from odradek.proto.kafka.schema import Buffer
 from odradek.proto.standby import FENCED, FOLLOWED, StandbyNote
-from odradek.v1.backup_service_pb2 import BackupManifest, TopicSnapshot
+from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest, TopicSnapshot
 from odradek.v1.topic_service_pb2 import CreateTopicRequest, DeleteTopicRequest
 
 _PASSES_MAX: Final = 4
@@ -62,6 +62,7 @@ class StandbyCatchUp:
     ) -> None:
         assert state.following is not None and state.step is not StandbyNote.PROMOTED
         self._calls = calls
+        self._archive = archive
         self._backup = backup
         self._source = backup.manifest.snapshot
         self._state = state
@@ -162,6 +163,8 @@ class StandbyCatchUp:
         ]
         if not outdated:
             return
+        # If the backup is damaged, a copy may have the only intact records.
+        await self._verify(one for one in self._backup.manifest.chunks if one.topic in self._mismatches)
         await self._look()
         noted = self._state.following
         if self._state.step is StandbyNote.FOLLOWING and noted and noted.begun_id > self._backup.backup_id:
@@ -170,6 +173,9 @@ class StandbyCatchUp:
         await for_each(outdated, self._delete)
         self._mismatches.clear()
         await self._look()
+
+    async def _verify(self, chunks: Iterable[BackupChunk]) -> None:
+        await for_each(chunks, self._archive.read_chunk, CHUNKS_AT_ONCE)
 
     async def _delete(self, copy: TopicSnapshot) -> None:
         assert origin_of(copy) is not None
@@ -248,6 +254,9 @@ class StandbyCatchUp:
                 end = await log.append_all(self._batches(topic, log.index, found), lambda _: None)
             except _LateError:
                 self._mismatches[topic.name] = Mismatch.LATE
+        if self._state.step is StandbyNote.PROMOTING:  # which is the last step that allows another backup
+            chunks = self._plan.partitions[topic.name, log.index].chunks
+            await self._verify(one for one in chunks if one.end_offset > end)
         if self._is_final:
             await log.abort(await log.end() if end > found.offset else found, self._source.time_ms)
         return end

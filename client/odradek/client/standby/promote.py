@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from odradek.client.backup.archive import Archive, Backup
+from odradek.client.backup.archive import Archive, Backup, BackupError
 from odradek.client.backup.promoted import note_promotion
 from odradek.client.backup.restore import Restore, RestoreOptions, choose_backup, prepare_promotion
 from odradek.client.backup.settings import has_policy
@@ -164,7 +164,15 @@ class Promote:
         state = await self._expect(_promotion_of(backup))
         reached = await reached_backup(self._archive, state, [backup])
         catch_up = StandbyCatchUp(self._calls, self._archive, backup, state, reached, self._tell)
-        await catch_up.run(self._options.replicas)
+        try:
+            await catch_up.run(self._options.replicas)
+        except StandbyError:
+            raise
+        except BackupError as error:
+            other = reached.backup_id if reached and reached is not backup else "ID"
+            raise BackupError(
+                f"{error}. To give this backup up, promote an earlier one with --backup {other}"
+            ) from None
         return backup
 
     async def _expect(self, promotion: Promotion) -> StandbyState:

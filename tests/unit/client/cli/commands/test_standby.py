@@ -533,3 +533,22 @@ def test_a_standby_names_its_other_settings_and_its_topics_keep_the_inherited_on
     assert named in sites.save_and_follow()
     assert named in sites.promote().err
     assert snapshot_of(sites.standby).topics[0].configs == {"segment.ms": "7200000"}
+
+
+@ci
+def test_a_damaged_backup_costs_the_standby_no_copy_and_an_earlier_one_is_promoted(sites):
+    for name in "t", "again":
+        put(sites.source, sites.source.create_topic(name), name.encode())
+    intact = sites.save()
+    sites.follow()
+    sites.run("topic delete again", sites.source)
+    put(sites.source, sites.source.create_topic("again"), b"lost")
+    sites.save()
+    for path in sites.location.glob("records/*/*.log"):
+        path.write_bytes(b"")
+
+    assert "is damaged" in sites.follow(1).err
+    assert f"--backup {intact}" in sites.promote(code=1).err
+    sites.promote(f"--backup {intact}")
+
+    assert [values(sites.standby, name) for name in ("t", "again")] == [[b"t"], [b"again"]]
