@@ -25,7 +25,13 @@ from odradek.client.filling.restore_id import RESTORE_ID, Follower, RestoreId, T
 from odradek.client.filling.settings import effective, filling_settings, restored_settings
 from odradek.client.filling.topics import create_topic, host_count, reserve_producer_ids, set_topics, trim
 from odradek.client.standby.history import CopyHistory, Mismatch
-from odradek.client.standby.state import FollowingNote, StandbyFencedError, StandbyState, origin_of
+from odradek.client.standby.state import (
+    FollowingNote,
+    StandbyFencedError,
+    StandbyState,
+    backup_note,
+    origin_of,
+)
 from odradek.proto.kafka.record_batch import parse_header
 from odradek.proto.kafka.schema import Buffer
 from odradek.proto.standby import FENCED, FOLLOWED, StandbyNote
@@ -125,7 +131,10 @@ class StandbyCatchUp:
         if any(one.name in self._topics for one in self._state.snapshot.offline_topics):
             await self._look()  # which waits for them
         following = replace(
-            self._following, replicas=replicas or self._following.replicas, begun_id=self._backup.backup_id
+            self._following,
+            replicas=replicas or self._following.replicas,
+            begun_id=self._backup.backup_id,
+            source_since_ms=backup_note(self._source).since_ms,
         )
         if self._source.time_ms < following.time_ms:
             following = replace(following, backup_id="", time_ms=self._source.time_ms)

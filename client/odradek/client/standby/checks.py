@@ -7,16 +7,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from odradek.client.backup.archive import Backup
+from odradek.client.backup.archive import Backup, BackupError
 from odradek.client.backup.create import is_continued
 from odradek.client.filling.batches import PRODUCER_IDS
 from odradek.client.filling.calls import Calls
 from odradek.client.filling.node_settings import ALLOW_EVERYONE
 from odradek.client.filling.settings import is_true
 from odradek.client.filling.topics import reserve_producer_ids
-from odradek.client.standby.state import FollowingNote, StandbyError, StandbyState, origin_of
+from odradek.client.standby.state import FollowingNote, StandbyError, StandbyState, backup_note, origin_of
 from odradek.client.wording import few
 from odradek.proto.progress_notes import Task, notes_in
+from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.proto.standby import StandbyNote
 from odradek.v1 import config_service_pb2 as config_pb
 from odradek.v1.backup_service_pb2 import ClusterSnapshot
@@ -50,20 +51,33 @@ def check_source(following: FollowingNote, backup: Backup) -> None:
 
 
 def check_continued(state: StandbyState, backup: Backup) -> None:
-    """Refuse the backups of an empty cluster that has replaced the source, and has its id."""
+    """Refuse the backups of a cluster that has replaced the source, and has its id.
+
+    Raises BackupError if the source itself has no topics, as a later backup may have some."""
     if state.following is None:
         return
+    source = backup.manifest.snapshot
     followed = ClusterSnapshot(cluster_id=state.following.source_cluster_id)
     for copy in state.copies:
         origin = origin_of(copy)
         assert origin is not None
         followed.topics.add(name=copy.name, topic_id=origin.topic_id)
-    if not is_continued(followed, backup.manifest.snapshot):
+    if is_continued(followed, source):
+        return
+    advice = f"The standby keeps its records: promote it with --backup {state.following.backup_id or 'ID'}"
+    since_ms = backup_note(source).since_ms
+    if not since_ms or since_ms != state.following.source_since_ms:
         raise StandbyError(
-            f"backup {backup.backup_id} has none of the standby's topics, as if an empty cluster had replaced the"
-            f" source. The standby keeps its records: promote it with --backup {state.following.backup_id or 'ID'},"
-            " or delete its topics to follow the new ones"
+            f"backup {backup.backup_id} has none of the standby's topics, as if another cluster had replaced the"
+            f" source. {advice}, or delete its topics with `odradek topic delete` to go on with the new ones"
         )
+    if not has_topics(source):
+        raise BackupError(f"the source has deleted all its topics. {advice}, or wait for new topics")
+
+
+def has_topics(source: ClusterSnapshot) -> bool:
+    """The registry's topic does not count, as it outlasts the deletion of all topics."""
+    return any(one.name != SCHEMAS_TOPIC for one in source.topics)
 
 
 def _check_empty(source: ClusterSnapshot, target: ClusterSnapshot) -> None:

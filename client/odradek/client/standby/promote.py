@@ -21,12 +21,11 @@ from odradek.client.backup.watch import end_watch
 from odradek.client.filling.calls import Calls, Progress
 from odradek.client.filling.settings import effective
 from odradek.client.standby.catch_up import StandbyCatchUp, reached_backup
-from odradek.client.standby.checks import check_continued, check_standby, make_standby
+from odradek.client.standby.checks import check_continued, check_standby, has_topics, make_standby
 from odradek.client.standby.follow import NewestBackup, with_advice
 from odradek.client.standby.state import Promotion, StandbyError, StandbyFencedError, StandbyState
 from odradek.client.wording import few
 from odradek.proto.progress_notes import Task
-from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.proto.standby import StandbyNote
 from odradek.v1.backup_service_pb2 import ClusterSnapshot
 
@@ -125,7 +124,7 @@ class Promote:
         if backup is None:
             raise StandbyError("the location has no complete backup")
         check_continued(state, backup)
-        if all(one.name == SCHEMAS_TOPIC for one in backup.manifest.snapshot.topics):
+        if not has_topics(backup.manifest.snapshot):
             raise StandbyError(f"backup {backup.backup_id} has no topics: choose one with --backup")
         if state.following and backup.backup_id < state.following.backup_id:
             raise StandbyError(

@@ -10,6 +10,7 @@ from odradek.client.backup.archive import BackupError
 from odradek.client.filling.calls import Calls
 from odradek.client.filling.cluster import set_notes
 from odradek.client.filling.restore_id import Follower, TopicOrigin, followed_topic
+from odradek.proto.progress_notes import ProgressNote, Task, notes_in
 from odradek.proto.standby import StandbyNote
 from odradek.v1.backup_service_pb2 import ClusterSnapshot, TopicSnapshot
 
@@ -53,6 +54,8 @@ class FollowingNote(_Note):
     """The backup of that time, if each partition is known to have its records."""
     begun_id: str = ""
     """The newest backup that a command has begun to copy. It tells a follower that a second one is ahead."""
+    source_since_ms: int = 0
+    """When the source began to make backups, if known. A successor with the same cluster id began at another time."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,3 +97,9 @@ def origin_of(topic: TopicSnapshot) -> TopicOrigin | None:
     """Return the source's topic of which a topic is the standby's copy."""
     followed = followed_topic(topic.configs, Follower.STANDBY)
     return followed or followed_topic(topic.configs, Follower.PROMOTION)
+
+
+def backup_note(source: ClusterSnapshot) -> ProgressNote:
+    """Return what the command that has saved a snapshot noted just before. It is empty for release 0.4.0."""
+    notes = [one for one in notes_in(source.migration_notes) if one.task == Task.BACKUP]
+    return max(notes, key=lambda one: one.noted_ms, default=ProgressNote(Task.BACKUP, ""))

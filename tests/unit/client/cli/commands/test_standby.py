@@ -552,3 +552,16 @@ def test_a_damaged_backup_costs_the_standby_no_copy_and_an_earlier_one_is_promot
     sites.promote(f"--backup {intact}")
 
     assert [values(sites.standby, name) for name in ("t", "again")] == [[b"t"], [b"again"]]
+
+
+@ci
+def test_the_only_topic_may_be_made_again_and_its_copy_stays_until_then(sites):
+    put(sites.source, sites.source.create_topic("t"), b"old")
+    sites.save_and_follow()
+    sites.run("topic delete t", sites.source)
+    sites.save()
+    assert "has deleted all its topics" in sites.follow(1).err
+    put(sites.source, sites.source.create_topic("t"), b"new")
+    assert "t is filled again" in sites.save_and_follow()
+    sites.promote()
+    assert values(sites.standby, "t") == [b"new"]
