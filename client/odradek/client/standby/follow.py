@@ -15,11 +15,14 @@ from odradek.client.filling.node_settings import ALLOW_EVERYONE, differences_aft
 from odradek.client.node_link import OTHER_CLUSTER
 from odradek.client.standby.catch_up import StandbyCatchUp, reached_backup
 from odradek.client.standby.checks import check_continued, check_source, check_standby, make_standby
-from odradek.client.standby.state import StandbyError, StandbyFencedError, StandbyState
+from odradek.client.standby.state import StandbyError, StandbyFencedError, StandbyState, backup_note
 from odradek.client.wording import few
 from odradek.proto.progress_notes import Task
 
 POLL_S: Final = 1.0
+"""The shortest pause between two listings of the backups. A bucket charges for each."""
+_POLL_S_MAX: Final = 10.0
+_POLLS_PER_INTERVAL: Final = 10
 LOOK_S: Final = 5.0
 """How often a follower without new backups asks whether it is fenced, and how long it pauses after a failure."""
 _FAILURES: Final = (BackupError, OdradekError, OSError)
@@ -120,9 +123,9 @@ class Follow:
         """Follow through outages of the location and the cluster. Raises StandbyError and OdradekError."""
         told = ""
         while True:
-            pause_s = POLL_S
             try:
                 problem = "" if await self.once() else f"there is no complete backup in {self._location} yet"
+                pause_s = self._poll_s()
             except _FAILURES as error:
                 if _is_lasting(error):
                     raise
@@ -134,6 +137,12 @@ class Follow:
                 self._tell(problem)
             told = problem
             await asyncio.sleep(pause_s)
+
+    def _poll_s(self) -> float:
+        if self._reached is None:
+            return POLL_S
+        interval_s = backup_note(self._reached.manifest.snapshot).expected_interval_ms / 1000
+        return min(max(interval_s / _POLLS_PER_INTERVAL, POLL_S), _POLL_S_MAX)
 
     async def _newest(self) -> Backup | None:
         backup = await self._backups.find()
