@@ -31,18 +31,20 @@ _FAILURES: Final = (BackupError, OdradekError, OSError)
 class NewestBackup:
     """Finds the newest complete backup. It reads each finished manifest at most once, and lists no records."""
 
-    def __init__(self, archive: Archive, tell: Callable[[str], object]) -> None:
+    def __init__(self, archive: Archive) -> None:
         self._archive = archive
-        self._tell = tell
         self._newest: Backup | None = None
         self._passed: set[str] = set()
-        self.unreadable: list[Backup] = []
-        """The later backups that the last `find` has met, and that are damaged or of a newer release."""
+        self.unreadable: Backup | None = None
+        """The newest backup that the last `find` has passed over, as it is damaged or of a newer release."""
+        self.partial: Backup | None = None
+        """The newest backup that the last `find` has passed over, as it lacks topics."""
 
     async def find(self) -> Backup | None:
         ids = await self._archive.ids()
         self._passed.intersection_update(ids)
-        self.unreadable = []
+        self.unreadable = None
+        self.partial = None
         for backup_id in reversed(ids):
             if self._newest and backup_id <= self._newest.backup_id:
                 break
@@ -57,10 +59,10 @@ class NewestBackup:
                 self._passed.add(backup.backup_id)
         elif backup.problem:
             self._passed.add(backup.backup_id)
-            self.unreadable.append(backup)
+            self.unreadable = self.unreadable or backup
         elif backup.missing_topics:
             self._passed.add(backup.backup_id)
-            self._tell(f"backup {backup.backup_id} is passed over: it lacks {few(backup.missing_topics)}")
+            self.partial = self.partial or backup
         else:
             self._newest = backup
 
@@ -86,7 +88,7 @@ class Follow:
         self._replicas = replicas
         self._tell = tell
         self._on_reached = on_reached
-        self._backups = NewestBackup(archive, tell)
+        self._backups = NewestBackup(archive)
         self._reached: Backup | None = None
         self._looked_s = float("-inf")
         self._watch: StandbyWatch | None = None
@@ -146,8 +148,8 @@ class Follow:
 
     async def _newest(self) -> Backup | None:
         backup = await self._backups.find()
-        for other in self._backups.unreadable:
-            self._tell(f"backup {other.backup_id} is passed over: {with_advice(other.problem)}")
+        for other in filter(None, (self._backups.unreadable, self._backups.partial)):
+            self._tell(why_passed(other))
         if self._watch and backup is not None and backup is self._reached:
             self._watch.reached(backup.manifest.snapshot)  # an outage of the location is over
         return backup
@@ -208,9 +210,11 @@ class Follow:
                 self._tell(line)
 
 
-def with_advice(problem: str) -> str:
-    """Return a backup's problem, and what to do if it is of a newer release."""
-    return f"{problem}: upgrade the standby and this command first" if "this release" in problem else problem
+def why_passed(backup: Backup) -> str:
+    """Say what is wrong with an unreadable or a partial backup."""
+    why = backup.problem or f"it lacks {few(backup.missing_topics)}"
+    advice = ": upgrade the standby and this command first" if "this release" in backup.problem else ""
+    return f"backup {backup.backup_id} is passed over: {why}{advice}"
 
 
 def _is_lasting(error: Exception) -> bool:

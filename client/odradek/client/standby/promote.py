@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import Enum, auto
+from typing import Final
 
 from odradek.client.backup.archive import Archive, Backup, BackupError
 from odradek.client.backup.promoted import note_promotion
@@ -22,12 +23,14 @@ from odradek.client.filling.calls import Calls, Progress
 from odradek.client.filling.settings import effective
 from odradek.client.standby.catch_up import StandbyCatchUp, reached_backup
 from odradek.client.standby.checks import check_continued, check_standby, has_topics, make_standby
-from odradek.client.standby.follow import NewestBackup, with_advice
+from odradek.client.standby.follow import NewestBackup, why_passed
 from odradek.client.standby.state import Promotion, StandbyError, StandbyFencedError, StandbyState
 from odradek.client.wording import few
 from odradek.proto.progress_notes import Task
 from odradek.proto.standby import StandbyNote
 from odradek.v1.backup_service_pb2 import ClusterSnapshot
+
+_GAP_MS_MAX: Final = 600_000
 
 
 class PromotionMode(Enum):
@@ -58,7 +61,7 @@ class Promote:
         self._archive = archive
         self._options = options
         self._tell = tell
-        self._backups = NewestBackup(archive, tell)
+        self._backups = NewestBackup(archive)
 
     async def look(self) -> StandbyState:
         return StandbyState.of(await self._calls.snapshot())
@@ -118,9 +121,12 @@ class Promote:
 
     async def _newest(self, state: StandbyState) -> Backup:
         backup = await self._backups.find()
-        for other in self._backups.unreadable:
+        if unreadable := self._backups.unreadable:
             advice = f"; the newest complete one is --backup {backup.backup_id}" if backup else ""
-            raise StandbyError(f"backup {other.backup_id}: {with_advice(other.problem)}{advice}")
+            raise StandbyError(why_passed(unreadable) + advice)
+        if partial := self._backups.partial:
+            _check_gap(backup, partial)
+            self._tell(why_passed(partial))
         if backup is None:
             raise StandbyError("the location has no complete backup")
         check_continued(state, backup)
@@ -194,6 +200,20 @@ class Promote:
     async def _finish(self, promotion: Promotion) -> None:
         await promotion.write(self._calls, StandbyNote.PROMOTED)
         await end_watch(self._calls, Task.STANDBY)
+
+
+def _check_gap(complete: Backup | None, partial: Backup) -> None:
+    """Leave the choice to the operator if the complete backup would cost all topics much that the partial one has."""
+    choice = f"--backup {partial.backup_id}, which lacks {few(partial.missing_topics)}"
+    if complete is None:
+        raise StandbyError(f"the location has no complete backup: the newest one is {choice}")
+    gap_ms = partial.manifest.snapshot.time_ms - complete.manifest.snapshot.time_ms
+    if gap_ms > _GAP_MS_MAX:
+        raise StandbyError(
+            f"the backups of the last {gap_ms // 60_000} minutes are partial: choose the earlier, complete --backup"
+            f" {complete.backup_id}, or {choice}. After the latter, `odradek backup restore --backup"
+            f" {complete.backup_id} --topic NAME` adds a topic as of the former"
+        )
 
 
 def _promotion_of(backup: Backup) -> Promotion:

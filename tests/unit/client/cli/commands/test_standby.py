@@ -30,7 +30,7 @@ from odradek.client.backup.store import Folder
 from odradek.client.cli import exits
 from odradek.client.connection import ClusterConnection
 from odradek.client.filling.calls import Calls
-from odradek.client.standby import catch_up, follow
+from odradek.client.standby import catch_up, follow, promote
 from odradek.client.standby.state import StandbyFencedError
 from odradek.common.slices import collect
 from odradek.node.gateway.admin import backup_snapshot
@@ -327,11 +327,16 @@ def test_a_partial_backup_needs_consent_and_an_empty_successor_deletes_nothing(s
     done = sites.follow()
     assert complete in done.out and f"{partial} is passed over" in done.err
     assert f"{complete}: can be promoted" in sites.promote("--dry-run").out
+    with monkeypatch.context() as patch:
+        patch.setattr(promote, "_GAP_MS_MAX", 0)
+        assert f"--backup {complete}, or --backup {partial}" in sites.promote(code=1).err
     sites.run("backup create LOCATION", sites.node())
     for done in sites.follow(1), sites.promote(code=1):
         assert f"--backup {complete}" in done.err
     sites.promote(f"--backup {partial}", exits.PARTLY)
     sites.assert_like_a_restore(f"--backup {partial}")
+    sites.run(f"backup restore LOCATION --backup {complete} --topic offline", sites.standby)
+    assert values(sites.standby, "offline") == [b"a"]
 
 
 @ci
