@@ -68,12 +68,27 @@ class Promote:
 
     async def finished(self, state: StandbyState) -> Promotion | None:
         """Return the promotion that has opened the cluster's topics, if there was one."""
-        if state.step is StandbyNote.OPENING and not state.copies:
-            assert state.promotion is not None
-            if self._options.mode is not PromotionMode.DRY_RUN:
-                await self._finish(state.promotion)
-            return state.promotion
-        return state.promotion if state.step is StandbyNote.PROMOTED else None
+        has_just_opened = state.step is StandbyNote.OPENING and not state.copies
+        if not has_just_opened and state.step is not StandbyNote.PROMOTED:
+            return None
+        assert state.promotion is not None
+        if has_just_opened and self._options.mode is not PromotionMode.DRY_RUN:
+            await self._finish(state.promotion)
+        await self._check_repetition(state.promotion.backup_id)
+        return state.promotion
+
+    async def _check_repetition(self, done_id: str) -> None:
+        """Refuse to call a promotion done that is another one, as in a cluster that is left from a drill."""
+        ids = await self._archive.ids()
+        if done_id not in ids or self._options.backup_id not in (None, done_id):
+            raise StandbyError(
+                f"this cluster was promoted with backup {done_id}, and takes no other: name a standby with --server,"
+                " or start this one with empty data directories"
+            )
+        if ids[-1] != done_id:
+            self._tell(
+                f"the location has later backups, up to {ids[-1]}, which a promoted cluster does not take"
+            )
 
     async def check(self, state: StandbyState) -> Backup:
         """Choose the backup, and refuse a promotion that cannot succeed. It changes nothing."""
@@ -132,9 +147,9 @@ class Promote:
         check_continued(state, backup)
         if not has_topics(backup.manifest.snapshot):
             raise StandbyError(f"backup {backup.backup_id} has no topics: choose one with --backup")
-        if state.following and backup.backup_id < state.following.backup_id:
+        if state.following and backup.backup_id < state.following.begun_id:
             raise StandbyError(
-                f"the standby has backup {state.following.backup_id}, which the location lacks: to go back, add"
+                f"the standby has begun backup {state.following.begun_id}, which the location lacks: to go back, add"
                 f" --backup {backup.backup_id}"
             )
         return backup

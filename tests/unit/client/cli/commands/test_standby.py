@@ -166,6 +166,8 @@ def test_after_a_promotion_no_command_changes_the_cluster_and_the_source_makes_n
     before = snapshot_of(sites.standby)
 
     assert "already promoted as of" in sites.promote().out
+    for other in f"{sites.folder}", "LOCATION --backup 20200101-000000":
+        assert "takes no other" in sites.run(f"standby promote {other}", sites.standby, 1).err
     assert "it was promoted as of" in sites.follow().out
     assert "was promoted in this cluster's place" in sites.run("backup create LOCATION", sites.source, 1).err
     assert "was promoted" in sites.run("backup create LOCATION --every 1s", sites.source, 1).err
