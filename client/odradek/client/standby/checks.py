@@ -36,7 +36,10 @@ async def check_standby(calls: Calls, state: StandbyState, backup: Backup) -> No
     nodes = [one for one in (await calls.send(ListNodesRequest())).nodes if one.reachable]
     if any(one.version in _EARLIER_RELEASES for one in nodes):
         raise StandbyError("a standby needs release 0.5.0 or later on all its nodes")
-    if source.acls and source.has_authorizer:
+    denies_by_default = ALLOW_EVERYONE in source.node_settings and not is_true(
+        source.node_settings, ALLOW_EVERYONE
+    )
+    if source.has_authorizer and (source.acls or denies_by_default):
         brokers = [one.node_id for one in nodes if one.is_broker]
         await _check_access(calls, state.snapshot, brokers)
 
@@ -96,7 +99,7 @@ def _check_empty(source: ClusterSnapshot, target: ClusterSnapshot) -> None:
 
 async def _check_access(calls: Calls, target: ClusterSnapshot, brokers: list[int]) -> None:
     """gRPC clients can read hidden topics, and the ACLs come only with the promotion."""
-    why = "the backup's records are guarded by ACLs, which a standby gets only at its promotion"
+    why = "the first site guards its records, and a standby gets ACLs only at its promotion"
     if not target.has_authorizer:
         raise StandbyError(f"{why}: turn on authorization in the standby")
     for node_id in brokers:

@@ -476,9 +476,10 @@ def test_a_backup_with_acls_needs_a_standby_that_denies_by_default(sites):
     secured = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:ANONYMOUS"}
     sites.source = sites.node(secured)
     sites.source.create_topic("t")
-    sites.run("acl add ann --topic t --operation read", sites.source)
     sites.save()
     assert "turn on authorization" in sites.follow(1).err
+    sites.run("acl add ann --topic t --operation read", sites.source)
+    sites.save()
     sites.standby = sites.node(secured | {"allow.everyone.if.no.acl.found": True})
     assert "without allow.everyone" in sites.follow(1).err
     sites.standby = sites.node(secured)
