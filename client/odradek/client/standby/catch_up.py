@@ -25,6 +25,7 @@ from odradek.client.filling.restore_id import RESTORE_ID, Follower, RestoreId, T
 from odradek.client.filling.settings import effective, filling_settings, restored_settings
 from odradek.client.filling.topics import create_topic, host_count, reserve_producer_ids, set_topics, trim
 from odradek.client.standby.history import CopyHistory, Mismatch
+from odradek.client.standby.sizes import oversized_copies
 from odradek.client.standby.state import (
     FollowingNote,
     StandbyFencedError,
@@ -93,6 +94,8 @@ class StandbyCatchUp:
         """`replicas` is for new topics, and is remembered."""
         await self._prepare(replicas)
         self._find_mismatches()
+        if self._state.step is StandbyNote.FOLLOWING:  # a promotion has no time for it
+            await self._find_oversized()
         pending = list(self._source.topics)
         for _ in range(_PASSES_MAX):
             await self._delete_outdated()
@@ -164,6 +167,12 @@ class StandbyCatchUp:
                 self._mismatches[name] = Mismatch.REMADE
             elif mismatch := self._history.topic_mismatch(topic, self._state.snapshot, copy):
                 self._mismatches[name] = mismatch
+
+    async def _find_oversized(self) -> None:
+        continued = (self._copies.keys() & self._topics.keys()) - self._mismatches.keys()
+        names = sorted(one for one in continued if self._history.has_lost_finished(self._topics[one]))
+        for name in await oversized_copies(self._calls, self._backup.manifest, names):
+            self._mismatches[name] = Mismatch.OVERSIZED
 
     async def _delete_outdated(self) -> None:
         """Delete the copies that cannot be continued, and those of topics that the backup lacks."""

@@ -39,6 +39,7 @@ class Mismatch(StrEnum):
     UNPROVEN = "its leader at the source has changed, and no longer has the standby's last records"
     COMPACTED = "it was compacted for a while"
     LATE = "compaction may have removed tombstones before the standby had them (delete.retention.ms)"
+    OVERSIZED = "most of its copy consists of finished messages that the source has removed"
 
 
 class _SavedBatch(NamedTuple):
@@ -101,6 +102,14 @@ class CopyHistory:
 
     def _is_queue(self, topic: TopicSnapshot) -> bool:
         return is_true(effective(self._source, topic), QUEUE_ENABLE)
+
+    def has_lost_finished(self, topic: TopicSnapshot) -> bool:
+        """Whether the source may have compacted a queue's topic since the reached backup."""
+        for index, partition in enumerate(topic.partitions if self._is_queue(topic) else ()):
+            before = self._reached_logs.get((topic.topic_id, index))
+            if partition.compaction_id != (before.snapshot.compaction_id if before else 0):
+                return True
+        return False
 
     def is_unchanged(self, topic: TopicSnapshot, index: int, end: int) -> bool:
         """Whether a partition has the chunks of the reached backup up to an offset, even if they were merged."""
