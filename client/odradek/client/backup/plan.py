@@ -236,7 +236,7 @@ class RestorePlan:
                 ):
                     for gap in gaps(offset, header.base_offset):
                         yield gap
-                    if header.is_control and not is_final and self._is_uncounted(batch, header):
+                    if header.is_control and not is_final and self.is_uncounted(batch, header):
                         return
                     yield renumbered(_without_ttls(kept, partition.overdue) if self.keeps_overdue else kept)
                     offset = (header if kept is batch else parse_header(kept)).last_offset + 1
@@ -262,11 +262,11 @@ class RestorePlan:
         if header.is_control and (marker := parse_end_txn_marker(batch)):
             number = marker.coordinator_epoch
             is_cut = number != UNNUMBERED and self.has_cut(header.producer_id, number)
-            if is_cut or self._is_uncounted(batch, header):
+            if is_cut or self.is_uncounted(batch, header):
                 return marker_like(header, is_commit=False, number=number)
         return batch
 
-    def _is_uncounted(self, batch: Buffer, header: BatchHeader) -> bool:
+    def is_uncounted(self, batch: Buffer, header: BatchHeader) -> bool:
         """Whether a control batch ends a transaction that the snapshot may not have as a whole."""
         last = self._last_transactions.get(header.producer_id)
         marker = parse_end_txn_marker(batch)

@@ -136,7 +136,7 @@ class StandbyCatchUp:
         following = replace(
             self._following,
             replicas=replicas or self._following.replicas,
-            begun_id=self._backup.backup_id,
+            begun_id=max(self._following.begun_id, self._backup.backup_id),
             source_since_ms=backup_note(self._source).since_ms,
         )
         if self._source.time_ms < following.time_ms:
@@ -257,7 +257,7 @@ class StandbyCatchUp:
     async def _extend(self, topic: TopicSnapshot, log: FillingPartition) -> int:
         """Append what a partition lacks, or note its topic's mismatch. Returns the log's end."""
         found = await _end_of(log)
-        if not self._is_final and (mismatch := await self._history.log_mismatch(topic, log, found.offset)):
+        if not self._is_final and (mismatch := await self._log_mismatch(topic, log, found.offset)):
             self._mismatches[topic.name] = mismatch
         if topic.name in self._mismatches:
             return found.offset
@@ -278,6 +278,18 @@ class StandbyCatchUp:
         if self._is_final:
             await log.abort(await log.end() if end > found.offset else found, self._source.time_ms)
         return end
+
+    async def _log_mismatch(self, topic: TopicSnapshot, log: FillingPartition, end: int) -> Mismatch | None:
+        if mismatch := await self._history.log_mismatch(topic, log, end):
+            return mismatch
+        # With a later backup, the copy may have passed a marker that this one has too, but does not count.
+        if self._following.begun_id > self._backup.backup_id and self._source.last_transactions:
+            batches = await self._history.last_batches(topic, log.index, end)
+            if any(
+                one.header.is_control and self._plan.is_uncounted(one.data, one.header) for one in batches
+            ):
+                return Mismatch.AHEAD
+        return None
 
     async def _batches(self, topic: TopicSnapshot, index: int, found: LogEnd) -> AsyncIterator[Buffer]:
         """Yield the batches after a log's end. Raises _LateError before a hole that the copy must not pass."""

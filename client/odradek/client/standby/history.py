@@ -37,12 +37,13 @@ class Mismatch(StrEnum):
     REMADE = "it was deleted and created again at the source"
     ROLLED_BACK = "the source has taken back records or settings that the standby has"
     UNPROVEN = "its leader at the source has changed, and no longer has the standby's last records"
+    AHEAD = "it has the end of a transaction that this backup lacks"
     COMPACTED = "it was compacted for a while"
     LATE = "compaction may have removed tombstones before the standby had them (delete.retention.ms)"
     OVERSIZED = "most of its copy consists of finished messages that the source has removed"
 
 
-class _SavedBatch(NamedTuple):
+class SavedBatch(NamedTuple):
     """A record batch of a backup or of a copy."""
 
     header: BatchHeader
@@ -137,7 +138,7 @@ class CopyHistory:
         # A queue's compaction removes only finished messages, which may stay in the copy.
         if now.snapshot.compaction_id != before.compaction_id and not (is_compacted or self._is_queue(topic)):
             return Mismatch.COMPACTED
-        saved = await self._last_batches(now, offsets)
+        saved = await self.last_batches(topic, log.index, end)
         if not await _has_batches(log, saved, offsets, is_compacted=is_compacted):
             return Mismatch.ROLLED_BACK
         has_last_batch = bool(saved) and saved[-1].header.last_offset == end - 1
@@ -145,9 +146,11 @@ class CopyHistory:
             return None
         return Mismatch.UNPROVEN
 
-    async def _last_batches(self, saved: _SavedLog, offsets: range) -> list[_SavedBatch]:
-        """Return the last `_COMPARED_BYTES` of the batches that have records among these offsets."""
-        newest_first: list[_SavedBatch] = []
+    async def last_batches(self, topic: TopicSnapshot, index: int, end: int) -> list[SavedBatch]:
+        """Return the last `_COMPARED_BYTES` of the backup's batches that have records before an offset."""
+        saved = self._logs[topic.topic_id, index]
+        offsets = range(saved.snapshot.log_start_offset, end)
+        newest_first: list[SavedBatch] = []
         size = 0
         for chunk in reversed(saved.chunks_within(offsets)):
             data = await self._archive.read_chunk(chunk)
@@ -157,7 +160,7 @@ class CopyHistory:
                     and header.last_offset >= offsets.start
                     and header.base_offset < offsets.stop
                 ):
-                    newest_first.append(_SavedBatch(header, data[position : position + header.size]))
+                    newest_first.append(SavedBatch(header, data[position : position + header.size]))
                     size += header.size
                 if size >= _COMPARED_BYTES:
                     return newest_first[::-1]
@@ -165,10 +168,10 @@ class CopyHistory:
 
 
 async def _has_batches(
-    log: FillingPartition, saved: Iterable[_SavedBatch], offsets: range, *, is_compacted: bool
+    log: FillingPartition, saved: Iterable[SavedBatch], offsets: range, *, is_compacted: bool
 ) -> bool:
     """Whether a copy has these batches, except for records that it has compacted by itself."""
-    fetched: dict[int, _SavedBatch] = {}  # by base offset
+    fetched: dict[int, SavedBatch] = {}  # by base offset
     fetched_end = 0
     for batch in saved:
         if batch.header.last_offset >= offsets.stop:
@@ -177,7 +180,7 @@ async def _has_batches(
             data = await log.read(batch.header.last_offset)
             fetched.clear()
             for position, header in iter_headers(data):
-                fetched[header.base_offset] = _SavedBatch(header, data[position : position + header.size])
+                fetched[header.base_offset] = SavedBatch(header, data[position : position + header.size])
                 fetched_end = header.last_offset + 1
         copy = fetched.get(batch.header.base_offset)
         is_missing = copy is None or not copy.header.record_count
@@ -189,7 +192,7 @@ async def _has_batches(
     return True
 
 
-def _has_records(copy: _SavedBatch, saved: _SavedBatch, *, is_compacted: bool) -> bool:
+def _has_records(copy: SavedBatch, saved: SavedBatch, *, is_compacted: bool) -> bool:
     if not copy.header.record_count or _kind_of(copy.header) != _kind_of(saved.header):
         return False
     is_same_time = copy.header.max_timestamp == saved.header.max_timestamp

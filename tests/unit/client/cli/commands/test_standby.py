@@ -217,8 +217,8 @@ def test_amqp_queues_and_schemas_come_along_whatever_early_clients_do(sites):
 
 
 @ci
-@pytest.mark.parametrize("has_later_backup", [True, False])
-def test_a_commit_during_the_snapshot_waits_for_a_backup_that_counts_it(sites, monkeypatch, has_later_backup):
+@pytest.mark.parametrize("later_backup", ["none", "promoted", "given up"])
+def test_a_commit_during_the_snapshot_waits_for_a_backup_that_counts_it(sites, monkeypatch, later_backup):
     sites.source.create_topic("t")
     by = producer(sites.source, transactional_id="late")
     still_open = producer(sites.source, transactional_id="open")
@@ -236,13 +236,15 @@ def test_a_commit_during_the_snapshot_waits_for_a_backup_that_counts_it(sites, m
         return answer
 
     monkeypatch.setattr(backup_snapshot, "_export", export)
-    sites.save_and_follow()
+    first = sites.save()
+    sites.follow()
     assert snapshot_of(sites.standby).topics[0].partitions[0].high_watermark == 2
-    if has_later_backup:
+    if later_backup != "none":
         sites.save_and_follow()
-    sites.promote()
-    assert values(sites.standby, "t") == ([b"late"] if has_later_backup else [])
-    sites.assert_like_a_restore()
+    choice = f"--backup {first}" if later_backup == "given up" else ""
+    sites.promote(choice)
+    assert values(sites.standby, "t") == ([b"late"] if later_backup == "promoted" else [])
+    sites.assert_like_a_restore(choice)
 
 
 @ci
