@@ -5,6 +5,7 @@ Each step has a note of its own, and none is deleted. So a late write of an earl
 
 from __future__ import annotations
 
+from collections.abc import Container
 from enum import StrEnum
 from typing import Final
 
@@ -24,3 +25,9 @@ class StandbyNote(StrEnum):
     OPENING = "standby opening"
     """The promotion has gone beyond what another backup could continue."""
     PROMOTED = "standby promoted"
+
+
+def is_standby(notes: Container[str]) -> bool:
+    """Whether the cluster with these notes is a standby that has not begun to open its topics."""
+    is_open = StandbyNote.OPENING in notes or StandbyNote.PROMOTED in notes
+    return StandbyNote.FOLLOWING in notes and not is_open

@@ -51,6 +51,7 @@ from odradek.client.filling.settings import effective
 from odradek.client.wording import few
 from odradek.proto.kafka.record_batch import BatchHeader, compute_crc, iter_headers
 from odradek.proto.schemas import SCHEMAS_TOPIC
+from odradek.proto.standby import is_standby
 from odradek.v1 import log_service_pb2 as log_pb
 from odradek.v1 import record_pb2
 from odradek.v1.backup_service_pb2 import (
@@ -148,6 +149,8 @@ async def create_backup(
 async def first_snapshot(calls: Calls, warn: Callable[[str], object]) -> ClusterSnapshot:
     """Return the snapshot with which a backup begins. Raises BackupError during a restore."""
     snapshot = await calls.snapshot()
+    if is_standby(snapshot.migration_notes):
+        raise BackupError("the cluster is a standby, and can be backed up after `odradek standby promote`")
     if names := [one.name for one in snapshot.topics if is_migrating(one.configs)]:
         warn(f"topics are left out until `odradek migrate finish`: {few(names)}")
     return await _usable(calls, snapshot)

@@ -86,7 +86,8 @@ def has_topics(source: ClusterSnapshot) -> bool:
 def _check_empty(source: ClusterSnapshot, target: ClusterSnapshot) -> None:
     # Two sites that were started from one file have the same cluster id.
     makes_backups = any(one.task == Task.BACKUP for one in notes_in(target.migration_notes))
-    if source.cluster_id == target.cluster_id and (makes_backups or is_continued(source, target)):
+    shares_topics = bool(source.topics) and is_continued(source, target)
+    if source.cluster_id == target.cluster_id and (makes_backups or shares_topics):
         raise StandbyError("the backups are of this very cluster: name the second site's with --server")
     names = [one.name for one in (*target.topics, *target.offline_topics)]
     if names or target.amqp.ByteSize():

@@ -30,7 +30,7 @@ from odradek.proto.queue_configs import (
     is_queue,
 )
 from odradek.proto.schemas import SCHEMAS_TOPIC
-from odradek.proto.standby import FOLLOWED, StandbyNote
+from odradek.proto.standby import FOLLOWED, StandbyNote, is_standby
 
 
 class Refusal(NamedTuple):
@@ -82,8 +82,7 @@ def topic_creation(image: MetadataImage, restore_id: str) -> Refusal | None:
     notes = image.config(*MIGRATION_NOTES)
     if restore_id.startswith(FOLLOWED) and StandbyNote.PROMOTING in notes:
         return Refusal(ErrorCode.POLICY_VIOLATION, "the cluster follows no more backups since its promotion")
-    is_open = StandbyNote.OPENING in notes or StandbyNote.PROMOTED in notes
-    if not restore_id and StandbyNote.FOLLOWING in notes and not is_open:
+    if not restore_id and is_standby(notes):
         message = "the cluster is a standby, and takes no topics before `odradek standby promote`"
         return Refusal(ErrorCode.POLICY_VIOLATION, message)
     return None

@@ -575,3 +575,15 @@ def test_the_only_topic_may_be_made_again_and_its_copy_stays_until_then(sites):
     assert "t is filled again" in sites.save_and_follow()
     sites.promote()
     assert values(sites.standby, "t") == [b"new"]
+
+
+@ci
+def test_a_standby_may_begin_before_the_first_topic_and_is_not_backed_up(sites):
+    sites.save()
+    assert "this very cluster" in sites.run("standby follow LOCATION --once", sites.source, 1).err
+    sites.follow()
+    assert "is a standby" in sites.run("backup create LOCATION", sites.standby, 1).err
+    put(sites.source, sites.source.create_topic("t"), b"a")
+    sites.save_and_follow()
+    sites.promote()
+    assert values(sites.standby, "t") == [b"a"]
