@@ -111,14 +111,10 @@ class Promote:
         if self._options.mode is PromotionMode.REAL:
             await self._stop_backups(backup, state)
         if state.step is not StandbyNote.OPENING:
-            backup = await self._take_over(backup, state)
-        promotion = _promotion_of(backup)
-        if state.step is not StandbyNote.OPENING and backup.manifest.snapshot.topics:
-            await self._expect(promotion)
-            # Without topics, this note would count as the end of the promotion.
-            await promotion.write(self._calls, StandbyNote.OPENING)
+            backup = await self._end_follower(backup, state)
+            await self._catch_up(backup)
         await self._open(backup)
-        await self._finish(promotion)
+        await self._finish(_promotion_of(backup))
         return backup
 
     async def _choose(self, state: StandbyState) -> Backup:
@@ -172,8 +168,8 @@ class Promote:
                 " back: stop them yourself"
             )
 
-    async def _take_over(self, backup: Backup, state: StandbyState) -> Backup:
-        """End the follower, and bring the copies up to the promotion's backup, which is returned."""
+    async def _end_follower(self, backup: Backup, state: StandbyState) -> Backup:
+        """Return the promotion's backup, which is a later one if the follower may have begun with that."""
         if state.following is None:
             await make_standby(self._calls, backup, self._options.replicas)
         if not self._options.backup_id and not (state.promotion and state.promotion.backup_id):
@@ -181,7 +177,12 @@ class Promote:
             backup = await self._newest(await self.look())
             await check_standby(self._calls, state, backup)
         await _promotion_of(backup).write(self._calls, StandbyNote.PROMOTING)
-        state = await self._expect(_promotion_of(backup))
+        return backup
+
+    async def _catch_up(self, backup: Backup) -> None:
+        """Bring the copies up to a backup, and bind the standby to it."""
+        promotion = _promotion_of(backup)
+        state = await self._expect(promotion)
         reached = await reached_backup(self._archive, state, [backup])
         catch_up = StandbyCatchUp(self._calls, self._archive, backup, state, reached, self._tell)
         try:
@@ -189,11 +190,11 @@ class Promote:
         except StandbyError:
             raise
         except BackupError as error:
-            other = reached.backup_id if reached and reached is not backup else "ID"
-            raise BackupError(
-                f"{error}. To give this backup up, promote an earlier one with --backup {other}"
-            ) from None
-        return backup
+            earlier = reached.backup_id if reached and reached.backup_id < backup.backup_id else "ID"
+            raise BackupError(f"{error}. If the backup is damaged, try --backup {earlier}") from None
+        if backup.manifest.snapshot.topics:  # without any, the note would count as the end of the promotion
+            await self._expect(promotion)
+            await promotion.write(self._calls, StandbyNote.OPENING)
 
     async def _expect(self, promotion: Promotion) -> StandbyState:
         """Return the state, unless a second `promote` has changed it."""
