@@ -4,7 +4,7 @@ from collections import defaultdict
 from typing import NamedTuple
 
 from tests.sim.guards.clients import Refused
-from tests.sim.standby.traffic import ANCHOR, amqp_client, work
+from tests.sim.standby.traffic import ANCHOR, TRANSACTIONAL_IDS, amqp_client, work
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.schemas import SCHEMAS_TOPIC
@@ -89,7 +89,6 @@ def _topic_facts(site, topic, ledger):
         committed = [one for one in written if one.label == "plain" or one.label in ledger.committed]
     else:
         committed = records_of(site, name, "committed")
-        facts |= {Fact("end", name, at): one.high_watermark for at, one in enumerate(topic.partitions)}
     if "compact" in topic.configs.get("cleanup.policy", ""):
         for one in committed:
             facts[Fact("last value", name, (one.partition, one.key))] = None if one.value is None else one
@@ -114,6 +113,23 @@ def _queue_facts(site, name):
             kind = "dead letter" if state == "dead" else "message"
             facts[Fact(kind, name, one.message_id)] = one.record.value or b"", one.delivery_count
     return facts
+
+
+def wrong_ends(site, saved):
+    """Name the partitions of a copy that hold consumers back, or have more than markers after a snapshot's ends.
+
+    Only a standby needs a marker for an open transaction whose records are all deleted. So the ends may differ."""
+    own = {one.name: one.partitions for one in site.grpc("GetSnapshot").snapshot.topics}
+    for topic in (one for one in saved.topics if one.name != SCHEMAS_TOPIC):
+        for index, partition in enumerate(topic.partitions):
+            asked = {"topic": topic.name, "partition": index, "position": {"edge": "EDGE_LATEST"}}
+            listed = site.grpc(
+                "ListOffsets", partitions=[asked], isolation_level="ISOLATION_LEVEL_READ_COMMITTED"
+            )
+            stable = listed.partitions[0].offset
+            end = own[topic.name][index].high_watermark
+            if stable != end or not 0 <= end - partition.high_watermark <= len(TRANSACTIONAL_IDS):
+                yield f"{topic.name}/{index} is stable up to {stable} and ends at {end}, not {partition.high_watermark}"
 
 
 def use(site, ledger):
@@ -151,7 +167,11 @@ def _continue_producer(site, last):
     except Refused as refusal:
         return refusal.reason
     values = [one.value for one in records_of(site, topic, "uncommitted")]
-    return [one for one in values if one == b"next" or (one == last["records"][0]["value"] and values.count(one) > 1)]
+    return [
+        one
+        for one in values
+        if one == b"next" or (one == last["records"][0]["value"] and values.count(one) > 1)
+    ]
 
 
 def differences(expected, found):

@@ -14,7 +14,7 @@ from unittest.mock import patch
 
 import pytest
 from tests.sim.amqp.stored import limit_segments
-from tests.sim.standby.reading import Fact, differences, read, torn_transactions, use
+from tests.sim.standby.reading import Fact, differences, read, torn_transactions, use, wrong_ends
 from tests.sim.standby.sites import Sites
 from tests.sim.standby.traffic import TOPICS, Ledger, Traffic
 
@@ -28,7 +28,6 @@ CI_SEEDS = 5
 FIRST_SEED, END_SEED = map(int, os.environ.get("STANDBY_SEEDS", "0-100").split("-"))
 COPY_SETTINGS = {"log.retention.check.interval.ms": 10**9}
 """Retention would delete from the two copies at different moments."""
-_OF_COPIES_ONLY = "end", "counts"
 _OF_QUEUES = "unfinished", "message"
 
 
@@ -50,7 +49,7 @@ class Model:
                 fact: value
                 for fact, value in found.items()
                 if self.before.get(fact) == self.after.get(fact)
-                and fact.kind not in _OF_COPIES_ONLY
+                and fact.kind != "counts"  # a copy counts the messages in progress as ready
                 and Fact(fact.kind, fact.name) not in unknown
             }
 
@@ -74,6 +73,8 @@ class History:
         self._traffic = Traffic(sites.source, random)
         self._service_share = random.choice([0, 0.7, 1])
         self._follower = sites.run(sites.follow())
+        self._replaced = None
+        """A paused follower that was taken for dead."""
         self.models = {}
         """By the id of their backup."""
         self.newest_id = ""
@@ -115,6 +116,13 @@ class History:
 
     def _disturb_follower(self):
         follower = self._follower
+        if self._replaced and self._random.random() < 0.3:
+            self._replaced.resume()
+            self._sites.source.wait(0.5)
+            self._replaced.kill()
+            self._replaced.result()
+            self._replaced = None
+            self._note("the replaced follower went on for a moment")
         if follower.has_ended or follower.is_killed:
             follower.result()
             if self._random.random() < 0.6:
@@ -124,9 +132,13 @@ class History:
             if self._random.random() < 0.4:
                 follower.resume()
                 self._note("the follower goes on")
+            elif self._replaced is None and self._random.random() < 0.3:
+                self._replaced = follower
+                self._follower = self._sites.run(self._sites.follow())
+                self._note("a second follower starts")
         elif self._random.random() < 0.4:
             action = self._random.choice([follower.pause, follower.kill])
-            number = self._random.randint(1, 60)
+            number = self._random.randint(1, 40)
             follower.at_call(number, action)
             self._note(f"the follower is to {action.__name__} at call {number}")
         if self._random.random() < 0.05:
@@ -213,8 +225,9 @@ class History:
         backup_id = sites.run(sites.promote(wanted)).result()
         self._note("promoted", backup_id, "wanted", wanted)
         assert backup_id == (wanted or self.newest_id)
-        self._follower.resume()
-        self._follower.run_until(lambda: False)
+        for follower in filter(None, [self._follower, self._replaced]):
+            follower.resume()
+            follower.run_until(lambda: False)
         return backup_id
 
 
@@ -253,6 +266,8 @@ def test_a_promoted_standby_reads_like_a_restore_and_like_the_source(monkeypatch
         sites.run(sites.restore(backup_id, fresh)).result()
         fresh.wait(2)
         model, missing = played.models[backup_id]
+        saved = sites.run(Archive(sites.store).read(backup_id)).result().manifest.snapshot
+        assert_none([*wrong_ends(sites.standby, saved), *wrong_ends(fresh, saved)])
         promoted = read(sites.standby)
         restored = read(fresh)
         assert_none(differences(restored, promoted))

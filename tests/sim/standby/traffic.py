@@ -22,6 +22,7 @@ ANCHOR = "input"
 TOPICS = "a", "b", "c"
 QUEUE_TOPIC = "jobs"
 AMQP_QUEUES = "mails", "audit"
+TRANSACTIONAL_IDS = "sink-1", "sink-2", "sink-3"
 LONG_DELAY_MS = 5 * 86_400_000
 _KEYS = b"k1", b"k2", b"k3", b"k4", b"k5"
 
@@ -114,24 +115,26 @@ class Traffic:
         site.admin("create_queue", QUEUE_TOPIC, partition_count=2, backoff_ms=100, backoff_max_ms=100)
         self._idempotent = site.new_producer()
         self._cold_copy = None
-
-    def step(self):
-        weights = {
+        usual = {
             self.write: 8,
-            self.transact: 8,
+            self.transact: 6,
             self.end_transaction: 4,
             self.publish_by_name: 2,
             self.enqueue: 3,
-            self.work_on_queue: 3,
-            self.use_amqp: 3,
+            self.work_on_queue: 2,
+            self.use_amqp: 2,
             self.commit_offset: 1,
             self.trim: 2,
             self.change_topic: 3,
             self.change_access: 1,
             self.change_schemas: 1,
-            self.restart: 0.7,
+            self.restart: 2,
         }
-        (step,) = self._random.choices(list(weights), list(weights.values()))
+        # Each history has much of some steps, so that they meet.
+        self._weights = {step: weight * random.choice([0.2, 1, 1, 3]) for step, weight in usual.items()}
+
+    def step(self):
+        (step,) = self._random.choices(list(self._weights), list(self._weights.values()))
         step()
         return step.__name__
 
@@ -198,7 +201,7 @@ class Traffic:
         return begun
 
     def transact(self):
-        name = self._random.choice(["sink-1", "sink-2", "sink-3"])
+        name = self._random.choice(TRANSACTIONAL_IDS)
         transaction = self.ledger.open.get(name) or self._begin(name)
         for _ in range(self._random.randint(1, 3)):
             place = self._partition((*TOPICS, QUEUE_TOPIC))
@@ -351,7 +354,7 @@ class Traffic:
         """Stop the node, and take a cold copy of its disk or go back to the last one."""
         node = self._site.node
         self._site.stop(node)
-        if self._cold_copy and self._random.random() < 0.7:
+        if self._cold_copy and self._random.random() < 0.6:
             node.disk, self.ledger = deepcopy(self._cold_copy)
             node.machine.disk = node.disk
         else:
