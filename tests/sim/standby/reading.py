@@ -124,7 +124,10 @@ def wrong_ends(site, saved):
         for index, partition in enumerate(topic.partitions):
             asked = {"topic": topic.name, "partition": index, "position": {"edge": "EDGE_LATEST"}}
             listed = site.grpc(
-                "ListOffsets", partitions=[asked], isolation_level="ISOLATION_LEVEL_READ_COMMITTED"
+                "ListOffsets",
+                partitions=[asked],
+                ask_leaders=True,
+                isolation_level="ISOLATION_LEVEL_READ_COMMITTED",
             )
             stable = listed.partitions[0].offset
             end = own[topic.name][index].high_watermark
@@ -141,13 +144,19 @@ def use(site, ledger):
         elif any(map(site.clients.node.image.topic, site.admin("describe_queue", name).topics)):
             facts[Fact("delivered", name)] = sorted(work(site, name, 500))
     for transaction in (*ledger.committed.values(), *ledger.last.values()):
-        name = transaction.transactional_id
-        answer = site.ask("END_TXN", 3, transactional_id=name, committed=True, **transaction.producer)
-        facts[Fact("repeated commit", transaction.label)] = ErrorCode(answer.error_code).name
+        facts[Fact("repeated commit", transaction.label)] = _commit_again(site, transaction)
     for topic, request in ledger.named.items():
         if site.clients.node.image.topic(topic):
             facts[Fact("named producer", topic)] = _continue_producer(site, request)
     return facts
+
+
+def _commit_again(site, transaction):
+    name = transaction.transactional_id
+    (found,) = site.clients.kafka("FIND_COORDINATOR", 4, key_type=1, coordinator_keys=[name]).coordinators
+    node = site.cluster.nodes[found.node_id - 1]
+    answer = site.ask("END_TXN", 3, to=node, transactional_id=name, committed=True, **transaction.producer)
+    return ErrorCode(answer.error_code).name
 
 
 def _drain(site, queue):

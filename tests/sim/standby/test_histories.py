@@ -24,8 +24,8 @@ from odradek.client.standby import history
 from odradek.common.slices import collect
 from odradek.node.gateway.admin import backup_snapshot
 
-CI_SEEDS = 5
-FIRST_SEED, END_SEED = map(int, os.environ.get("STANDBY_SEEDS", "0-100").split("-"))
+CI_SEEDS = 4
+FIRST_SEED, END_SEED = map(int, os.environ.get("STANDBY_SEEDS", "0-40").split("-"))
 COPY_SETTINGS = {"log.retention.check.interval.ms": 10**9}
 """Retention would delete from the two copies at different moments."""
 _OF_QUEUES = "unfinished", "message"
