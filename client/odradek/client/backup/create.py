@@ -364,6 +364,7 @@ class _Copier:
             if not is_whole:
                 disturbed.add(item[0].topic_id)
 
+        await self._calls.learn_leaders({topic.name for topic, _ in work})
         await for_each(work, copy_one, CHUNKS_AT_ONCE)
         return disturbed
 
@@ -401,10 +402,14 @@ class _Copier:
         if copy.is_inherited and copy.chunks and not await self._is_continued(copy):
             self._total += copy.end_offset - partition.log_start_offset
             copy.chunks = []
+        is_compared = copy.is_inherited and copy.saved_log.leader_epoch == partition.leader_epoch
         copy.is_inherited = False
         copy.read_end = -1
         offset, end = max(copy.end_offset, partition.log_start_offset), partition.high_watermark
         if partition.log_start_offset == end:
+            return True
+        if is_compared and copy.end_offset == end:  # an idle partition costs one request
+            copy.leader_epoch = partition.leader_epoch
             return True
         epoch = copy.chunks[-1].leader_epoch if copy.chunks else None
         chunk = BackupChunk(topic=topic.name, partition=index, first_offset=offset)

@@ -102,6 +102,7 @@ class StandbyCatchUp:
             await self._create_missing()
             epochs = {one.name: highest_epoch(one.partitions) for one in pending}
             await raise_lagging_epochs(self._calls, self._copies.values(), epochs)
+            await self._calls.learn_leaders(one.name for one in pending)
             partitions = ((topic, index) for topic in pending for index in range(len(topic.partitions)))
             await for_each(partitions, lambda one: self._fill(*one), CHUNKS_AT_ONCE)
             pending = [self._topics[name] for name in self._mismatches]

@@ -60,6 +60,7 @@ class Cluster:
         self.offline = set()
         self.fault = None
         self.snapshot_s = 0.0
+        self.fetch_count = 0
 
     def create(self, name, count=1, **configs):
         self.topics[name] = [Log() for _ in range(count)]
@@ -90,7 +91,11 @@ class Cluster:
                 )
         return taken
 
+    async def learn_leaders(self, topics):
+        return []
+
     async def send_to_leader(self, topic, index, request):
+        self.fetch_count += 1
         log = self.topics[topic][index]
         (asked,) = request.partitions
         found = (log.batches[at] for at in range(asked.offset, log.end) if at in log.batches)

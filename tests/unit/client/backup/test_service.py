@@ -427,3 +427,15 @@ def test_a_restore_holds_its_backup_for_a_week_or_fails_clearly(site, monkeypatc
     monkeypatch.setattr(holds, "time", archive.time)
     with nullcontext() if may_write else pytest.raises(BackupError, match="was deleted meanwhile"):
         run(scenario)
+
+
+def test_an_idle_partition_costs_a_backup_one_request(site):
+    async def scenario():
+        site.cluster.create("t", 5)
+        await write_and_back_up(site, 1)
+        site.cluster.fetch_count = 0
+        await site.back_up()
+        assert site.cluster.fetch_count == 5
+        assert await site.content() == site.cluster.content()
+
+    run(scenario)
