@@ -27,21 +27,28 @@ async def note_promotion(archive: Archive, source: ClusterSnapshot, standby: Clu
     await archive.write_file(FILE, json.dumps(note, indent=1).encode())
 
 
-async def refuse_if_replaced(archive: Archive, snapshot: ClusterSnapshot) -> None:
-    """Raise FinalBackupError if a standby was promoted in the place of a snapshot's cluster. Raises OSError."""
+async def replacement_of(archive: Archive, snapshot: ClusterSnapshot) -> str | None:
+    """Say which standby was promoted in the place of a snapshot's cluster, if one was. Raises OSError."""
     try:
         note = json.loads(await archive.read_file(FILE) or "null")
         if note is None or note["source_cluster_id"] != snapshot.cluster_id:
-            return
+            return None
         own = {one.topic_id.hex() for one in (*snapshot.topics, *snapshot.offline_topics)}
         if own.isdisjoint(note["source_topic_ids"]):
-            return
-        what = f"the standby {note['standby_cluster_id']} was promoted in this cluster's place at {note['time']}"
+            return None
+        return (
+            f"the standby {note['standby_cluster_id']} was promoted in this cluster's place at {note['time']}"
+        )
     except FileNotFoundError:
-        return
+        return None
     except (ValueError, KeyError, TypeError):
-        what = "the location has a damaged note of a standby's promotion"
-    raise FinalBackupError(
-        f"{what}: stop this cluster's clients, as the other does not get what they write. To back this cluster up"
-        f" all the same, use another location, or delete the file {FILE} in this one"
-    )
+        return "the location has a damaged note of a standby's promotion"
+
+
+async def refuse_if_replaced(archive: Archive, snapshot: ClusterSnapshot) -> None:
+    """Raise FinalBackupError if a standby was promoted in the place of a snapshot's cluster. Raises OSError."""
+    if what := await replacement_of(archive, snapshot):
+        raise FinalBackupError(
+            f"{what}: stop this cluster's clients, as the other does not get what they write. To back this cluster"
+            f" up all the same, use another location, or delete the file {FILE} in this one"
+        )

@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack, suppress
 from typing import Final
 
 from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError
+from odradek.client.backup.promoted import replacement_of
 from odradek.client.backup.watch import StandbyWatch, end_watch
 from odradek.client.errors import AccessDeniedError, OdradekError
 from odradek.client.filling.calls import Calls
@@ -180,6 +181,7 @@ class Follow:
         await check_standby(self._calls, state, backup)
         check_continued(state, backup)
         if state.following is None:
+            await self._refuse_replaced(backup)
             await make_standby(self._calls, backup, self._replicas)
             state = await self._look(backup)
         assert state.following is not None
@@ -199,6 +201,14 @@ class Follow:
         )
         self._watch.reached(backup.manifest.snapshot)
         self._on_reached(backup)
+
+    async def _refuse_replaced(self, backup: Backup) -> None:
+        """A standby stays with its first cluster. On the way back, that must not be the one that was lost."""
+        if what := await replacement_of(self._archive, backup.manifest.snapshot):
+            raise BackupError(
+                f"backup {backup.backup_id} is of cluster {backup.manifest.snapshot.cluster_id}, and {what}: follow"
+                " the location of the cluster that is in use, or wait for its first backup in this one"
+            )
 
     def _tell_differences(self, backup: Backup, state: StandbyState) -> None:
         """Name each setting in which the sites' nodes differ, when that begins."""

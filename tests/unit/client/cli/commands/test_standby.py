@@ -470,7 +470,10 @@ def test_a_backup_that_has_begun_fails_too_and_the_way_back_works(sites, monkeyp
     sites.save_and_follow()
     sites.promote()
     assert values(sites.standby, "t") == [b"first site", b"second site"]
+    emptied = sites.node()
+    assert "was promoted" in sites.run(f"standby follow {first_location} --once", emptied, 1).err
     sites.run(f"backup create {first_location}", sites.standby)
+    sites.run(f"standby follow {first_location} --once", emptied)
 
 
 @ci
