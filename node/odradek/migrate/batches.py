@@ -19,6 +19,9 @@ from odradek.proto.kafka.schema import Buffer
 from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID
 
 _MAGIC_AT: Final = 16
+_RANGE_SIZE: Final = 679_535_556_937
+"""Where a source's producer ids wrap around. Those of a cluster that was itself filled lie just above multiples of
+`PRODUCER_IDS`. This is that number by the golden ratio, which keeps the multiples far apart."""
 
 Batch = tuple[BatchHeader, memoryview]
 
@@ -46,8 +49,18 @@ def split(data: Buffer | None) -> Iterator[Batch]:
         rest = rest[size:]
 
 
+def renumbering_from(first_producer_id: int, forgotten_ms: int = 0) -> Renumbering:
+    """Return how the source's producer ids are fitted into the `PRODUCER_IDS` that the target has set aside."""
+    return Renumbering(
+        first_producer_id=first_producer_id,
+        count=FIRST_SPARSE_PRODUCER_ID,
+        range_size=_RANGE_SIZE,
+        forgotten_ms=forgotten_ms,
+    )
+
+
 def translated(batches: list[Batch], offsets: range, renumbering: Renumbering) -> Iterator[Buffer]:
-    """Yield the batches that cover `offsets` in the copy, with empty ones for holes. Raises CopyError."""
+    """Yield the batches that cover `offsets` in the copy, with empty ones for holes."""
     offset = offsets.start
     for header, batch in batches:
         marker = parse_end_txn_marker(batch) if header.is_control else None
@@ -56,11 +69,6 @@ def translated(batches: list[Batch], offsets: range, renumbering: Renumbering) -
         if offset < header.base_offset:
             yield from gaps(offset, header.base_offset)
         offset = header.last_offset + 1
-        if renumbering.count <= header.producer_id < FIRST_SPARSE_PRODUCER_ID:
-            raise CopyError(
-                f"offset {header.base_offset} has the producer id {header.producer_id}, which is too high to be"
-                " renumbered: move this topic with MirrorMaker"
-            )
         if marker:
             unnumbered = marker_like(header, is_commit=marker.is_commit)
             yield renumbering.apply(parse_header(unnumbered), unnumbered)
@@ -80,7 +88,7 @@ def first_hole(batches: list[Batch], offsets: range) -> range:
 
 
 def abort_at_next_markers(
-    unfinished: dict[int, BatchHeader], batches: list[Batch], first_producer_id: int
+    unfinished: dict[int, BatchHeader], batches: list[Batch], renumbering: Renumbering
 ) -> None:
     """Where the next batch of an open transaction's producer is a marker, make it abort, and count that as finished."""
     firsts = {
@@ -89,8 +97,8 @@ def abort_at_next_markers(
         if header.record_count
     }
     for producer_id, at in firsts.items():
-        if (header := batches[at][0]).is_control and first_producer_id + producer_id in unfinished:
-            del unfinished[first_producer_id + producer_id]
+        header = batches[at][0]
+        if header.is_control and unfinished.pop(renumbering.new_id(producer_id), None):
             batches[at] = header, memoryview(marker_like(header, is_commit=False))
 
 

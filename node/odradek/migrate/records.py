@@ -12,7 +12,7 @@ from collections import deque
 from functools import partial
 from typing import Any, Final
 
-from odradek.client.filling.batches import PRODUCER_IDS, Renumbering, aborts
+from odradek.client.filling.batches import Renumbering, aborts
 from odradek.client.filling.calls import Calls, for_each
 from odradek.client.filling.partition import open_transactions
 from odradek.client.filling.topics import trim
@@ -21,6 +21,7 @@ from odradek.migrate.batches import (
     CopyError,
     abort_at_next_markers,
     first_hole,
+    renumbering_from,
     split,
     translated,
 )
@@ -193,9 +194,10 @@ class RecordCopier:
 
     async def _extend(self, one: PartitionCopy, batches: list[Batch], end: int) -> None:
         """Append the batches up to `end`, or only those before a hole that needs markers."""
-        name, markers = one.key[0], []
+        name = one.key[0]
+        markers = []
         log = self._topics.partition(one.key)
-        first_producer_id = log.restore_id.first_producer_id
+        renumbering = self._renumbering(log.restore_id.first_producer_id)
         one.may_have_holes |= sum(header.record_count for header, _ in batches) < end - one.position
         if is_overtaken := 0 < one.position < one.start:
             self.overtaken.add(name)
@@ -207,15 +209,15 @@ class RecordCopier:
             unfinished = await open_transactions(log.headers_from, stable, one.position)
             of_source = partial(source_headers, self._source, one.key)
             for kept in await open_transactions(of_source, max(stable, one.start), one.position):
-                unfinished.pop(first_producer_id + kept, None)
+                unfinished.pop(renumbering.new_id(kept), None)
             if unfinished and hole.start > one.position:
                 batches, end = [its for its in batches if its[0].base_offset < hole.start], hole.start
             else:
-                abort_at_next_markers(unfinished, batches, first_producer_id)
+                abort_at_next_markers(unfinished, batches, renumbering)
                 if len(markers := aborts(unfinished.values(), one.position)) > len(hole):
                     raise CopyError(missed(name, "the end of a transaction"))
         offsets = range(one.position + len(markers), end)
-        copied = [*markers, *translated(batches, offsets, self._renumbering(first_producer_id))]
+        copied = [*markers, *translated(batches, offsets, renumbering)]
         await log.append(copied)
         self.copied_bytes += sum(map(len, copied))
         one.position = end
@@ -223,8 +225,4 @@ class RecordCopier:
     def _renumbering(self, first_producer_id: int) -> Renumbering:
         target = self._topics.snapshot
         expiration_ms = self._topics.brokers.producer_expiration_ms(target.producer_expiration_ms)
-        return Renumbering(
-            first_producer_id=first_producer_id,
-            count=PRODUCER_IDS,
-            forgotten_ms=target.time_ms - expiration_ms,
-        )
+        return renumbering_from(first_producer_id, forgotten_ms=target.time_ms - expiration_ms)

@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from odradek.client.filling.batches import PRODUCER_IDS, RANGE_MAX, Renumbering
-from odradek.migrate.batches import CopyError, contradicts, split, translated
+from odradek.migrate.batches import CopyError, contradicts, renumbering_from, split, translated
 from odradek.proto.kafka.record_batch import Record, build_batch, iter_headers, parse_header
 
-RENUMBERING = Renumbering(first_producer_id=100, count=PRODUCER_IDS)
+RENUMBERING = renumbering_from(100)
 
 
 def batch(*offsets, value=b"v", **fields):
@@ -23,11 +23,18 @@ def test_holes_of_any_size_are_spanned_and_a_cut_batch_waits():
 
 
 def test_the_ids_of_a_cluster_that_was_often_restored_stay_apart_in_a_limited_range():
-    renumbering = replace(RENUMBERING, count=2**60)
+    renumbering = Renumbering(first_producer_id=100, count=2**60)
     batches = [batch(0, producer_id=2**power) for power in range(60)]
     ids = {parse_header(renumbering.apply(parse_header(one), one)).producer_id for one in batches}
     assert len(ids) == len(batches)
     assert max(ids) < renumbering.first_producer_id + RANGE_MAX
+
+
+def test_the_ids_of_a_source_that_was_itself_filled_stay_apart_in_the_range_of_a_migration():
+    originals = [fillings * PRODUCER_IDS + used for fillings in range(5) for used in range(2_000)]
+    ids = set(map(RENUMBERING.new_id, originals))
+    assert len(ids) == len(originals)
+    assert max(ids) < RENUMBERING.first_producer_id + PRODUCER_IDS
 
 
 @pytest.mark.parametrize(
@@ -35,7 +42,6 @@ def test_the_ids_of_a_cluster_that_was_often_restored_stay_apart_in_a_limited_ra
     [
         (batch(7)[:16] + b"\x01" + bytes(20), "offset 7 has message format 1"),
         (batch(7)[:-2] + b"w\0", "offset 7 has a wrong checksum"),
-        (batch(7, producer_id=PRODUCER_IDS), "too high"),
     ],
 )
 def test_what_cannot_be_copied_stops_at_its_offset(data, said):

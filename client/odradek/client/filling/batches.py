@@ -36,16 +36,23 @@ class Renumbering:
     first_producer_id: int
     count: int
     """How many ids the source may have given out. Higher ids are those of named producers."""
+    range_size: int = RANGE_MAX
+    """Where the ids wrap around."""
     forgotten_ms: int = 0
     """A named producer's batches from before this time lose their id. The source has forgotten them, and the target
     would drop the producer's next records as duplicates."""
 
+    def new_id(self, producer_id: int) -> int:
+        if 0 <= producer_id < self.count:
+            return self.first_producer_id + producer_id % self.range_size
+        return producer_id
+
     def apply(self, header: BatchHeader, batch: Buffer) -> Buffer:
         is_named = header.producer_id >= self.count
-        new_id = self.first_producer_id + header.producer_id % RANGE_MAX
+        new_id = self.new_id(header.producer_id)
         if is_named and header.written_ms < self.forgotten_ms and not header.is_transactional:
             header = header._replace(producer_id=-1, producer_epoch=-1, base_sequence=-1)
-        elif header.producer_id >= 0 and not is_named and new_id != header.producer_id:
+        elif new_id != header.producer_id:
             header = header._replace(producer_id=new_id)
         else:
             return batch
