@@ -161,6 +161,17 @@ def test_a_topic_waits_for_its_permission_and_the_others_go_on(move, guarded, to
         assert f"topic {topic}-secret: " in move(verb, code)
 
 
+def test_a_hidden_topic_is_named(move, guarded, topic):
+    move.source = guarded
+    for name in (topic, f"{topic}-secret"):
+        guarded.write(name, "a=1")
+    guarded.run(f"acl add other --operation read --topic {topic}-secret")
+    for verb in ("plan", "finish"):
+        said = move(verb)
+        assert f"may not describe them: {topic}-secret\n" in said
+    assert "both sides agree" not in said
+
+
 def test_hidden_settings_and_a_hidden_group_stop_only_themselves(move, guarded, topic):
     move.source = guarded
     for name in (topic, f"{topic}-secret"):

@@ -28,8 +28,6 @@ _COMMITTED: Final = "CompleteCommit"
 _IDS_AT_ONCE: Final = 1_000
 _PARTITIONS_AT_ONCE: Final = 10
 """Each may know a hundred thousand of Flink's producers."""
-_OWN_PREFIXES: Final = ("__", "_schemas", "_confluent")
-"""Those of the topics of brokers and registries."""
 _GONE: Final = (ErrorCode.TRANSACTIONAL_ID_NOT_FOUND, ErrorCode.NOT_COORDINATOR)
 _UNKNOWN: Final = (
     "the outcomes of transactions are not copied ({}): Flink will log its last commits as failed, and go on"
@@ -55,7 +53,7 @@ class MovingCommits:
         except SourceRefusalError as error:  # as by Kafka before 3.0
             return [_UNKNOWN.format(error)]
         try:
-            if commits and may_hide_topics and await self._has_hidden_topics():
+            if commits and may_hide_topics and await self._source.hidden_topics():
                 return [_UNKNOWN.format("they may have written to topics that this user may not describe")]
             self._commits = await self._whole(commits) if commits else []
         except CommandError as error:  # a topic that stays behind must not hold up the others
@@ -85,10 +83,6 @@ class MovingCommits:
                     )
                     commits.append(commit)
         return commits
-
-    async def _has_hidden_topics(self) -> bool:
-        hidden = await self._source.hidden_topics()
-        return any(not name.startswith(_OWN_PREFIXES) for name in hidden)
 
     async def _whole(self, commits: list[TransactionCommit]) -> list[TransactionCommit]:
         topics = self._topics

@@ -130,6 +130,7 @@ class Finishing:
     async def _copy_state(self) -> None:
         migration = self._migration
         self._differences = [*await migration.groups.write_settings(), *await migration.access.read_quotas()]
+        self._differences += await migration.notes_on_hidden_topics()
         migration.tell([*self._differences, *await migration.access.missing_users()])
         migration.tell(await migration.schemas.copy(is_final=True))
         if SCHEMAS_TOPIC in migration.topics.present and not migration.schemas.has_source:
@@ -139,8 +140,7 @@ class Finishing:
 
     async def _read_commits(self) -> None:
         migration = self._migration
-        may_hide_topics = migration.scope.skips_acls or bool(migration.access.acls)
-        migration.tell(await migration.commits.read(may_hide_topics=may_hide_topics))
+        migration.tell(await migration.commits.read(may_hide_topics=migration.may_hide_topics))
 
     async def _is_unchanged(self) -> bool:
         """Look at the source again. Refuses if it is in use, and returns False if it has other partitions."""

@@ -28,7 +28,7 @@ from odradek.migrate.notes import SourceNotes, Subject
 from odradek.migrate.problems import Problem, ProblemKind
 from odradek.migrate.records import RecordCopier
 from odradek.migrate.schemas import MovingSchemas
-from odradek.migrate.source import KafkaSource, Key, TryAgainError
+from odradek.migrate.source import KafkaSource, Key, SourceRefusalError, TryAgainError
 from odradek.migrate.topics import MigrationScope, MovingTopics, matches
 from odradek.proto.schemas import SCHEMAS_TOPIC
 
@@ -99,6 +99,20 @@ class Migration:
         is_chosen = SCHEMAS_TOPIC in self.source.topics and self.scope.has_topic(SCHEMAS_TOPIC)
         if is_chosen and not self.schemas.has_source:
             return [unmovable.of_schemas().about(f"topic {SCHEMAS_TOPIC}")]
+        return []
+
+    @property
+    def may_hide_topics(self) -> bool:
+        return self.scope.skips_acls or bool(self.access.acls)
+
+    async def notes_on_hidden_topics(self) -> list[str]:
+        """Name the chosen topics that stay behind because ACLs hide them, as far as the source tells."""
+        try:
+            hidden = await self.source.hidden_topics() if self.may_hide_topics else set()
+        except SourceRefusalError:
+            return []
+        if names := sorted(filter(self.scope.has_topic, hidden - self.topics.present.keys())):
+            return [f"these topics are not copied, because this user may not describe them: {few(names)}"]
         return []
 
     def refuse(self, problems: Sequence[Problem]) -> None:

@@ -105,6 +105,7 @@ async def _notes(migration: Migration) -> list[str]:
         notes.append(f"let share groups finish all records, or some finished ones come again: {few(shared)}")
     if migration.access.acls:
         notes.append("the source has ACLs, and shows only the topics that this user may describe")
+    notes += await migration.notes_on_hidden_topics()
     if migration.topics.moved:
         notes.append(f"the target has these topics already: {few(sorted(migration.topics.moved))}")
     notes += await migration.schemas.copy(dry_run=True)

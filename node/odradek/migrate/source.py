@@ -54,6 +54,8 @@ _VERSIONS: Final = {
     ApiKey.SHARE_GROUP_DESCRIBE: 1,
 }
 """The only requests that the source gets, each with the highest version to use. None of them writes."""
+_OWN_PREFIXES: Final = ("__", "_schemas", "_confluent")
+"""Those of the topics of brokers and registries."""
 _CLIENT_ID: Final = "odradek-migrate"
 _CONNECT_S: Final = 10
 _REQUEST_MS: Final = 30_000
@@ -224,7 +226,7 @@ class KafkaSource:
         return {name: sum(its.values()) for name, its in sizes.items()}
 
     async def hidden_topics(self) -> set[str]:
-        """Return the topics that ACLs hide from this user. Raises SourceRefusalError.
+        """Return the applications' topics that ACLs hide from this user. Raises SourceRefusalError.
 
         DescribeLogDirs needs only Describe on the cluster, and names them all."""
         names = set()
@@ -233,7 +235,7 @@ class KafkaSource:
             if not response.results:
                 raise SourceRefusalError("the source does not describe its log directories to this user")
             names |= {topic.name for directory in response.results for topic in directory.topics}
-        return names - self.topics.keys()
+        return {name for name in names - self.topics.keys() if not name.startswith(_OWN_PREFIXES)}
 
     async def fetch(
         self, offsets: Mapping[Key, int], max_bytes: int, *, committed: bool = False, waits: bool = True
