@@ -52,7 +52,16 @@ def test_a_queue_of_another_odradek_is_refused_and_plain_topics_move(move, sourc
         assert f"topic dlq.{topic}-jobs: it has the dead letters" in said
         assert "`odradek standby`" in said
     assert target.offsets(f"{topic}-jobs") is None
-    assert "AMQP exchanges" in move(f"finish --exclude {topic}-jobs")
+    move(f"finish --exclude {topic}-jobs")
+
+
+def test_an_exchange_of_another_odradek_is_refused(move, source, topic, tmp_path):
+    source.write(topic, "a=1")
+    exchange = {"name": topic, "vhost": "/", "type": "fanout", "durable": True}
+    (tmp_path / "definitions.json").write_text(json.dumps({"exchanges": [exchange]}))
+    source.run(f"definitions import {tmp_path}/definitions.json")
+    assert "cannot copy AMQP's exchanges" in move("plan --topic *", 1)
+    assert "AMQP" not in move("plan")
 
 
 def test_a_share_group_with_a_gap_in_its_work_does_not_agree(move, source, topic):

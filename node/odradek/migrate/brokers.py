@@ -11,6 +11,7 @@ from odradek.client.filling.node_settings import HIDDEN, differences
 from odradek.client.filling.settings import BROKER
 from odradek.migrate.source import KafkaSource, SourceRefusalError, TryAgainError, check
 from odradek.node.config.noticed import ALLOW_EVERYONE, noticed_values
+from odradek.proto.amqp.names import DEFINITIONS_REPORT
 from odradek.proto.kafka.config_types import ConfigValue
 from odradek.proto.kafka.messages.configs import DescribeConfigsRequest
 from odradek.v1.backup_service_pb2 import ClusterSnapshot
@@ -30,6 +31,8 @@ class SourceBrokers:
         self._source = source
         self._values: dict[int, dict[str, str]] = {}
         self._refusal = ""
+        self.amqp_definition_count: int | None = None
+        """The exchanges, bindings and policies of an Odradek, if it tells. Releases before 0.5.0 do not."""
 
     async def read(self) -> None:
         """Ask the brokers that have not answered yet."""
@@ -40,15 +43,21 @@ class SourceBrokers:
             self._values = {broker: {} for broker in self._source.brokers}
 
     async def _read_one(self, broker: int) -> None:
+        with suppress(TryAgainError):  # the other brokers' partitions can be copied meanwhile
+            self._values[broker] = values_of(await self._entries(broker, None))
+            if self._source.is_odradek:
+                for one in await self._entries(broker, [DEFINITIONS_REPORT]):
+                    self.amqp_definition_count = int(one.value)
+
+    async def _entries(self, broker: int, names: list[str] | None) -> list[Any]:
         request = DescribeConfigsRequest()
         resource = request.DescribeConfigsResource(
-            resource_type=BROKER, resource_name=str(broker), configuration_keys=None
+            resource_type=BROKER, resource_name=str(broker), configuration_keys=names
         )
         request.resources = [resource]
-        with suppress(TryAgainError):  # the other brokers' partitions can be copied meanwhile
-            (result,) = (await self._source.ask(request, broker)).results
-            check(result.error_code, "DescribeConfigs on the cluster")
-            self._values[broker] = values_of(result.configs)
+        (result,) = (await self._source.ask(request, broker)).results
+        check(result.error_code, "DescribeConfigs on the cluster")
+        return list(result.configs)
 
     def notes(self, target: ClusterSnapshot) -> list[str]:
         """Return what applications will find otherwise at the target."""

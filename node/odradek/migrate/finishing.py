@@ -101,7 +101,7 @@ class Finishing:
             for name, one in migration.groups.groups.items()
             if one.activity
         )
-        migration.refuse([*migration.problems(), *migration.schema_problems(), *map(Problem, reasons)])
+        migration.refuse([*migration.problems(), *migration.cluster_problems(), *map(Problem, reasons)])
 
     async def _compare_records(self) -> None:
         """Refuse if a topic without an id is another one than was copied."""

@@ -90,7 +90,7 @@ class Following:
     def _tell_problems(self) -> None:
         """Print each problem when it begins, and each topic that goes on."""
         migration = self._migration
-        texts = [one.text for one in (*migration.problems(), *migration.schema_problems())]
+        texts = [one.text for one in (*migration.problems(), *migration.cluster_problems())]
         for text in texts:
             if text not in self._problem_texts:
                 complain(printable(text))

@@ -94,12 +94,15 @@ class Migration:
         problems = [one.about(f"topic {name}") for name, one in self.stopped_topics().items()]
         return problems + [one.about(f"group {name!r}") for name, one in self.groups.problems.items()]
 
-    def schema_problems(self) -> list[Problem]:
-        """Return a problem if the schemas of another Odradek would stay behind. It does not hold up `copy`."""
+    def cluster_problems(self) -> list[Problem]:
+        """Return what else of another Odradek would stay behind. It does not hold up `copy`."""
+        problems = []
         is_chosen = SCHEMAS_TOPIC in self.source.topics and self.scope.has_topic(SCHEMAS_TOPIC)
         if is_chosen and not self.schemas.has_source:
-            return [unmovable.of_schemas().about(f"topic {SCHEMAS_TOPIC}")]
-        return []
+            problems.append(unmovable.of_schemas())
+        if self.topics.brokers.amqp_definition_count and self.scope.has_topic(unmovable.ALL_OF_AMQP):
+            problems.append(unmovable.of_amqp_definitions())
+        return problems
 
     @property
     def may_hide_topics(self) -> bool:
@@ -148,7 +151,7 @@ class Migration:
         notes += self.topics.brokers.notes(self.topics.snapshot)
         notes += self.schemas.recall(self.notes.read(Subject.REGISTRY).get("url"))
         notes += await notes_on_rollback(self.target)
-        if self.source.is_odradek:
+        if self.source.is_odradek and self.topics.brokers.amqp_definition_count is None:
             notes.append(unmovable.UNSEEN)
         return notes + self._notes_on_topics()
 

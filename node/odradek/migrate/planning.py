@@ -54,7 +54,7 @@ async def make_plan(migration: Migration) -> dict[str, Any]:
         "acls": len(migration.access.acls),
         "quotas": len(migration.access.quotas),
         "notes": notes,
-        "problems": [one.text for one in (*migration.problems(), *migration.schema_problems())],
+        "problems": [one.text for one in (*migration.problems(), *migration.cluster_problems())],
         "left_behind": await left_groups(migration, chosen),
     }
 

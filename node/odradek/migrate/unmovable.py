@@ -12,8 +12,11 @@ from odradek.client.filling.settings import QUEUE_ENABLE, is_true
 from odradek.migrate.problems import Problem, ProblemKind
 from odradek.proto.amqp.names import PREFIXES as AMQP_PREFIXES
 from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, is_queue
+from odradek.proto.schemas import SCHEMAS_TOPIC
 
 _WAY: Final = "use `odradek backup` or `odradek standby`"
+ALL_OF_AMQP: Final = "amqp.*"
+"""Exchanges, bindings and policies are chosen and excluded like a topic of this name."""
 UNSEEN: Final = (
     "the source is an Odradek. Kafka's protocol does not show its AMQP exchanges, bindings and policies, so they are"
     f" not copied: to move them, {_WAY}"
@@ -39,9 +42,13 @@ def of_share_group(own_settings: Mapping[str, str]) -> Problem | None:
 
 
 def of_schemas() -> Problem:
-    return Problem(
-        f"it has the source's schemas: give --source-registry, {_WAY}, or --exclude it", ProblemKind.UNMOVABLE
-    )
+    text = f"it has the source's schemas: give --source-registry, {_WAY}, or --exclude it"
+    return Problem(text, ProblemKind.UNMOVABLE).about(f"topic {SCHEMAS_TOPIC}")
+
+
+def of_amqp_definitions() -> Problem:
+    text = f"Kafka's protocol does not carry them: {_WAY}, or leave them out with --exclude '{ALL_OF_AMQP}'"
+    return Problem(text, ProblemKind.UNMOVABLE).about("AMQP's exchanges, bindings and policies")
 
 
 def _problem(what: str, option: str) -> Problem:

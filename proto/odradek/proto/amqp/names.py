@@ -8,6 +8,8 @@ from typing import Final
 
 DEFAULT_VHOST: Final = "/"
 PREFIXES: Final = ("amqp.", "amqp-")
+DEFINITIONS_REPORT: Final = "odradek.amqp.definition.count"
+"""Asked for this setting alone, a node tells how many exchanges, bindings and policies its cluster has."""
 CONSISTENT_HASH_TYPE: Final = "x-consistent-hash"
 """The type of exchange whose bindings have a weight in place of a routing key."""
 EXPIRY_ARGUMENTS: Final = frozenset({"x-expires", "x-message-ttl"})

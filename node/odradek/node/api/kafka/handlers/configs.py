@@ -39,6 +39,7 @@ from odradek.node.queues.limits.consent import with_consent
 from odradek.node.requests.context import RequestContext
 from odradek.node.security import findings
 from odradek.proto import progress_notes
+from odradek.proto.amqp.names import DEFINITIONS_REPORT
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.configs import (
@@ -148,6 +149,9 @@ def _node_entries(node: Node, wanted: set[str]) -> list[ConfigEntry]:
         return [_storage_problems(node)]
     if wanted == {_HTTP_ACCESS}:
         return [_report(_HTTP_ACCESS, node.http_access.describe(node.registry_access))]
+    if wanted == {DEFINITIONS_REPORT}:
+        tables = (node.image.amqp_exchanges, node.image.amqp_bindings, node.image.amqp_policies)
+        return [_report(DEFINITIONS_REPORT, str(sum(map(len, tables))))]
     return _broker_entries(node)
 
 
