@@ -97,6 +97,7 @@ def test_a_pause_beyond_the_retention_of_tombstones(move, source, target, topic,
     move("copy --once")
     source.write(topic, "c=1", change, "c=2")
     wait_until(lambda: len(source.read(topic)) == 3 - is_wrong)
+    assert ("tombstones of 1 of its keys" in move("plan", int(is_wrong))) == is_wrong
     if is_wrong:
         assert "tombstones of 1 of its keys" in move("copy --once", 1)
         source.run(f"topic alter-config {topic} --set delete.retention.ms=86400000")

@@ -130,12 +130,12 @@ async def _committed(side: Side, key: Key, offset: int) -> AsyncIterator[Record]
                 yield record
 
 
-async def deleted_key_count(source: KafkaSource, target: Calls, one: PartitionCopy) -> int:
+async def deleted_key_count(source: KafkaSource, target: Calls, key: Key, start: int) -> int:
     """Count the keys of a compacted partition that have a value in the copy, and no longer exist at the source."""
     gone: set[int] = set()  # the hashes of keys whose last value so far is only in the copy
-    originals = _committed(source, one.key, one.start)
+    originals = _committed(source, key, start)
     original = await anext(originals, None)
-    async for record in _committed(target, one.key, one.start):
+    async for record in _committed(target, key, start):
         if record.value is None or record.key is None:
             gone.discard(hash(record.key))
             continue

@@ -17,6 +17,7 @@ from odradek.migrate.migration import Migration
 from odradek.migrate.problems import Problem, ProblemKind
 from odradek.migrate.source import EARLIEST, LATEST, Key, SourceRefusalError, check
 from odradek.migrate.source_groups import SHARE
+from odradek.migrate.tombstones import is_late, require_tombstones
 
 
 async def make_plan(migration: Migration) -> dict[str, Any]:
@@ -40,7 +41,7 @@ async def make_plan(migration: Migration) -> dict[str, Any]:
 
     await for_each(keys, probe)
     for name, problem in migration.notes.stopped_topics().items():
-        # Only copying shows these, such as a damaged batch or missed tombstones.
+        # Only copying shows these, such as a damaged batch.
         if name in topics.moving and name in topics.present and problem.kind is ProblemKind.LASTING:
             topics.problems.setdefault(name, problem)
     rows = await _rows(migration, {key: ends[key] - starts[key] for key in keys})
@@ -77,6 +78,11 @@ async def _probe(migration: Migration, key: Key, offsets: range) -> None:
         await require_same_last_batch(migration.target, key, original, position)
     if migration.topics.lacks_id(key[0]):
         await require_same_records(source, migration.target, migration.topics, key)
+    start = max(offsets.start, copy.log_start_offset)
+    if start < position < offsets.stop and is_late(migration.topics, key[0]):
+        # An open transaction would hide the copy's later tombstones from the comparison.
+        if await migration.topics.partition(key).stable_offset() >= position:
+            await require_tombstones(source, migration.target, key, start)
 
 
 async def _rows(migration: Migration, lengths: Mapping[Key, int]) -> list[dict[str, Any]]:

@@ -36,7 +36,7 @@ from odradek.migrate.source import (
     TryAgainError,
     check,
 )
-from odradek.migrate.tombstones import TombstoneWatch, missed
+from odradek.migrate.tombstones import TombstoneWatch, is_late, missed
 from odradek.migrate.topics import MovingTopics
 from odradek.node.runtime.clock import wall_ms
 from odradek.proto.kafka.errors import ErrorCode
@@ -202,7 +202,7 @@ class RecordCopier:
         if is_overtaken := 0 < one.position < one.start:
             self.overtaken.add(name)
         hole = first_hole(batches, range(one.position, end))
-        if hole and (is_overtaken or self._tombstones.is_late(name)):
+        if hole and (is_overtaken or is_late(self._topics, name)):
             # The hole may have had the marker of a transaction that is open in the copy, whose producer's next marker
             # would then decide it. But a marker goes only after all its records, so those can be aborted.
             stable = await log.stable_offset()

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from odradek.client.filling.calls import Calls
+from odradek.migrate.batches import CopyError
 from odradek.migrate.comparing import PartitionCopy, deleted_key_count
 from odradek.migrate.problems import Problem, copy_again
 from odradek.migrate.source import KafkaSource, Key, SourceRefusalError, TryAgainError
@@ -26,6 +27,22 @@ def missed(name: str, what: str) -> str:
         f"compaction has removed {what} before the copy came there: raise delete.retention.ms at the source,"
         f" {copy_again(name)}"
     )
+
+
+def is_late(topics: MovingTopics, name: str) -> bool:
+    """Whether a hole that a copy meets now may have had a tombstone or a marker that it needs."""
+    retention_ms = topics.moving[name].tombstone_ms
+    note = None if retention_ms is None else topics.note(COMPLETE, name)
+    if note is None:
+        return False
+    complete_ms, earlier_retention_ms, _ = note
+    return bool(wall_ms() >= complete_ms + min(retention_ms, earlier_retention_ms))
+
+
+async def require_tombstones(source: KafkaSource, target: Calls, key: Key, start: int) -> None:
+    """Raise CopyError if the copy of a partition has keys that no longer exist at the source."""
+    if count := await deleted_key_count(source, target, key, start):
+        raise CopyError(missed(key[0], f"the tombstones of {count} of its keys"))
 
 
 class TombstoneWatch:
@@ -52,13 +69,6 @@ class TombstoneWatch:
             if all(one.end >= 0 for one in its):
                 self._goals.setdefault(name, (listed_ms, [one.end for one in its]))
         await self._topics.write_notes(COMPLETE, notes)
-
-    def is_late(self, name: str) -> bool:
-        """Whether a hole that the copy meets now may have had a tombstone or a marker that it needs."""
-        if (retention_ms := self._topics.moving[name].tombstone_ms) is None:
-            return False
-        complete_ms, earlier_retention_ms, _ = self._topics.note(COMPLETE, name)
-        return bool(wall_ms() >= complete_ms + min(retention_ms, earlier_retention_ms))
 
     async def end_pass(self, is_final: bool) -> list[TryAgainError]:
         """Note the topics that have reached their goals as complete, or else give a partition its `problem`.
@@ -91,13 +101,13 @@ class TombstoneWatch:
     async def _is_complete(self, name: str) -> bool:
         # A first copy may read a value whose tombstone is about to expire, if the cleaner's key map was full.
         is_first = not self._topics.note(COMPLETE, name)[2]
-        if not (is_first or self.is_late(name)):
+        if not (is_first or is_late(self._topics, name)):
             return True
         for one in self._partitions[name]:
             try:
-                if one.may_have_holes and (count := await deleted_key_count(self._source, self._target, one)):
-                    one.problem = Problem(missed(name, f"the tombstones of {count} of its keys"))
-            except SourceRefusalError as error:
+                if one.may_have_holes:
+                    await require_tombstones(self._source, self._target, one.key, one.start)
+            except (CopyError, SourceRefusalError) as error:
                 one.problem = Problem.of(error)
             if one.problem:
                 return False
