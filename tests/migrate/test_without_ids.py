@@ -66,7 +66,7 @@ def test_a_new_topic_that_is_trimmed_beyond_the_copy_replaces_it(move, make, sou
 def test_a_compacted_topic_with_transactions_moves_across_an_upgrade(move, source, topic, monkeypatch):
     source.run(f"topic create {topic} -p 1 {COMPACTED}")
     source.write(topic, "a=1", "b=1")
-    assert "reads them once more in full" in move("copy --once")
+    assert "reads them once more" in move("copy --once")
     client = source.begin(topic)
     source.write(topic, "b=aborted", by=client)
     client.abort_transaction()

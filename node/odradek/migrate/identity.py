@@ -2,6 +2,9 @@
 
 Nothing else shows that such a topic was deleted and made again: the new one may have the same offsets, leader epochs
 and last batch. Kafka has topic ids from `inter.broker.protocol.version=2.8` on.
+
+A batch with its producer's sequence number or its broker's time is written only once. If both sides have it, the topic
+was not made again since it was copied, so the comparison can end there.
 """
 
 from __future__ import annotations
@@ -9,16 +12,20 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import Final
 
+from odradek.client.filling.batches import Renumbering
 from odradek.client.filling.calls import Calls
-from odradek.migrate.batches import CopyError
+from odradek.migrate.batches import CopyError, renumbering_from
 from odradek.migrate.comparing import DecidedBatch, Side, decided_batches
 from odradek.migrate.problems import copy_again
 from odradek.migrate.source import EARLIEST, LATEST, KafkaSource, Key
 from odradek.migrate.topics import MovingTopics
 from odradek.proto.kafka.record_batch import HEADER_SIZE, Record, iter_records
+from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID
 
 _ORIGINAL: Final = "original"
 _COPY: Final = "copy"
+_BYTES_MIN: Final = 1024 * 1024
+"""So much is compared in any case: a client may begin its sequence numbers anew in a new topic."""
 
 
 async def require_same_records(source: KafkaSource, target: Calls, topics: MovingTopics, key: Key) -> None:
@@ -30,7 +37,10 @@ async def require_same_records(source: KafkaSource, target: Calls, topics: Movin
     source_end = (await source.all_offsets([key], LATEST, committed=True))[key]
     end = min(source_end, await topics.partition(key).stable_offset())
     is_compacted = topics.moving[name].tombstone_ms is not None
-    comparison = LogComparison(start, max(start, copy.log_start_offset), is_compacted=is_compacted)
+    renumbering = renumbering_from(topics.restore_id(name).first_producer_id)
+    comparison = LogComparison(
+        start, max(start, copy.log_start_offset), renumbering, is_compacted=is_compacted
+    )
     await comparison.read(
         _batches(source, key, range(start, end), is_compacted),
         _batches(target, key, range(comparison.copy_start, end), is_compacted),
@@ -54,10 +64,13 @@ async def _batches(side: Side, key: Key, offsets: range, is_compacted: bool) -> 
 class LogComparison:
     """Compares the batches of two logs. Each side compacts by itself, so there only a key's last value must agree."""
 
-    def __init__(self, start: int, copy_start: int, *, is_compacted: bool) -> None:
+    def __init__(self, start: int, copy_start: int, renumbering: Renumbering, *, is_compacted: bool) -> None:
         self._start = start
         self.copy_start = copy_start
+        self._renumbering = renumbering
         self._is_compacted = is_compacted
+        self._same_bytes = 0
+        self._is_proven = False
         self._differing: int | None = None
         self._unmatched: dict[tuple[str, int], int] = {}
         """By side and the hash of a key, the offset of its last value so far, if the other side lacks that."""
@@ -71,7 +84,7 @@ class LogComparison:
     async def read(self, originals: AsyncIterator[DecidedBatch], copies: AsyncIterator[DecidedBatch]) -> None:
         original = await anext(originals, None)
         copy = await anext(copies, None)
-        while (original or copy) and self._differing is None:
+        while (original or copy) and self._differing is None and not self._is_proven:
             offset = min(one.header.base_offset for one in (original, copy) if one)
             takes_original = original is not None and original.header.base_offset == offset
             takes_copy = copy is not None and copy.header.base_offset == offset
@@ -91,6 +104,8 @@ class LogComparison:
                 and copy.header.base_offset >= self.copy_start
                 and not self._unmatched
             ):
+                self._same_bytes += len(copy.data)
+                self._is_proven = self._same_bytes > _BYTES_MIN and self._is_one_write(original, copy)
                 return
         originals = _records(original, self._start)
         copies = _records(copy, self.copy_start)
@@ -106,6 +121,19 @@ class LogComparison:
                 self._differing = offset
             if self._differing is not None:
                 return
+
+    def _is_one_write(self, original: DecidedBatch, copy: DecidedBatch) -> bool:
+        """Whether two batches with the same records and times cannot stem from two writes of those."""
+        theirs = original.header
+        ours = copy.header
+        if theirs.is_log_append_time and ours.is_log_append_time:
+            return True
+        return (
+            0 <= theirs.producer_id < FIRST_SPARSE_PRODUCER_ID  # a named producer chooses its own numbers
+            and self._renumbering.new_id(theirs.producer_id) == ours.producer_id
+            and theirs.producer_epoch == ours.producer_epoch
+            and theirs.base_sequence == ours.base_sequence
+        )
 
     def _only_in(self, side: str, record: Record) -> None:
         if not self._is_compacted:

@@ -171,7 +171,7 @@ class Migration:
         if any(map(self.topics.lacks_id, moving)):
             notes.append(
                 "some topics have no id at the source, or had none when their copy began: `finish` reads them once"
-                " more in full, to see that they were not made again"
+                " more to see that they were not made again, and in full if their producers are not idempotent"
             )
         return notes
 

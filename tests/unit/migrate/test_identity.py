@@ -2,9 +2,12 @@
 
 import pytest
 
+from odradek.migrate.batches import renumbering_from
 from odradek.migrate.comparing import DecidedBatch
 from odradek.migrate.identity import LogComparison
 from odradek.proto.kafka.record_batch import Record, build_batch, parse_header
+
+RENUMBERING = renumbering_from(100)
 
 
 async def log(text):
@@ -17,7 +20,7 @@ async def log(text):
 
 
 async def difference(original, copy, *, is_compacted, copy_start=0, is_whole=True):
-    comparison = LogComparison(0, copy_start, is_compacted=is_compacted)
+    comparison = LogComparison(0, copy_start, RENUMBERING, is_compacted=is_compacted)
     await comparison.read(log(original), log(copy))
     return comparison.difference(is_whole=is_whole)
 
@@ -51,6 +54,27 @@ async def test_every_record_of_a_plain_topic_counts(original, copy, offset):
 )
 async def test_the_last_values_of_a_compacted_topic_count(original, copy, offset):
     assert await difference(original, copy, is_compacted=True) == offset
+
+
+@pytest.mark.parametrize(
+    ("size", "original_id", "copy_id", "is_read_on"),
+    [
+        (2**20, 7, 107, False),
+        (10, 7, 107, True),
+        (2**20, 8, 107, True),
+        (2**20, -1, -1, True),
+        (2**20, 2**62, 2**62, True),
+    ],
+)
+async def test_a_batch_that_is_written_only_once_ends_the_comparison(size, original_id, copy_id, is_read_on):
+    async def batches(producer_id, last_value):
+        for offset, value in enumerate([bytes(size), last_value]):
+            data = build_batch([Record(offset, 1, b"k", value)], producer_id=producer_id)
+            yield DecidedBatch(parse_header(data), memoryview(data), False)
+
+    comparison = LogComparison(0, 0, RENUMBERING, is_compacted=False)
+    await comparison.read(batches(original_id, b"new"), batches(copy_id, b"old"))
+    assert comparison.difference(is_whole=True) == (1 if is_read_on else None)
 
 
 async def test_records_before_the_start_of_the_copy_are_missing():
