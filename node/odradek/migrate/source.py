@@ -274,17 +274,20 @@ class KafkaSource:
         return await self._ask_at(self._answering if broker is None else self.brokers[broker], request)
 
     async def _ask_at(self, address: Address, request: Message) -> Any:
-        key, idle = api_key_of(request), self._idle[address]
+        key = api_key_of(request)
+        idle = self._idle[address]
         while idle and not (idle[-1].is_open and asyncio.get_running_loop().time() < idle[-1].usable_until):
             self._broken[address] += not idle[-1].is_open
             idle.pop().close()
-        is_new, connection = not idle, idle.pop() if idle else PeerConnection(self._buffer)
+        is_new = not idle
+        connection = PeerConnection(self._buffer) if is_new else idle.pop()
         try:
             if is_new:
                 await self._connect(connection, address)
-            check(0 if key in self._versions[address] else ErrorCode.UNSUPPORTED_VERSION, key.name)
-            version = min(_VERSIONS[key], self._versions[address][key])
-            response = await connection.request(request, version, _REQUEST_MS, _CLIENT_ID)
+            response = None
+            if key in self._versions[address]:
+                version = min(_VERSIONS[key], self._versions[address][key])
+                response = await connection.request(request, version, _REQUEST_MS, _CLIENT_ID)
         except BaseException as error:
             connection.close()
             self._broken[address] += 1
@@ -302,6 +305,8 @@ class KafkaSource:
                 raise TryAgainError(text) from None
             raise
         idle.append(connection)
+        if response is None:  # not above, where it would count as a broken connection and change `leadership`
+            raise error_of(ErrorCode.UNSUPPORTED_VERSION, key.name)
         return response
 
     async def _connect(self, connection: PeerConnection, address: Address) -> None:
