@@ -10,6 +10,7 @@ from tests.support.clients import confluent
 from tests.support.processes.servers import free_port
 from tests.support.waiting import wait_until
 
+from odradek.migrate import tombstones
 from odradek.migrate.records import RecordCopier
 from odradek.migrate.tombstones import TombstoneWatch
 
@@ -134,7 +135,7 @@ def test_a_first_copy_is_compared_however_quick_it_was(move, source, topic, monk
     source.run(f"topic create {topic} -p 1 {COMPACTED} -c delete.retention.ms=1")
     source.write(topic, "a=1", "b=1", "b=2")
     wait_until(lambda: source.keys(topic) == "a b")
-    monkeypatch.setattr(TombstoneWatch, "is_late", lambda *_: False)
+    monkeypatch.setattr(tombstones, "is_late", lambda *_: False)
     monkeypatch.setattr(TombstoneWatch, "end_pass", disturbed)
     assert "tombstones of 1 of its keys" in move("copy --once", 1)
 

@@ -79,10 +79,10 @@ async def _probe(migration: Migration, key: Key, offsets: range) -> None:
     if migration.topics.lacks_id(key[0]):
         await require_same_records(source, migration.target, migration.topics, key)
     start = max(offsets.start, copy.log_start_offset)
-    if start < position < offsets.stop and is_late(migration.topics, key[0]):
-        # An open transaction would hide the copy's later tombstones from the comparison.
-        if await migration.topics.partition(key).stable_offset() >= position:
-            await require_tombstones(source, migration.target, key, start)
+    may_miss_tombstones = start < position < offsets.stop and is_late(migration.topics, key[0])
+    # An open transaction would hide the copy's later tombstones from the comparison.
+    if may_miss_tombstones and await migration.topics.partition(key).stable_offset() >= position:
+        await require_tombstones(source, migration.target, key, start)
 
 
 async def _rows(migration: Migration, lengths: Mapping[Key, int]) -> list[dict[str, Any]]:

@@ -17,6 +17,8 @@ TARGET = ClusterSnapshot(
 class Source:
     """Has the settings of each broker, or None for one that is down."""
 
+    is_odradek = False
+
     def __init__(self, *settings, error_code=0):
         self.brokers = dict(enumerate(settings))
         self._error_code = error_code
