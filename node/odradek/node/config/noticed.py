@@ -20,6 +20,7 @@ _OF_FUTURE_TOPICS: Final = (
     "default.replication.factor",
     "delete.topic.enable",
     "log.cleaner.delete.retention.ms",
+    "log.cleaner.enable",
     "log.cleaner.max.compaction.lag.ms",
     "log.cleaner.min.cleanable.ratio",
     "log.cleaner.min.compaction.lag.ms",
@@ -97,6 +98,7 @@ _OF_ACCESS: Final = (
     ALLOW_EVERYONE,
     "delegation.token.expiry.time.ms",
     "delegation.token.max.lifetime.ms",
+    "ssl.principal.mapping.rules",
 )
 NOTICED: Final = (*_OF_FUTURE_TOPICS, *_OF_PRODUCERS, *_OF_GROUPS, *_OF_QUEUES, *_OF_CONNECTIONS, *_OF_ACCESS)
 
