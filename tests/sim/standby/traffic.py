@@ -117,6 +117,7 @@ class Traffic:
         self._cold_copy = None
         usual = {
             self.write: 8,
+            self.delete_keys: 2,
             self.transact: 6,
             self.end_transaction: 4,
             self.publish_by_name: 2,
@@ -170,6 +171,16 @@ class Traffic:
                 sequence = self.ledger.sequences.get(place, 0)
                 sequence += self._send(place, base_sequence=sequence, **self._idempotent)
                 self.ledger.sequences[place] = sequence
+
+    def delete_keys(self):
+        """Write tombstones, and give compaction the time to remove them too."""
+        topic, index = self._partition()
+        while self.ledger.open:  # compaction stops at an open transaction
+            self.end_transaction()
+        self._site.write(topic, None, index=index, keys=self._random.sample(_KEYS, 3))
+        for _ in range(2):
+            self._site.write(topic, self._value().ljust(200), index=index, keys=[b"filler"])
+            self._site.wait(1.1)
 
     def publish_by_name(self):
         topic, _ = self._partition()
