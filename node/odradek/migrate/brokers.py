@@ -13,7 +13,6 @@ from odradek.migrate.source import KafkaSource, SourceRefusalError, TryAgainErro
 from odradek.node.config.noticed import ALLOW_EVERYONE, noticed_values
 from odradek.proto.amqp.names import DEFINITIONS_REPORT
 from odradek.proto.kafka.config_types import ConfigValue
-from odradek.proto.kafka.messages.configs import DescribeConfigsRequest
 from odradek.v1.backup_service_pb2 import ClusterSnapshot
 
 _LIMITS: Final = {
@@ -50,12 +49,7 @@ class SourceBrokers:
                     self.amqp_definition_count = int(one.value)
 
     async def _entries(self, broker: int, names: list[str] | None) -> list[Any]:
-        request = DescribeConfigsRequest()
-        resource = request.DescribeConfigsResource(
-            resource_type=BROKER, resource_name=str(broker), configuration_keys=names
-        )
-        request.resources = [resource]
-        (result,) = (await self._source.ask(request, broker)).results
+        (result,) = await self._source.configs(BROKER, [str(broker)], names, broker)
         check(result.error_code, "DescribeConfigs on the cluster")
         return list(result.configs)
 

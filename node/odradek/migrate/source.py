@@ -19,6 +19,7 @@ from odradek.node.security.authentication.sasl import LoginError
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import RETRIABLE, ErrorCode
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
+from odradek.proto.kafka.messages.configs import DescribeConfigsRequest
 from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
 from odradek.proto.kafka.messages.log_dirs import DescribeLogDirsRequest
@@ -212,6 +213,23 @@ class KafkaSource:
                     if one.coordinator_epoch >= 0 or one.current_txn_start_offset >= 0:
                         return True
         return False
+
+    async def configs(
+        self,
+        resource_type: int,
+        names: Iterable[str],
+        keys: list[str] | None = None,
+        broker: int | None = None,
+    ) -> list[Any]:
+        """Return the result of DescribeConfigs for each resource, with its own error code."""
+        request = DescribeConfigsRequest()
+        request.resources = [
+            request.DescribeConfigsResource(
+                resource_type=resource_type, resource_name=name, configuration_keys=keys
+            )
+            for name in names
+        ]
+        return list((await self.ask(request, broker)).results)
 
     async def sizes(self) -> dict[str, int]:
         """Return the bytes of one replica of each topic, if the source tells them."""

@@ -12,7 +12,7 @@ from odradek.client.filling.settings import GROUP
 from odradek.migrate import unmovable
 from odradek.migrate.problems import Problem
 from odradek.migrate.source import LATEST, KafkaSource, Key, SourceRefusalError, TryAgainError, check
-from odradek.migrate.topics import describe_configs, matches
+from odradek.migrate.topics import matches
 from odradek.node.groups.consumer.conversion import read_subscription
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import DescribeGroupsRequest, ListGroupsRequest
@@ -193,5 +193,7 @@ class GroupReading:
 
 async def own_settings(source: KafkaSource, group: str) -> dict[str, str]:
     """Return the settings that were set on a group of one of Kafka 4's types."""
-    entries = (await describe_configs(source, GROUP, [group]))[group]
+    (result,) = await source.configs(GROUP, [group])
+    check(result.error_code, f"the settings of {group} (DescribeConfigs)")
+    entries = [one for one in result.configs if one.value is not None]
     return {one.name: one.value for one in entries if one.config_source == _SET_FOR_GROUP}

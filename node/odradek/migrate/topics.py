@@ -42,10 +42,9 @@ from odradek.client.filling.topics import (
 from odradek.migrate import unmovable
 from odradek.migrate.brokers import SourceBrokers
 from odradek.migrate.problems import Problem, ProblemKind, copy_again
-from odradek.migrate.source import LATEST, KafkaSource, Key, TryAgainError, check, error_of
+from odradek.migrate.source import LATEST, KafkaSource, Key, TryAgainError, error_of
 from odradek.node.config import ConfigError
 from odradek.node.runtime.clock import wall_ms
-from odradek.proto.kafka.messages.configs import DescribeConfigsRequest
 from odradek.proto.kafka.schema import ZERO_UUID
 from odradek.storage.log_config import BY_TOPIC_NAME, SUBJECT_STRATEGIES, parse_topic_configs
 from odradek.v1 import backup_service_pb2 as pb
@@ -278,7 +277,7 @@ class MovingTopics:
         }
         stale = [name for name in names if name not in fresh]
         for first in range(0, len(stale), _AT_ONCE):
-            for result in await _config_results(self._source, TOPIC, stale[first : first + _AT_ONCE]):
+            for result in await self._source.configs(TOPIC, stale[first : first + _AT_ONCE]):
                 if topic := self._with_settings(result):
                     fresh[topic.name] = topic
         self.moving = {name: fresh[name] for name in names if name in fresh}
@@ -423,26 +422,6 @@ class MovingTopics:
             settings=settings,
             source_epoch=self._source_epoch(name),
         )
-
-
-async def describe_configs(
-    source: KafkaSource, resource_type: int, names: Iterable[str]
-) -> dict[str, list[Any]]:
-    results = await _config_results(source, resource_type, names)
-    for one in results:
-        check(one.error_code, f"the settings of {one.resource_name} (DescribeConfigs)")
-    return {one.resource_name: [entry for entry in one.configs if entry.value is not None] for one in results}
-
-
-async def _config_results(source: KafkaSource, resource_type: int, names: Iterable[str]) -> list[Any]:
-    request = DescribeConfigsRequest()
-    request.resources = [
-        request.DescribeConfigsResource(
-            resource_type=resource_type, resource_name=name, configuration_keys=None
-        )
-        for name in names
-    ]
-    return list((await source.ask(request)).results)
 
 
 def with_settings(

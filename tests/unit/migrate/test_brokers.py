@@ -23,12 +23,12 @@ class Source:
         self.brokers = dict(enumerate(settings))
         self._error_code = error_code
 
-    async def ask(self, request, broker):
-        assert request.resources[0].resource_name == str(broker)
+    async def configs(self, _, names, keys, broker):
+        assert names == [str(broker)]
         if self.brokers[broker] is None:
             raise TryAgainError("down")
         configs = [SimpleNamespace(name=name, value=value) for name, value in self.brokers[broker].items()]
-        return SimpleNamespace(results=[SimpleNamespace(error_code=self._error_code, configs=configs)])
+        return [SimpleNamespace(error_code=self._error_code, configs=configs)]
 
 
 def read(source):
