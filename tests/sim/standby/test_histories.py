@@ -20,6 +20,7 @@ from tests.sim.standby.traffic import TOPICS, Ledger, Traffic
 
 from odradek.client.backup import create, packing
 from odradek.client.backup.archive import Archive
+from odradek.client.filling.settings import QUEUE_ENABLE
 from odradek.client.standby import history
 from odradek.common.slices import collect
 from odradek.node.gateway.admin import backup_snapshot
@@ -231,6 +232,22 @@ class History:
         return backup_id
 
 
+def without_finished(promoted, restored):
+    """Leave out the records of queues that only a standby has: it keeps finished ones that the source has removed.
+
+    If it took any of them for unfinished, the queue's counts and deliveries would differ."""
+    queue_topics = {
+        fact.name for fact, value in restored.items() if fact.kind == "topic" and QUEUE_ENABLE in value[1]
+    }
+    return {
+        fact: value
+        for fact, value in promoted.items()
+        if fact.kind not in ("committed", "uncommitted")
+        or fact.name not in queue_topics
+        or fact._replace(kind="uncommitted") in restored
+    }
+
+
 def assert_none(problems):
     assert not problems, "\n".join(problems)
 
@@ -268,8 +285,8 @@ def test_a_promoted_standby_reads_like_a_restore_and_like_the_source(monkeypatch
         model, missing = played.models[backup_id]
         saved = sites.run(Archive(sites.store).read(backup_id)).result().manifest.snapshot
         assert_none([*wrong_ends(sites.standby, saved), *wrong_ends(fresh, saved)])
-        promoted = read(sites.standby)
         restored = read(fresh)
+        promoted = without_finished(read(sites.standby), restored)
         assert_none(differences(restored, promoted))
         assert_none([] if missing else model.differences(promoted))
         promoted |= use(sites.standby, model.ledger)
