@@ -1,9 +1,10 @@
 """After a random history, a promoted standby reads the same as a fresh restore, and as the source did at that backup.
 
-`STANDBY_SEEDS=1000-2000 pytest tests/sim/standby/test_histories.py` runs other seeds. A failure prints its history.
+`STANDBY_SEEDS=1000-2000 pytest tests/sim/standby/test_histories.py` runs other seeds. A failure's log has its history.
 """
 
 import asyncio
+import logging
 import os
 from contextlib import contextmanager
 from copy import deepcopy
@@ -81,7 +82,8 @@ class History:
         self.newest_id = ""
 
     def _note(self, *what):
-        print(f"{self._sites.scheduler.now_ms / 1000:9.3f}", *what, *self._sites.told)  # noqa: T201
+        text = " ".join(map(str, [*what, *self._sites.told]))
+        logging.getLogger("history").warning("%9.3f %s", self._sites.scheduler.now_ms / 1000, text)
         self._sites.told.clear()
 
     def play(self, rounds):

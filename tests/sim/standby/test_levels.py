@@ -1,8 +1,9 @@
 """Over thousands of backups, neither the location nor the standby grows while the source's data stays level.
 
-With `-s`, the test prints the peaks in each quarter of the run.
+With `-rP`, pytest shows the peaks in each quarter of the run.
 """
 
+import logging
 from collections import Counter
 from random import Random
 
@@ -90,6 +91,6 @@ def test_the_location_and_the_standby_stay_level(monkeypatch):
             if number % _SAMPLED == 0:
                 peaks[number * len(peaks) // BACKUPS] |= usage(sites)
         for key in sorted(peaks[-1]):
-            print(*key, [one[key] for one in peaks])  # noqa: T201
+            logging.getLogger("levels").warning("%s %s: %s", *key, [one[key] for one in peaks])
         assert sites.told == ["there is no complete backup in s3://memory yet"]
         assert [key for key in peaks[-1] if peaks[-1][key] > GROWTH_MAX * peaks[1][key]] == []
