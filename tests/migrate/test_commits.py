@@ -3,6 +3,7 @@
 import pytest
 from tests.migrate.kafka_moves import Move, one_node
 from tests.migrate.moving import Side
+from tests.migrate.passes import Passes
 from tests.support.clients import confluent
 from tests.support.clients.exactly_once import PROPERTIES
 from tests.support.clients.repeated_commits import DONE, LOST, commit_again, committer
@@ -88,18 +89,14 @@ def test_no_commit_is_done_while_acls_hide_a_topic(target, topic, move, tmp_path
 
 
 @pytest.mark.ci
-def test_a_forced_finish_calls_no_commit_done(topic, tmp_path):
-    for name in "source", "target":
-        (tmp_path / name).mkdir()
-    with Side(tmp_path / "target") as target:
-        target.start()
-        with Side(tmp_path / "source") as source:
-            source.start()
-            source.run(f"topic create {topic}")
-            target.run(f"migrate copy {source.bootstrap} --once")
-            old = transact(source, topic, topic)
-        target.run(f"migrate finish {source.bootstrap} --force")
-        assert answers(target, old) == [LOST]
+def test_a_forced_finish_calls_no_commit_done(move, source, topic, tmp_path, monkeypatch):
+    with Side(tmp_path) as move.target:  # an earlier migration would have made the same answer
+        move.target.start()
+        source.run(f"topic create {topic}")
+        move("copy --once")
+        old = transact(source, topic, topic)
+        Passes(move, monkeypatch).force()
+        assert answers(move.target, old) == [LOST]
 
 
 @pytest.mark.long

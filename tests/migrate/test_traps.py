@@ -188,8 +188,7 @@ def test_a_group_is_never_ahead_of_its_results(move, source, target, topic, monk
     assert (target.offsets(f"{topic}-results"), target.committed(topic, topic).offset) == ((0, 1), 1)
 
 
-@pytest.mark.parametrize(("later", "is_following"), [([], False), (["x=1"], False), (["x=1", "y=1"], True)])
-def test_a_source_that_loses_records(move, target, topic, tmp_path, later, is_following):
+def test_a_source_that_loses_records(move, target, topic, tmp_path):
     with Side(tmp_path) as move.source:
         source = move.source
         source.start()
@@ -203,10 +202,11 @@ def test_a_source_that_loses_records(move, target, topic, tmp_path, later, is_fo
             shutil.rmtree(tmp_path / "data")
             (tmp_path / "earlier").rename(tmp_path / "data")
             source.start()
-            source.write(topic, *later)
-            if is_following:
-                copy.send_signal(signal.SIGCONT)
-                assert copy.wait(30) == 1
+            for later in ("x=1", "y=1"):  # the source is shorter than the copy, as long, and then longer
+                assert "the source has truncated it" in move("finish", 1)
+                source.write(topic, later)
+            copy.send_signal(signal.SIGCONT)
+            assert copy.wait(30) == 1
         assert "the source has truncated it" in move("finish", 1)
 
 
