@@ -98,7 +98,9 @@ def abort_at_next_markers(
     }
     for producer_id, at in firsts.items():
         header = batches[at][0]
-        if header.is_control and unfinished.pop(renumbering.new_id(producer_id), None):
+        new_id = renumbering.new_id(producer_id)
+        if header.is_control and new_id in unfinished:
+            del unfinished[new_id]
             batches[at] = header, memoryview(marker_like(header, is_commit=False))
 
 

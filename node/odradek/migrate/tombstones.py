@@ -32,8 +32,8 @@ def missed(name: str, what: str) -> str:
 def is_late(topics: MovingTopics, name: str) -> bool:
     """Whether a hole that a copy meets now may have had a tombstone or a marker that it needs."""
     retention_ms = topics.moving[name].tombstone_ms
-    note = None if retention_ms is None else topics.note(COMPLETE, name)
-    if note is None:
+    note = topics.note(COMPLETE, name)
+    if retention_ms is None or note is None:
         return False
     complete_ms, earlier_retention_ms, _ = note
     return bool(wall_ms() >= complete_ms + min(retention_ms, earlier_retention_ms))

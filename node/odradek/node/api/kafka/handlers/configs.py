@@ -150,8 +150,9 @@ def _node_entries(node: Node, wanted: set[str]) -> list[ConfigEntry]:
     if wanted == {_HTTP_ACCESS}:
         return [_report(_HTTP_ACCESS, node.http_access.describe(node.registry_access))]
     if wanted == {DEFINITIONS_REPORT}:
-        tables = (node.image.amqp_exchanges, node.image.amqp_bindings, node.image.amqp_policies)
-        return [_report(DEFINITIONS_REPORT, str(sum(map(len, tables))))]
+        image = node.image
+        count = len(image.amqp_exchanges) + len(image.amqp_bindings) + len(image.amqp_policies)
+        return [_report(DEFINITIONS_REPORT, str(count))]
     return _broker_entries(node)
 
 
