@@ -398,32 +398,44 @@ class _Copier:
 
     async def _copy_partition(self, topic: TopicSnapshot, index: int) -> bool:
         """Fetch a partition up to the snapshot's end. Returns whether no record was missing."""
-        copy, partition = self._copies[topic.topic_id, index], topic.partitions[index]
+        copy = self._copies[topic.topic_id, index]
+        partition = topic.partitions[index]
         if copy.is_inherited and copy.chunks and not await self._is_continued(copy):
             self._total += copy.end_offset - partition.log_start_offset
             copy.chunks = []
         is_compared = copy.is_inherited and copy.saved_log.leader_epoch == partition.leader_epoch
         copy.is_inherited = False
         copy.read_end = -1
-        offset, end = max(copy.end_offset, partition.log_start_offset), partition.high_watermark
-        if partition.log_start_offset == end:
+        if partition.log_start_offset == partition.high_watermark:
             return True
-        if is_compared and copy.end_offset == end:  # an idle partition costs one request
+        if is_compared and copy.end_offset == partition.high_watermark:  # an idle partition costs one request
             copy.leader_epoch = partition.leader_epoch
             return True
+        return await self._extend(topic, index)
+
+    async def _extend(self, topic: TopicSnapshot, index: int) -> bool:
+        """Store the records between the copy's end and the snapshot's. Returns whether none was missing."""
+        copy = self._copies[topic.topic_id, index]
+        partition = topic.partitions[index]
+        offset = max(copy.end_offset, partition.log_start_offset)
+        end = partition.high_watermark
         epoch = copy.chunks[-1].leader_epoch if copy.chunks else None
         chunk = BackupChunk(topic=topic.name, partition=index, first_offset=offset)
-        data, is_whole, empty_fetches = bytearray(), True, 0
+        data = bytearray()
+        is_whole = True
+        empty_fetches = 0
         while True:
             fetched = await self._fetch(topic.name, index, offset, epoch, waits=offset < end)
             if fetched is not None and fetched.HasField("diverging"):
                 copy.chunks = []
             if fetched is None or fetched.HasField("diverging") or empty_fetches == _EMPTY_FETCHES_MAX:
                 return False
-            batches, first = fetched.record_batches, offset
+            batches = fetched.record_batches
+            first = offset
             for position, header in iter_headers(batches):
                 if offset >= end or header.base_offset >= end:
-                    is_whole, offset = is_whole and offset >= end, max(offset, end)
+                    is_whole &= offset >= end
+                    offset = max(offset, end)
                     break
                 if compute_crc(batches, position, header.size) != header.crc:
                     raise BackupError(
@@ -432,8 +444,10 @@ class _Copier:
                     )
                 is_whole &= header.base_offset <= offset and header.record_count > header.last_offset_delta
                 data += memoryview(batches)[position : position + header.size]
-                offset = chunk.end_offset = header.last_offset + 1
-                epoch = chunk.leader_epoch = header.partition_leader_epoch
+                offset = header.last_offset + 1
+                epoch = header.partition_leader_epoch
+                chunk.end_offset = offset
+                chunk.leader_epoch = epoch
                 chunk.last_batch_crc = header.crc
                 if len(data) >= CHUNK_BYTES or offset in copy.boundaries:
                     await self._store(copy, chunk, data)
