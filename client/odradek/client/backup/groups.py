@@ -40,12 +40,12 @@ class RestoredGroups:
                 continue
             if found.is_share_group != group.is_share_group:
                 raise BackupError(
-                    f"group {name} exists, and is of another type: delete it first, {_or_skip(name)}"
+                    f"group {name} exists, and is of another type: delete it first{self._or_skip(name)}"
                 )
             if found.has_members and not allows_members and name not in of_amqp:
                 running.append(name)
         if running:
-            raise _in_use(*sorted(running))
+            raise self._in_use(*sorted(running))
 
     def notes_on_rules(self) -> Iterator[str]:
         """Name the order and the limits that a queue does not get back, because it exists and keeps its settings."""
@@ -117,9 +117,20 @@ class RestoredGroups:
             await self._calls.send(request)
         except OdradekError as error:
             if error.reason in ("NON_EMPTY_GROUP", "REBALANCE_IN_PROGRESS"):
-                raise _in_use(group_id) from None
-            error.message = f"group {group_id[:200]!r}: {error.message} (--skip-group leaves a group out)"
+                raise self._in_use(group_id) from None
+            error.message = f"group {group_id[:200]!r}: {error.message}"
+            if not self._is_promotion:
+                error.message += " (--skip-group leaves a group out)"
             raise
+
+    def _in_use(self, first: str, *others: str) -> BackupError:
+        also = f" (also {', '.join(others)})" if others else ""
+        return BackupError(f"group {first} has members{also}: stop them first{self._or_skip(first)}")
+
+    def _or_skip(self, group_id: str) -> str:
+        if self._is_promotion:  # which has no such option
+            return ""
+        return f", or leave its state out with --skip-group {shlex.quote(group_id)}"
 
 
 def _added_bindings(saved: Mapping[str, str], own: Mapping[str, str]) -> list[str]:
@@ -131,12 +142,3 @@ def _added_bindings(saved: Mapping[str, str], own: Mapping[str, str]) -> list[st
 def _added_limited_topics(saved: Mapping[str, str], own: Mapping[str, str]) -> list[str]:
     limited = limited_topics_of(own)
     return [topic for topic in limited_topics_of(saved) if topic not in limited]
-
-
-def _in_use(first: str, *others: str) -> BackupError:
-    also = f" (also {', '.join(others)})" if others else ""
-    return BackupError(f"group {first} has members{also}: stop them first, {_or_skip(first)}")
-
-
-def _or_skip(group_id: str) -> str:
-    return f"or leave its state out with --skip-group {shlex.quote(group_id)}"
