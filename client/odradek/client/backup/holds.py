@@ -1,4 +1,4 @@
-"""Keeps a service's backup from being thinned out while a restore needs it, which may be for more than an hour.
+"""Keeps a service's backup from being thinned out while a restore or a promotion needs it, even for hours.
 
     backups/ID.SECONDS.RANDOM.hold   a *hold*: an empty file, with the time at which a restore of ID has begun
 
@@ -30,9 +30,11 @@ class Hold:
 
 @asynccontextmanager
 async def held(
-    archive: Archive, backup: Backup, earlier: Backup | None, warn: Callable[[str], object]
+    archive: Archive, backup: Backup, earlier: Backup | None, warn: Callable[[str], object], *, advice: str
 ) -> AsyncIterator[Hold]:
-    """Hold the backups of a restore, if the keys may write. Raises BackupError if the block fails for lack of that."""
+    """Hold the backups of a restore, if the keys may write.
+
+    Raises BackupError with the `advice` if the block fails because the backup is gone."""
     ending = f"{int(time.time())}.{secrets.token_hex(4)}.hold"
     names = [
         f"backups/{one.backup_id}.{ending}" for one in (backup, earlier) if one and one.manifest.interval_ms
@@ -50,10 +52,7 @@ async def held(
     except BackupError:
         if backup.backup_id in await archive.ids():
             raise
-        raise BackupError(
-            f"backup {backup.backup_id} was deleted meanwhile: stop the backup service, delete the topics that this"
-            " restore has created, and restore another backup"
-        ) from None
+        raise BackupError(f"backup {backup.backup_id} was deleted meanwhile: {advice}") from None
     finally:
         with suppress(OSError):
             for name in () if hold.is_still_needed else names:

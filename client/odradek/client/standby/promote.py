@@ -15,6 +15,7 @@ from enum import Enum, auto
 from typing import Final
 
 from odradek.client.backup.archive import Archive, Backup, BackupError
+from odradek.client.backup.holds import held
 from odradek.client.backup.promoted import note_promotion
 from odradek.client.backup.restore import Restore, RestoreOptions, choose_backup, prepare_promotion
 from odradek.client.backup.settings import has_policy
@@ -38,7 +39,7 @@ class PromotionMode(Enum):
 
     REAL = auto()
     DRILL = auto()
-    """The location stays as it is, so the source's backups go on."""
+    """The location gets no note, so the source's backups go on."""
     DRY_RUN = auto()
 
 
@@ -112,16 +113,20 @@ class Promote:
             await self._stop_backups(backup, state)
         if state.step is not StandbyNote.OPENING:
             backup = await self._end_follower(backup, state)
-            await self._catch_up(backup)
-        await self._open(backup)
+        async with held(self._archive, backup, None, self._tell, advice="run the command again") as hold:
+            hold.is_still_needed = True
+            if state.step is not StandbyNote.OPENING:
+                await self._catch_up(backup)
+            await self._open(backup)
+            hold.is_still_needed = False
         await self._finish(_promotion_of(backup))
         return backup
 
     async def _choose(self, state: StandbyState) -> Backup:
         wanted = self._options.backup_id
         begun = state.promotion.backup_id if state.promotion else ""
-        if state.step is StandbyNote.OPENING and wanted not in (None, begun):
-            raise StandbyError(f"the promotion has gone too far with backup {begun}: run it without --backup")
+        if state.step is StandbyNote.OPENING:
+            await self._check_bound(begun)
         if named := wanted or begun:
             ids = await self._archive.ids()
             if named not in ids:
@@ -129,6 +134,17 @@ class Promote:
             backup, _ = await choose_backup(self._archive, ids, named, None)
             return backup
         return await self._newest(state)
+
+    async def _check_bound(self, begun: str) -> None:
+        """After `OPENING`, the copies have aborts that no other backup could take back."""
+        too_far = f"the promotion has gone too far with backup {begun}"
+        if begun not in await self._archive.ids():
+            raise StandbyError(
+                f"{too_far}, which the location lacks: name the location that has it, or run this command against a"
+                " cluster with empty data directories, which it fills from the newest backup"
+            )
+        if self._options.backup_id not in (None, begun):
+            raise StandbyError(f"{too_far}: run it without --backup")
 
     async def _newest(self, state: StandbyState) -> Backup:
         backup = await self._backups.find()

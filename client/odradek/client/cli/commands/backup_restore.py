@@ -117,7 +117,11 @@ async def restore(options: argparse.Namespace) -> int:
         await _check_topics(archive, backup, options.topic)
         skipped = _skipped_groups(backup, options)
         asked = RestoreOptions(backup.backup_id, options.until, topics, skipped, options.replicas, settings)
-        async with held(archive, backup, earlier, complain) as hold, open_calls(options) as calls:
+        advice = "stop the backup service, delete the topics that this restore has created, and restore another backup"
+        async with (
+            held(archive, backup, earlier, complain, advice=advice) as hold,
+            open_calls(options) as calls,
+        ):
             if options.topic and not options.backup:
                 await _check_origin(calls, archive, backup)
             with show_progress("checking") as progress:

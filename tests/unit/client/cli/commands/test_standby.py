@@ -26,6 +26,7 @@ from tests.unit.client.cli.commands.backup_clients import (
 
 from odradek.client.backup import create
 from odradek.client.backup.archive import Archive
+from odradek.client.backup.holds import held_ids
 from odradek.client.backup.store import Folder
 from odradek.client.cli import exits
 from odradek.client.connection import ClusterConnection
@@ -428,6 +429,30 @@ def test_a_promotion_that_is_killed_after_any_request_continues_with_its_backup(
         sites.assert_like_a_restore(f"--backup {expected}")
         if not was_killed:
             break
+
+
+@ci
+def test_an_interrupted_drill_holds_its_backup_and_names_a_way_on_without_it(sites, monkeypatch):
+    sites.source.create_topic("t")
+    backup_id = sites.save()
+    archive = Archive(Folder(sites.location))
+    manifest = asyncio.run(archive.read(backup_id)).manifest
+    manifest.interval_ms = 30_000
+    asyncio.run(archive.write(backup_id, manifest))
+
+    async def kill(*_):
+        raise OSError("killed")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(promote.Restore, "finish_promotion", kill)
+        assert sites.promote("--drill", None).code != exits.OK
+    assert asyncio.run(held_ids(archive)) == {backup_id}
+    later_id = sites.save()
+    asyncio.run(archive.delete(backup_id))
+    for more in "", f"--backup {later_id}":
+        assert "empty data directories" in sites.promote(f"--drill {more}", None).err
+    sites.standby = sites.node()
+    sites.promote("--drill")
 
 
 @ci
