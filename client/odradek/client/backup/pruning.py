@@ -36,11 +36,16 @@ class Summary:
     bit: int
     """Stands for this backup among the users of a file."""
     time_ms: int
-    is_of_service: bool
+    interval_ms: int
+    """That of the service which made it, or 0."""
     topics: ClusterSnapshot
     """Only the cluster's id, and the names and ids of its topics."""
     is_readable: bool
     problem: str
+
+    @property
+    def is_of_service(self) -> bool:
+        return bool(self.interval_ms)
 
 
 Rule = Callable[[list[Summary]], set[str]]
@@ -54,15 +59,17 @@ def newest(count: int) -> Rule:
 def thinned(days: int) -> Rule:
     """Keep all backups of the last hour, the last of each hour for a day, and the last of each of `days` days.
 
-    Only days with a backup count, so a long outage costs none of those. Backups that were made singly all stay."""
+    Only hours and days with a backup count, so neither an outage nor a jump of the clock costs any of those. Backups
+    that were made singly all stay."""
 
     def rule(backups: list[Summary]) -> set[str]:
         series = [one for one in backups if one.is_of_service]
-        of_last_day = [one for one in series if one.time_ms > series[0].time_ms - _DAY_MS]
         kept = [one for one in backups if not one.is_of_service]
-        kept += [one for one in of_last_day if one.time_ms > series[0].time_ms - _HOUR_MS]
-        kept += _last_of_each(of_last_day, _HOUR_MS)
-        kept += _last_of_each(series, _DAY_MS)[:days]
+        if series:
+            hours = math.ceil(_DAY_MS / max(series[0].interval_ms, _HOUR_MS))
+            kept += [one for one in series if one.time_ms > series[0].time_ms - _HOUR_MS]
+            kept += _last_of_each(series, _HOUR_MS)[:hours]
+            kept += _last_of_each(series, _DAY_MS)[:days]
         return {one.backup_id for one in kept}
 
     return rule
@@ -162,7 +169,7 @@ class Pruner:
             manifest_bytes=self._inventory.manifests[backup.backup_id],
             bit=bit,
             time_ms=snapshot.time_ms,
-            is_of_service=bool(backup.manifest.interval_ms),
+            interval_ms=backup.manifest.interval_ms,
             topics=previous.topics if previous and previous.topics == topics else topics,
             is_readable=not backup.problem,
             problem=backup.checked(self._inventory.sizes).problem,

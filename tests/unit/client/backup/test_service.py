@@ -159,7 +159,7 @@ def test_the_last_hour_stays_and_one_backup_of_each_hour_and_day_also_after_an_o
         days = ["20270117-200000", "20270118-234000"]
         assert await site.ids() == [*days, *hours, "20270119-230000", "20270119-232000", "20270119-234000"]
         await write_and_back_up(site, 1, after_s=30 * DAY_S)
-        assert await site.ids() == [days[1], "20270119-234000", "20270218-234000"]
+        assert await site.ids() == [days[1], *hours[1:], "20270119-234000", "20270218-234000"]
 
     run(scenario)
 
@@ -328,8 +328,8 @@ def test_a_successor_is_backed_up_only_when_it_is_restored_and_the_old_backups_s
         await write_and_back_up(site, 3)
         assert await site.ids() == old_ids and len(site.warnings) == 1
         site.cluster.create("t")[:] = logs
-        await write_and_back_up(site, 5, after_s=DAY_S)
-        assert (await site.ids())[:-2] == old_ids
+        await write_and_back_up(site, 26, after_s=DAY_S)
+        assert (await site.ids())[:-24] == old_ids
 
     run(scenario)
 
@@ -413,7 +413,9 @@ def test_a_restore_holds_its_backup_for_a_week_or_fails_clearly(site, monkeypatc
         await write_and_back_up(site, 1)
         expected = site.cluster.content()
         site.store.fault = refusing("" if may_write else "write", "backups", errno.EACCES)
-        async with holds.held(Archive(site.store), site.backups[0], None, site.warnings.append) as hold:
+        async with holds.held(
+            Archive(site.store), site.backups[0], None, site.warnings.append, advice=""
+        ) as hold:
             site.store.fault = refusing("", "")
             hold.is_still_needed = True
             log.retain(0)
@@ -422,7 +424,8 @@ def test_a_restore_holds_its_backup_for_a_week_or_fails_clearly(site, monkeypatc
         await site.back_up(6 * DAY_S)
         assert await site.content(site.backups[0]) == expected
         await site.back_up(DAY_S)
-        assert len(site.store.sizes("backups")) == 2 and not site.warnings
+        assert not any(site.backups[0].backup_id in name for name in site.store.sizes("backups"))
+        assert not site.warnings
 
     monkeypatch.setattr(holds, "time", archive.time)
     with nullcontext() if may_write else pytest.raises(BackupError, match="was deleted meanwhile"):
