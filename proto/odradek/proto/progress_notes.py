@@ -56,6 +56,8 @@ class ProgressNote:
     """Whether the last attempt has failed, or has made a partial backup."""
     has_ended: bool = False
     """Whether `follow` or `copy` has said that it exits."""
+    is_between_runs: bool = False
+    """Whether `follow --once` has done its work, so that a timer may start it again."""
     interval_ms: int = 0
     """The time between two backups, or 0 if the command was not told."""
     duration_ms: int = 0
@@ -108,6 +110,10 @@ class ProgressNote:
     def is_running(self, now_ms: int) -> bool:
         """Whether `follow` or `copy` still writes its notes."""
         return not self.has_ended and now_ms - self.noted_ms <= SILENT_MS
+
+    def is_following(self, now_ms: int) -> bool:
+        """Whether `follow` runs, or is run with `--once` often enough to keep up with the backups."""
+        return self.is_running(now_ms) or (self.is_between_runs and not self.is_overdue(now_ms))
 
     def is_copying(self, now_ms: int) -> bool:
         """Whether `copy` runs, and has not failed for more than a moment."""

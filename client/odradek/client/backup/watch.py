@@ -190,6 +190,7 @@ class StandbyWatch(_Heartbeat):
         self._newest_ms = 0
         self._reached_ms = 0
         self._is_failing = False
+        self._is_between_runs = False
         self._of_source: ProgressNote | None = None
 
     def saw(self, snapshot: ClusterSnapshot) -> None:
@@ -213,7 +214,12 @@ class StandbyWatch(_Heartbeat):
         """Tell of an attempt that has failed, and will be repeated."""
         self._is_failing = True
 
+    def expect_next_run(self) -> None:
+        """Tell that the command is about to exit as planned."""
+        self._is_between_runs = True
+
     def _fill(self, note: ProgressNote) -> None:
+        note.is_between_runs = self._is_between_runs
         note.newest_ms = self._newest_ms or note.newest_ms
         note.reached_ms = self._reached_ms or note.reached_ms
         note.is_failing = self._is_failing

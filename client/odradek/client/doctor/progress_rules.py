@@ -62,7 +62,7 @@ def _standby(report: ProgressReport) -> Iterator[DoctorFinding]:
     state = "The standby has not reached a backup yet"
     if note.reached_ms:
         state = f"The standby has the records of {_ago(note.reached_ms, report.now_ms)}"
-    if not note.is_running(report.now_ms):
+    if not note.is_following(report.now_ms):
         yield DoctorFinding(
             "warning", "standby", location,
             f"{state}, and `follow` does not run: it was last heard of {_ago(note.noted_ms, report.now_ms)}.",

@@ -122,6 +122,11 @@ class Follow:
             await self._look(backup)
         return backup
 
+    def expect_next_run(self) -> None:
+        """Keep the exit after `once` from being reported as a stopped standby."""
+        if self._watch:
+            self._watch.expect_next_run()
+
     async def forever(self, describe: Callable[[Exception], str]) -> None:
         """Follow through outages of the location and the cluster. Raises StandbyError and OdradekError."""
         told = ""

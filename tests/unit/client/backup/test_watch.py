@@ -110,6 +110,9 @@ async def test_doctor_tells_running_commands_from_ended_ones(broker, calls):
         assert await found() == ["migration", "standby"]
         note = (await read_report(calls)).standby
         assert (note.reached_ms, note.interval_ms) == (snapshot.time_ms, 30_000)
+        async with StandbyWatch(calls, "/b") as standby:
+            standby.expect_next_run()
+        assert await found() == ["migration"]
         await end_watch(calls, Task.STANDBY)
         await end_watch(calls, Task.COPY)
         assert [one.task for one in (await read_report(calls)).notes] == [Task.BACKUP, Task.COPY]

@@ -44,6 +44,13 @@ def test_each_state_has_one_warning(task, fields, problem, advice):
     assert advice in found.advice
 
 
+def test_single_runs_of_follow_count_for_as_long_as_they_keep_up():
+    ended = {"has_ended": True, "is_between_runs": True}
+    assert findings(Task.STANDBY, reached_ms=NOW - 60_000, **ended) == []
+    (found,) = findings(Task.STANDBY, reached_ms=OLD, **ended)
+    assert "`follow` does not run" in found.problem
+
+
 @pytest.mark.parametrize("task", [Task.STANDBY, Task.COPY])
 def test_a_note_means_nothing_once_the_topics_are_open(task):
     assert findings(task, hidden=0, noted_ms=OLD) == []

@@ -34,7 +34,7 @@ def fill(parser: CommandParser) -> None:
         "follow",
         follow,
         "keep an empty cluster filled with the records of another cluster's newest backup",
-        examples="  odradek standby follow s3://backups/production -s second-site:9090",
+        examples="  odradek standby follow s3://backups/production -s second-site:50051",
     )
     _add_common(verb)
     verb.add_argument("--once", action="store_true", help="exit after the newest complete backup")
@@ -42,7 +42,7 @@ def fill(parser: CommandParser) -> None:
         "promote",
         promote,
         "open a standby to applications, with the state of the newest complete backup",
-        examples="  odradek standby promote s3://backups/production -s second-site:9090",
+        examples="  odradek standby promote s3://backups/production -s second-site:50051",
     )
     _add_common(verb)
     verb.add_argument("--backup", metavar="ID", help="promote as of this backup, which may be a partial one")
@@ -85,6 +85,7 @@ async def _follow_once(options: argparse.Namespace, archive: Archive) -> None:
     async with open_calls(options) as calls, _follower(options, archive, calls) as follower:
         if await follower.once() is None:
             raise CommandError(f"there is no complete backup in {options.location}", exits.NOT_FOUND)
+        follower.expect_next_run()
 
 
 async def _serve(options: argparse.Namespace, archive: Archive) -> None:

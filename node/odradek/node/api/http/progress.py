@@ -49,9 +49,9 @@ def _standby(page: Page, report: ProgressReport) -> None:
             "odradek_standby_age_seconds",
             "Time since the moment of the backup that the standby has reached. Absent until it has reached one",
         ).add(note.age_ms(report.now_ms) / 1000, series)
-    page.gauge("odradek_standby_following", "1 if `odradek standby follow` runs").add(
-        int(note.is_running(report.now_ms)), series
-    )
+    page.gauge(
+        "odradek_standby_following", "1 if `odradek standby follow` runs, or its runs with `--once` keep up"
+    ).add(int(note.is_following(report.now_ms)), series)
     page.gauge(
         "odradek_standby_overdue", "1 if the standby is further behind than the backups' interval explains"
     ).add(int(note.is_overdue(report.now_ms)), series)
