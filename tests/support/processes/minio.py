@@ -18,6 +18,7 @@ def s3_server(folder):
     command = [
         program,
         "server",
+        "--quiet",
         "--address",
         f"{HOST}:{port}",
         "--console-address",

@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from odradek.client.filling.calls import Calls
 
 
+_M_TRIM_THRESHOLD = -1
+_M_MMAP_THRESHOLD = -3
 _M_ARENA_MAX = -8
 """From glibc's malloc.h."""
 
@@ -65,7 +67,7 @@ def open_location(options: argparse.Namespace) -> Iterator[BackupStore]:
     from odradek.client.backup.archive import BackupError
     from odradek.client.backup.store import open_store
 
-    _share_one_heap()
+    _return_freed_chunks()
     try:
         store = open_store(options.location, complain)
     except ValueError as error:
@@ -78,13 +80,16 @@ def open_location(options: argparse.Namespace) -> Iterator[BackupStore]:
         store.close()
 
 
-def _share_one_heap() -> None:
-    """Keep glibc from giving each thread a heap. Each would hold on to some freed chunks, which doubles the memory."""
+def _return_freed_chunks() -> None:
+    """Keep glibc from holding on to freed chunks, in a heap for each thread. That would double the memory."""
     if sys.platform == "linux":
         with suppress(ImportError, OSError, AttributeError):  # a Python without ctypes, or another C library
             import ctypes
 
-            ctypes.CDLL(None).mallopt(_M_ARENA_MAX, 1)
+            mallopt = ctypes.CDLL(None).mallopt
+            mallopt(_M_ARENA_MAX, 1)
+            mallopt(_M_MMAP_THRESHOLD, 4 << 20)  # below a chunk, and above a request
+            mallopt(_M_TRIM_THRESHOLD, 16 << 20)  # the line above fixes it at 128 KiB otherwise
 
 
 @asynccontextmanager
