@@ -10,6 +10,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final
@@ -158,13 +159,24 @@ class Promote:
             raise StandbyError("the location has no complete backup")
         check_continued(state, backup)
         if not has_topics(backup.manifest.snapshot):
-            raise StandbyError(f"backup {backup.backup_id} has no topics: choose one with --backup")
+            await self._refuse_emptied(backup)
         if state.following and backup.backup_id < state.following.begun_id:
             raise StandbyError(
                 f"the standby has begun backup {state.following.begun_id}, which the location lacks: to go back, add"
                 f" --backup {backup.backup_id}"
             )
         return backup
+
+    async def _refuse_emptied(self, backup: Backup) -> None:
+        """Refuse a backup without topics if another has some. A source may also have only users and schemas."""
+        for backup_id in reversed(await self._archive.ids()):
+            with suppress(FileNotFoundError):  # it was pruned meanwhile
+                other = await self._archive.read(backup_id)
+                if has_topics(other.manifest.snapshot):
+                    raise StandbyError(
+                        f"backup {backup.backup_id} has no topics: choose it with --backup, or the newest one that"
+                        f" has some with --backup {backup_id}"
+                    )
 
     async def _restore(self, backup: Backup, state: StandbyState) -> Restore:
         replicas = self._options.replicas or (state.following.replicas if state.following else None)

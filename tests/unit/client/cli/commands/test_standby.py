@@ -194,6 +194,20 @@ def test_a_standby_begins_empty_and_takes_no_topics_from_clients(sites):
 
 
 @ci
+def test_a_backup_without_topics_is_promoted_unless_another_has_some(sites):
+    Rest(sites.source.schema_registry_url).add("orders-value", record())
+    sites.save()
+    sites.save_and_follow()
+    sites.promote("--drill")
+    assert Rest(sites.standby.schema_registry_url)("GET /subjects") == ["orders-value"]
+    sites.source.create_topic("t")
+    with_topic = sites.save()
+    sites.run("topic delete t", sites.source)
+    sites.save()
+    assert f"--backup {with_topic}" in sites.run("standby promote LOCATION", sites.node(), 1).err
+
+
+@ci
 def test_amqp_queues_and_schemas_come_along_whatever_early_clients_do(sites):
     with channel_of(sites.source) as client:
         exchange(client, "shop", "fanout")
