@@ -68,6 +68,8 @@ def check_continued(state: StandbyState, backup: Backup) -> None:
     if is_continued(followed, source):
         return
     advice = f"The standby keeps its records: promote it with --backup {state.following.backup_id or 'ID'}"
+    if source.cluster_id != followed.cluster_id:
+        raise StandbyError(f"backup {backup.backup_id} is of another cluster, {source.cluster_id}. {advice}")
     since_ms = backup_note(source).since_ms
     if not since_ms or since_ms != state.following.source_since_ms:
         raise StandbyError(
