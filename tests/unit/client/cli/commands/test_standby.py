@@ -96,7 +96,7 @@ def snapshot_of(node):
 def content(node):
     snapshot = snapshot_of(node)
     found = {"users": list(snapshot.users), "amqp": snapshot.amqp, "settings": list(snapshot.settings)}
-    found["groups"] = [(one.group_id, [its.offset for its in one.partitions]) for one in snapshot.groups]
+    found["groups"] = {one.group_id: [its.offset for its in one.partitions] for one in snapshot.groups}
     for topic in snapshot.topics:
         offsets = [(one.log_start_offset, one.high_watermark) for one in topic.partitions]
         read = [records(node, topic.name, committed) for committed in (False, True)]
