@@ -89,6 +89,15 @@ def test_the_data_of_a_release_comes_back(release, form, tmp_path, monkeypatch):
 
 
 @pytest.mark.ci
+@pytest.mark.parametrize("form", ["killed", "stopped"])
+def test_epochs_and_commits_of_another_cluster_come_back(form, tmp_path):
+    """The node has no logins here, because the repeated commit is sent without one."""
+    unpack("release-0.5.0", tmp_path)
+    with BrokerThread(settings=sample_data.SETTINGS, data=tmp_path / form, grpc=True) as broker:
+        sample_data.check_format_21(broker)
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize("number", [11, 13, 14, 16, 17, 18, 19, 20])
 def test_the_sample_data_of_a_format_opens_whole(number, tmp_path):
     """These archives have only what `sample_data` wrote, after a kill. In format 13, Raft's log ends with zeros."""
