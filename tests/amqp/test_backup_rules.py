@@ -146,7 +146,7 @@ def test_each_rule_acts_after_a_restore(backup, tmp_path, monkeypatch):
 
     with BrokerThread(grpc=True) as whole:
         backup(whole, "restore")
-        assert data_format(whole) == features.RULES_LEVEL
+        assert data_format(whole) == features.MOVES_LEVEL
         assert VHOST in vhosts_of(whole)
         assert_ordered(whole)
         assert_full_and_whole(whole, "bounded")
@@ -161,7 +161,7 @@ def test_each_rule_acts_after_a_restore(backup, tmp_path, monkeypatch):
         backup(chosen, "restore --topic amqp.hasty --topic bounded --dry-run")
         assert data_format(chosen) < features.RULES_LEVEL
         backup(chosen, "restore --topic amqp.newest --as amqp.copy")
-        assert data_format(chosen) == features.RULES_LEVEL
+        assert data_format(chosen) == features.MOVES_LEVEL
         assert_drops_head(client, "copy")
         backup(chosen, "restore --topic payouts --topic amqp.by-policy")
         assert VHOST not in vhosts_of(chosen)

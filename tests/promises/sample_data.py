@@ -70,7 +70,8 @@ def store(release, folder):
         fill_format_20(broker)
         fill_format_21(broker)
         broker.run(_call(broker, SetMigrationNotesRequest(notes=NOTES)))
-        assert main(["backup", "create", str(folder / "backup"), "-s", broker.grpc_servers]) == 0
+        for verb in "create", "unwatch":  # the note of the backup would name a temporary folder
+            assert main(["backup", verb, str(folder / "backup"), "-s", broker.grpc_servers]) == 0
         groups = broker.broker._server._node.quorum.groups
 
         async def copy_and_take_snapshots():
