@@ -164,6 +164,7 @@ def follow_busy_site(first, second, keys, size_bytes, interval_s):
         admin.create_queue(QUEUE, partition_count=len(PARTITIONS[QUEUE]))
     writer = Writer(first)
     writer.fill(size_bytes)
+    filled_end, _ = writer.acknowledged[-1]
     began_s = time.monotonic()
     with (
         Command(first, keys, "backup", "create", "--every", f"{interval_s}s") as backups,
@@ -176,8 +177,11 @@ def follow_busy_site(first, second, keys, size_bytes, interval_s):
             follower.check_running()
             return writer.lag_s(second)
 
+        def has_caught_up():
+            return lag_s() < interval_s and second.lowest_end() >= filled_end
+
         with writer.busy():
-            wait_until(lambda: lag_s() < interval_s, COPY_PATIENCE_S, "a standby that has caught up")
+            wait_until(has_caught_up, COPY_PATIENCE_S, "a standby that has caught up")
             caught_up_s = time.monotonic()
             lags = []
             while time.monotonic() < caught_up_s + MEASURED_INTERVALS * interval_s:
