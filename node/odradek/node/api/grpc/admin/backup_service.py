@@ -64,9 +64,9 @@ def _as_node(call: GrpcCall, method: str, **audited: Any) -> GrpcCall:
     return GrpcCall(call.node, call.node.router.own, call.deadline_s)
 
 
-async def _require_level(call: GrpcCall, level: int) -> None:
+async def _require_level(call: GrpcCall, level: int, *, validate_only: bool = False) -> None:
     try:
-        await call.node.data_format.require_level(level)
+        await call.node.data_format.require_level(level, validate_only=validate_only)
     except ControllerError as failure:
         raise refused(failure.error, str(failure)) from None
 
@@ -315,8 +315,9 @@ async def restore_schemas(call: GrpcCall, request: pb.RestoreSchemasRequest) -> 
         named = saved.subjects if request.all_subjects else request.subjects
         ids = [unreadable[one] for one in request.used_ids if one in unreadable]
         subjects = await run(deleted.subjects_to_restore(now, named, ids))
+        if subjects:
+            await _require_level(call, MOVES_LEVEL, validate_only=request.validate_only)
         if subjects and not request.validate_only:
-            await _require_level(call, MOVES_LEVEL)
             call.node.access.audit.change(call.context, "RestoreSchemas", {"subjects": sorted(subjects)}, [])
             await deleted.restore(topic, subjects)
     except RegistryError as error:
