@@ -34,7 +34,7 @@ class MovingGroups:
         self.problems: dict[str, Problem] = {}
 
     async def read(self, *, with_activity: bool) -> None:
-        """Raises TryAgainError if some groups are unavailable. The others are read even then."""
+        """Read the source's groups. Raises TryAgainError if some are unavailable, after reading the others."""
         self.groups = {}
         reading = GroupReading(self._source, self._topics.moving, with_activity=with_activity)
         await reading.read(self._skipped, expected=[name for name, its in self.copied().items() if its])

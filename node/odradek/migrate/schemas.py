@@ -72,7 +72,7 @@ class MovingSchemas:
         return notes
 
     async def _import_recalled(self, dry_run: bool, with_settings: bool) -> list[str]:
-        """Only warns of a failure, as that registry may be shut down for good."""
+        """Import from the remembered registry. A failure only warns, as it may be shut down for good."""
         self.has_failed = False
         try:
             return await self._import(RegistryClient(self._recalled_url), dry_run, with_settings)

@@ -17,7 +17,7 @@ FILE: Final = "promoted.json"
 
 
 async def note_promotion(archive: Archive, source: ClusterSnapshot, standby: ClusterSnapshot) -> None:
-    """Raises OSError."""
+    """Write the note after which the source's backups fail. Raises OSError."""
     note = {
         "time": datetime.fromtimestamp(standby.time_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
         "standby_cluster_id": standby.cluster_id,

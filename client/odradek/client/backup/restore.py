@@ -150,7 +150,7 @@ async def prepare_restore(
 async def prepare_promotion(
     calls: Calls, archive: Archive, backup: Backup, target: pb.ClusterSnapshot, options: RestoreOptions
 ) -> Restore:
-    """Like `prepare_restore` for a standby. It reads no records, so its time does not grow with them."""
+    """Check a standby for its promotion. It reads no records, so its time does not grow with them."""
     assert options.is_promotion
     manifest = deepcopy(backup.manifest)
     amqp = RestoredAmqp(manifest.snapshot, target, {})
@@ -364,7 +364,7 @@ class Restore:
         await self._open(dict.fromkeys(self._names, restore_id))
 
     async def finish_promotion(self, restore_ids: Mapping[str, RestoreId]) -> None:
-        """Take the place of `run` in a standby, whose topics have all their records, and these ids."""
+        """End the restore of a standby, whose topics have all their records, and these ids."""
         await self._restore_cluster()
         self._target = await self._calls.snapshot(self._names)
         await self.amqp.restore(self._calls)

@@ -57,7 +57,7 @@ async def read_report(calls: Calls) -> ProgressReport | None:
 
 
 async def delete_notes(calls: Calls, notes: list[ProgressNote]) -> None:
-    """Raises OdradekError."""
+    """Delete these notes from the cluster. Raises OdradekError."""
     if notes:
         await calls.send(SetMigrationNotesRequest(notes={note.key: "" for note in notes}))
 

@@ -35,7 +35,7 @@ def differences(source_nodes: Sequence[Mapping[str, str]], target: ClusterSnapsh
 
 
 def differences_after_restore(source: ClusterSnapshot, target: ClusterSnapshot) -> list[str]:
-    """Like `differences`, without the cluster-wide settings that a restore of the whole cluster brings along."""
+    """Name the settings that still differ after a whole restore has brought the cluster-wide ones along."""
     brought = _set_at_runtime(source) - _set_at_runtime(target)
     left = {name: value for name, value in source.node_settings.items() if name not in brought}
     return differences([left], target)

@@ -57,7 +57,7 @@ class FillingPartition:
         return LogEnd(response.log_end_offset, response.open_transactions)
 
     async def append_all(self, batches: AsyncIterable[Buffer], on_sent: Callable[[int], object]) -> int:
-        """Like `append`, for any amount. `on_sent` is told the bytes of each request."""
+        """Append any amount of batches, and return the log's end. `on_sent` is told the bytes of each request."""
         data = bytearray()
         async for batch in batches:
             if len(data) >= _REQUEST_BYTES:

@@ -234,7 +234,7 @@ class StandbyCatchUp:
         return restored_settings(self._source, topic, self._state.snapshot.topic_defaults)
 
     async def _set_settings(self) -> None:
-        """Come after the records, so that a new queue's index does not span the gap before its start."""
+        """Give the copies their settings. Before the records, a queue's index would span the gap at the start."""
         changed = {}
         for topic in self._source.topics:
             settings = self._settings(topic) | {RESTORE_ID: str(self.restore_id(topic))}

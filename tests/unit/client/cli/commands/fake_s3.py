@@ -69,7 +69,8 @@ class Request(BaseHTTPRequestHandler):
 @pytest.fixture
 def s3(monkeypatch):
     with ThreadingHTTPServer(("127.0.0.1", 0), Request) as server:
-        server.files, server.fault = {}, lambda _: None
+        server.files = {}
+        server.fault = lambda _: None
         server.url = f"http://127.0.0.1:{server.server_port}"
         for name in [one for one in os.environ if one.startswith("AWS_")]:
             monkeypatch.delenv(name)
