@@ -37,14 +37,14 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import parse_header
 from odradek.proto.kafka.records import read_record
 from odradek.storage.compaction.loop import KeyMap
+from odradek.storage.directory.journal import Journal
+from odradek.storage.directory.journal_format import PREFIX
 from odradek.storage.disk.os_disk import OsFile
 from odradek.storage.disk.port import DiskError
 from odradek.storage.disk.ring_flusher import RingFlusher
 from odradek.storage.log import damage, recovery
-from odradek.storage.log.journal import Journal
-from odradek.storage.log.journal_format import PREFIX
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.region import Region
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.validation import batch_validator
 
 _NOTHING = -1  # a descriptor with nothing behind it to sync

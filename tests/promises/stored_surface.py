@@ -17,8 +17,11 @@ FILE_FORMATS = {
     "node": "coordinator.shard_count log_dirs.missing_logs metadata.tables quorum.known_voters transactions.states",
     "raft": "host store.snapshot_store store.wal_format",
     "storage": "disk.lost_cache producers.producer_entry producers.txn_index segment.time_index",
-    "storage.log": "checkpoints cleaner_checkpoint folder_names journal_format log_dir purge_point",
+    "storage.directory": "checkpoints folder_names journal_format log_dir",
+    "storage.log": "cleaner_checkpoint purge_point",
 }
+#: The packages whose constants stand under another name in the files of the releases.
+RECORDED_AS = {"storage.directory": "storage.log"}
 
 
 def stored_constants():
@@ -28,7 +31,10 @@ def stored_constants():
             for name, value in vars(module).items():
                 if name in own and isinstance(value, str | bytes | Struct):
                     text = repr(value.format if isinstance(value, Struct) else value)
-                    yield f"stored constants of {package}", [text.replace(" ", r"\x20")]
+                    yield (
+                        f"stored constants of {RECORDED_AS.get(package, package)}",
+                        [text.replace(" ", r"\x20")],
+                    )
                 elif value in IntEnum.__subclasses__() and value.__module__ == module.__name__:
                     yield f"stored enum {name}", [f"{member.value}:{member.name}" for member in value]
 

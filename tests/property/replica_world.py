@@ -17,8 +17,8 @@ from odradek.node.partition.isr import IsrAnswer, IsrOutcome, IsrProposal
 from odradek.node.partition.replica import Replica
 from odradek.node.replication.follower.truncation import truncation_offset
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.directory.partition_offsets import PartitionOffsets
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset, LeaderEpochCache
-from odradek.storage.log.partition_offsets import PartitionOffsets
 
 LAG_MS = 50
 NODES = (1, 2, 3)

@@ -17,8 +17,8 @@ from tests.support.in_process.truncating import truncate
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.storage.disk.port import DiskError
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition.partition_log import PartitionLog
 
 CONFIG = LogConfig(segment_bytes=400, index_interval_bytes=100, retention_bytes=900, file_delete_delay_ms=10)
 

@@ -20,9 +20,9 @@ from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import iter_headers, iter_records, parse_header, stamp
 from odradek.storage.disk.maintenance_steps import do_now
-from odradek.storage.log.partition_log import PartitionLog
-from odradek.storage.log.timestamps import TimestampOffset, search_newest, search_timestamp
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition.partition_log import PartitionLog
+from odradek.storage.partition.timestamps import TimestampOffset, search_newest, search_timestamp
 
 CONFIG = LogConfig(
     segment_bytes=1000, index_interval_bytes=120, retention_ms=10_000, file_delete_delay_ms=1000

@@ -11,8 +11,8 @@ from random import Random
 import pytest
 from tests.support.in_process.storage_kit import JOURNAL_SIZES, NOW_MS, Storage, batch, read_all
 
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition.partition_log import PartitionLog
 
 CONFIG = LogConfig(segment_bytes=600, index_interval_bytes=100)
 STEPS = 60

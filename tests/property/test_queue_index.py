@@ -17,9 +17,9 @@ from odradek.proto.kafka.record_batch import TRANSACTIONAL, Record, build_batch
 from odradek.proto.routes import Bindings
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import write_file
-from odradek.storage.log import upkeep
 from odradek.storage.log.retention import NEVER
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition import upkeep
 from odradek.storage.queue import due_order, taking
 from odradek.storage.queue.index import RETIRED_MS
 from odradek.storage.queue.lanes import Cursor, QueueSelection

@@ -10,7 +10,7 @@ from tests.property.replica_world import ReplicaWorld
 
 from odradek.node.partition.isr import IsrProposal
 from odradek.node.partition.replica import Replica
-from odradek.storage.log.partition_offsets import PartitionOffsets
+from odradek.storage.directory.partition_offsets import PartitionOffsets
 
 STEPS = 1000
 

@@ -19,11 +19,11 @@ from random import Random
 
 from tests.support.loop_syncs import blocked_loop
 
+from odradek.storage.directory.journal_format import PREFIX, Write, journal_files, read_journal
 from odradek.storage.disk.flusher import Flusher, SyncRound, sync_each
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.disk.port import DiskError, DiskFullError, DiskSyncError
 from odradek.storage.disk.worker import Post, Worker
-from odradek.storage.log.journal_format import PREFIX, Write, journal_files, read_journal
 from odradek.storage.segment.segment import segment_name
 
 _CALLS_PER_EVICTION = 20

@@ -11,7 +11,7 @@ from tests.sim.disk import SimDisk
 from tests.support.in_process.storage_kit import read_offsets
 
 from odradek.raft.store.wal_format import decode_frame
-from odradek.storage.log.checkpoints import RECOVERY_POINTS
+from odradek.storage.directory.checkpoints import RECOVERY_POINTS
 
 
 def lose_of_raft(disk: SimDisk, random: Random) -> str | None:

@@ -63,7 +63,7 @@ _HANDLERS = "tests/unit/node/api/kafka/handlers/test_transactions.py"
 _STREAMS_PROTOCOL = "tests/unit/node/groups/streams/test_protocol.py"
 _WAL = "tests/unit/raft/store/test_wal.py"
 _SHARE_FRAMES = "tests/unit/node/api/kafka/handlers/test_share_fast_path.py"
-_JOURNAL = "tests/unit/storage/log/test_journal.py"
+_JOURNAL = "tests/unit/storage/directory/test_journal.py"
 _PENDING_ACCEPTS = "tests/unit/node/queues/consuming/test_pending_accepts.py"
 _CONFIRMS = "tests/sim/amqp/test_confirms.py"
 _ORDER = "tests/sim/queues/test_order.py"
@@ -184,7 +184,7 @@ MUTANTS = [
     Mutant(share.share_cut_batch_hides_damage, scenario="tests/unit/node/queues/leader/test_stored_batch.py"),
     Mutant(
         share.truncated_batches_read_from_memory,
-        scenario="tests/unit/storage/log/test_recent_writes.py::test_reads_equal_those_of_the_file",
+        scenario="tests/unit/storage/directory/test_recent_writes.py::test_reads_equal_those_of_the_file",
     ),
     Mutant(share.share_retention_ignores_due_times, 30, conditions=_SHARE),
     Mutant(share.share_groups_get_aborted_records, 30, conditions=_SHARE),
@@ -376,7 +376,7 @@ MUTANTS = [
         journal.journal_reports_the_next_frame_too,
         scenario=f"{_JOURNAL}::test_a_round_reports_only_the_appends_of_its_own_frames",
     ),
-    Mutant(journal.room_outlasts_a_prerequisite, scenario="tests/unit/storage/log/test_room.py"),
+    Mutant(journal.room_outlasts_a_prerequisite, scenario="tests/unit/storage/directory/test_room.py"),
     Mutant(journal.journal_keeps_deleted_logs, scenario=f"{_JOURNAL}::test_a_deleted_log_stays_deleted"),
     Mutant(
         journal.journal_used_before_a_deletion_is_synced,

@@ -1,13 +1,13 @@
-"""Planted faults of a log directory's journal, one or more for each of its invariants (`storage/log/journal`)."""
+"""Planted faults of a log directory's journal, one or more for each of its invariants (`storage/directory/journal`)."""
 
 from __future__ import annotations
 
 from tests.sim.cluster import Patches
 
+from odradek.storage.directory import journal_format, journal_replay
+from odradek.storage.directory.journal import Journal
+from odradek.storage.directory.journal_format import Write
 from odradek.storage.disk.port import Disk
-from odradek.storage.log import journal_format, journal_replay
-from odradek.storage.log.journal import Journal
-from odradek.storage.log.journal_format import Write
 from odradek.storage.log.local_log import LocalLog
 
 

@@ -24,8 +24,8 @@ from odradek.node.replication.follower.follower import ReplicaFetcher
 from odradek.node.replication.follower.session_handler import FetchSessionHandler
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.log.local_log import LocalLog
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.producer_snapshots import StoredProducers
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.producers.producer_state import ProducerState
 
 # -- partitions

@@ -24,7 +24,7 @@ from odradek.node.queues.state.open_records import OpenRecords
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.queues.upkeep.retention import RetentionUpkeep
 from odradek.proto.routes import Bindings
-from odradek.storage.log.recent_writes import RecentWrites
+from odradek.storage.directory.recent_writes import RecentWrites
 from odradek.storage.log_config import LogConfig
 from odradek.storage.queue import entries, marks
 from odradek.storage.queue.index import QueueIndex

@@ -21,9 +21,9 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.compaction import plan as compaction_plan
 from odradek.storage.compaction.batch_filter import BatchFilter
 from odradek.storage.compaction.loop import DROP, KeyMap
-from odradek.storage.log.fetch_reads import aborted_transactions
-from odradek.storage.log.partition_log import PartitionLog
-from odradek.storage.log.partition_offsets import PartitionOffsets
+from odradek.storage.directory.partition_offsets import PartitionOffsets
+from odradek.storage.partition.fetch_reads import aborted_transactions
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.producers import producer_state
 
 

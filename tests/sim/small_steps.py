@@ -40,12 +40,12 @@ LIMITS = {
     "node.partition.waiters": {"_PARTITIONS_PER_STEP": 1},
     "node.queues.leader.fetch": {"_FEW_PARTITIONS": 1, "_UNPAUSED_STEPS": 0},
     "node.runtime.memory_limit": {"SMALL_BYTES": 1000},
-    "storage.log.backlog": {"SYNCS_PER_ROUND": 2},
+    "storage.directory.backlog": {"SYNCS_PER_ROUND": 2},
     "storage.validation.batch_validator": {"LARGE_BYTES": 150},
     "storage.log.local_log": {"_PIECE_BYTES": 30_000},
     "storage.segment.segment": {"_CHUNK_BYTES": 61},
-    "storage.log.truncation": {"_SEGMENTS_PER_CUT": 1},
-    "storage.log.partition_log": {"QUICK_BYTES": 100},
+    "storage.partition.truncation": {"_SEGMENTS_PER_CUT": 1},
+    "storage.partition.partition_log": {"QUICK_BYTES": 100},
 }
 
 

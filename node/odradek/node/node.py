@@ -87,9 +87,9 @@ from odradek.node.transactions.states import TxnMetadata
 from odradek.proto.kafka.messages.controller import AlterPartitionRequest
 from odradek.raft.ports import Address
 from odradek.raft.store.wal_writer import WalWriter
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.log_dirs import LogDirs
+from odradek.storage.partition.partition_log import PartitionLog
 
 if TYPE_CHECKING:
     from odradek.node.amqp.service import AmqpService

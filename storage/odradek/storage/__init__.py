@@ -1,1 +1,4 @@
-"""Stores partition logs in Kafka's file formats. Start with `segment/segment`, `log/partition_log`, `disk/flusher`."""
+"""Stores partition logs in Kafka's file formats.
+
+Start with `segment/segment`, `partition/partition_log` and `disk/flusher`.
+"""

@@ -13,7 +13,7 @@ from tests.support.processes.presets import OF_THREE, PROPERTIES
 from tests.support.waiting import wait_until
 
 from odradek.proto.kafka.record_batch import iter_headers
-from odradek.storage.log.checkpoints import encode_partition_metadata
+from odradek.storage.directory.checkpoints import encode_partition_metadata
 
 pytestmark = pytest.mark.ci
 

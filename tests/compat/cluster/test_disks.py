@@ -15,7 +15,7 @@ from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.presets import OF_THREE, PROPERTIES, cluster_flavour, on_kafka, replicated_topic
 from tests.support.processes.servers import ServerFailed
 
-from odradek.storage.log.checkpoints import encode_partition_metadata
+from odradek.storage.directory.checkpoints import encode_partition_metadata
 
 pytestmark = [
     pytest.mark.ci,

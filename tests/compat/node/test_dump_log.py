@@ -15,10 +15,10 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import Record, build_batch
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.os_disk import OsDisk
-from odradek.storage.log import saving
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.log_dirs import LogDirs
+from odradek.storage.partition import saving
+from odradek.storage.partition.partition_log import PartitionLog
 
 pytestmark = [pytest.mark.ci, pytest.mark.timeout(1200)]  # the jars may have to be fetched first
 NOW_MS = 1_700_000_000_000

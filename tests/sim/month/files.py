@@ -12,8 +12,8 @@ from tests.sim.month.rounds import DAY, HOUR, LATE, NEVER, ROUND, WEEK
 
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.raft.host import HostSettings
+from odradek.storage.directory.journal_format import PREFIX
 from odradek.storage.limits import DEFAULT_LIMITS
-from odradek.storage.log.journal_format import PREFIX
 
 STORAGE_LIMITS = DEFAULT_LIMITS._asdict() | {"journal_file_bytes": 32_768}
 DISK_BYTES = 2 << 20

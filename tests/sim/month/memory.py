@@ -30,7 +30,7 @@ _CACHE_LIMITS = {
     "node.metadata.delta.INTERNED_PARTITIONS_MAX": 8,
     "node.quorum.feed.RECENT_BYTES_MAX": 500,
     "node.requests.request_order.SUBJECTS_MAX": 10,
-    "storage.queue.run_file._CACHED_PAGES": 2,
+    "storage.directory.queue_pages._CACHED_PAGES": 2,
 }
 """These tables forget only when they are full. They are made so small that this month's traffic fills them."""
 _KEEP_NAMES = (

@@ -17,9 +17,9 @@ from odradek.node.partition.replicas import Replicas
 from odradek.node.queues.upkeep import unused
 from odradek.node.queues.upkeep.declared import DeclaredUpkeep
 from odradek.node.queues.upkeep.orphans import OrphanedGroups
-from odradek.storage.log import upkeep
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.manager.log_schedule import LogSchedule
+from odradek.storage.partition import upkeep
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.segment import sizing
 
 

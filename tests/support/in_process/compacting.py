@@ -9,8 +9,8 @@ from odradek.proto.kafka.record_batch import compute_crc, iter_headers, iter_rec
 from odradek.storage.compaction.compaction import Compaction
 from odradek.storage.compaction.plan import plan_compaction
 from odradek.storage.disk.maintenance_steps import do_now
-from odradek.storage.log.fetch_reads import aborted_transactions
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition.fetch_reads import aborted_transactions
 
 RETENTION_MS = 10_000
 COMPACT = LogConfig(

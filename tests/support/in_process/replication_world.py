@@ -33,9 +33,9 @@ from odradek.proto.kafka.record_batch import Record, build_batch, iter_headers
 from odradek.proto.kafka.schema import Message
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
-from odradek.storage.log.partition_log import AppendResult
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.log_dirs import LogDirs
+from odradek.storage.partition.partition_log import AppendResult
 
 NOW_MS = 1_700_000_000_000
 TURNS_MAX = 20_000

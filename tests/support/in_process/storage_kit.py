@@ -3,10 +3,10 @@
 from random import Random
 
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, EndTxnMarker, Record, build_batch, iter_headers
+from odradek.storage.directory.checkpoints import _offset_in, _read_lines
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.limits import StorageLimits
-from odradek.storage.log.checkpoints import _offset_in, _read_lines
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.log_dirs import LogDirs
 

@@ -1,7 +1,7 @@
 """Truncations that run to their end at once, for tests of what they leave."""
 
 from odradek.common.slices import finish
-from odradek.storage.log import truncation
+from odradek.storage.partition import truncation
 
 
 def truncate(log, offset):

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from odradek.storage.log.log_dir import LogDirectory
+from odradek.storage.directory.log_dir import LogDirectory
 
 SLOW_MS: Final = 2_250
 """A disk is slow when the running sync and the one just before it have taken so long together."""

@@ -32,9 +32,9 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.proto.kafka.record_batch import HEADER_SIZE, iter_headers
 from odradek.proto.kafka.schema import Buffer
-from odradek.storage.log.fetch_reads import aborted_transactions, check_refused, read_for_consumer
 from odradek.storage.log.purge_point import PurgePoint
 from odradek.storage.log.region import Region
+from odradek.storage.partition.fetch_reads import aborted_transactions, check_refused, read_for_consumer
 
 READ_COMMITTED: Final = 1
 FIRST_WITH_RACK: Final = 11

@@ -24,8 +24,8 @@ from odradek.node.runtime.serial_queue import SerialQueue
 from odradek.node.transactions.verification import RETRY, Verified, admit
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import CODEC_MASK, HEADER_SIZE, TRANSACTIONAL, parse_header
-from odradek.storage.log.large_batches import write_then
-from odradek.storage.log.partition_log import AppendResult
+from odradek.storage.partition.large_batches import write_then
+from odradek.storage.partition.partition_log import AppendResult
 from odradek.storage.validation.batch_validator import Rejected, Validated, takes_long, validate_steps
 
 Records = bytearray | memoryview

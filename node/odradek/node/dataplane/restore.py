@@ -17,7 +17,7 @@ from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import InvalidBatchError, iter_headers, parse_header
 from odradek.storage.log.damage import EXAMINED_BATCHES_MAX, EXAMINED_BYTES_MAX
-from odradek.storage.log.partition_log import AppendResult, PartitionLog
+from odradek.storage.partition.partition_log import AppendResult, PartitionLog
 from odradek.storage.producers.producer_entry import ProducerEntry
 from odradek.storage.segment.segment import MAX_RELATIVE_OFFSET
 

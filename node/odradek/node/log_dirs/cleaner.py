@@ -29,8 +29,8 @@ from odradek.storage.compaction.finished import FinishedCompaction
 from odradek.storage.compaction.plan import CompactionPlan, plan_compaction
 from odradek.storage.compaction.rewrite import Rewrite
 from odradek.storage.disk.port import DiskError
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.manager.log_dirs import LogDirs
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.queue.unfinished import UnfinishedOffsets
 
 _SLICE_S: Final = 0.00005

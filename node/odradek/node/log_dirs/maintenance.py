@@ -10,10 +10,10 @@ from typing import Final
 from odradek.common import slices
 from odradek.common.slices import Steps, Wait
 from odradek.node.runtime.deadline_timer import FAILED_MS, NewTimer
+from odradek.storage.directory.log_dir import LogDirectory
 from odradek.storage.disk.maintenance_steps import BlockingJob, MaintenanceSteps
 from odradek.storage.disk.port import DiskSyncError
 from odradek.storage.disk.sync_queue import SyncWait
-from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.manager.log_schedule import LogSchedule
 
 _HANG_CHECK_S: Final = 1.0

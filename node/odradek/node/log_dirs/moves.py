@@ -19,11 +19,11 @@ from odradek.node.metadata.image import UNASSIGNED_DIRECTORY, TopicImage, assign
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replicas import Replicas
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.directory.log_dir import LogDirectory
 from odradek.storage.disk.port import DiskError
-from odradek.storage.log.log_dir import LogDirectory
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.manager.future_log import NAME_MAX, FutureLog, SourceGoneError, future_name
 from odradek.storage.manager.log_dirs import DescribedDir, LogDirs
+from odradek.storage.partition.partition_log import PartitionLog
 
 MOVES_AT_ONCE: Final = 2
 STEP_BYTES: Final = 512 * 1024

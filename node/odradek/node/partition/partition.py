@@ -12,8 +12,8 @@ from odradek.node.partition.sequence_gaps import SequenceGaps
 from odradek.node.partition.waiters import OffsetWaiters
 from odradek.node.runtime.metrics import TopicTraffic
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.purge_point import PurgePoint
+from odradek.storage.partition.partition_log import PartitionLog
 
 
 class OffsetWaiter(Protocol):

@@ -35,7 +35,7 @@ from odradek.node.partition.isr import (
     outcome_of,
 )
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.log.partition_offsets import PartitionOffsets
+from odradek.storage.directory.partition_offsets import PartitionOffsets
 
 LED_ELSEWHERE: Final = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH)
 """The errors with which a response names the present leader."""

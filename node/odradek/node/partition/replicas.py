@@ -32,8 +32,8 @@ from odradek.node.runtime.serial_queue import SerialQueue
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import EndTxnMarker, iter_headers, stamp
 from odradek.proto.schemas import SCHEMAS_TOPIC
-from odradek.storage.log.partition_log import AppendResult, PartitionLog
 from odradek.storage.manager.log_dirs import LogDirs
+from odradek.storage.partition.partition_log import AppendResult, PartitionLog
 
 ACKS_ALL: Final = -1
 _MARKER_BYTES: Final = 78

@@ -20,8 +20,8 @@ from odradek.node.replication.isr_tracker import IsrTracker
 from odradek.node.replication.parked_followers import ParkedFollowers
 from odradek.node.replication.replica_selector import ReplicaView, select
 from odradek.node.replication.throttle import ReplicationThrottle
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.manager.log_dirs import LogDirs
+from odradek.storage.partition.partition_log import PartitionLog
 
 
 class Replication:

@@ -57,9 +57,9 @@ from odradek.node.server.joining import (
 from odradek.node.server.kafka_listener import kafka_listener
 from odradek.node.server.shard_choice import choose_shards, confirm_shards
 from odradek.proto.kafka.api import ApiKey
+from odradek.storage.directory.log_dir import LogDirectory
 from odradek.storage.disk.port import DiskError, DiskLockedError
 from odradek.storage.disk.writability import COUNTED_MS_MAX, keep_reserve
-from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.manager.log_dirs import LogDirs
 
 if TYPE_CHECKING:

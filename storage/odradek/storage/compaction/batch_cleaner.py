@@ -29,7 +29,7 @@ from odradek.proto.kafka.schema import Buffer
 from odradek.storage.compaction.batch_filter import BatchFilter, Work, step_records
 from odradek.storage.compaction.loop import DROP, KEY_BYTES, TOMBSTONE, VALUE, KeyMap, read_keys
 from odradek.storage.disk.maintenance_steps import MaintenanceSteps
-from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.partition.partition_log import PartitionLog
 
 _Keys = list[bytes | None]
 

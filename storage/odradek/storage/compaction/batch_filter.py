@@ -29,8 +29,8 @@ from odradek.proto.kafka.records import RecordError, wrap
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.compaction.loop import DROP, TOMBSTONE, copy_records
 from odradek.storage.disk.maintenance_steps import BlockingJob, in_worker
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.segment.gaps import emptied
 from odradek.storage.validation.batch_validator import compression_level
 

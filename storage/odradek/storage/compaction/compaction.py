@@ -15,7 +15,7 @@ from odradek.storage.compaction.rewrite import MERGED_MAX, Rewrite
 from odradek.storage.compaction.segment_swap import CleanedSegment
 from odradek.storage.disk.maintenance_steps import MaintenanceSteps
 from odradek.storage.log.cleaner_checkpoint import CleanerCheckpoint
-from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.segment.segment import MAX_RELATIVE_OFFSET, Segment
 from odradek.storage.segment.sizing import PARTS, segment_limit
 

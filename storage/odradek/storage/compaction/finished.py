@@ -25,8 +25,8 @@ from odradek.storage.compaction.segment_swap import CleanedSegment
 from odradek.storage.disk.maintenance_steps import BlockingJob, MaintenanceSteps
 from odradek.storage.disk.port import DiskFullError
 from odradek.storage.log.local_log import LocalLog
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.queue.index import QueueIndex
 from odradek.storage.queue.runs import DraftRuns
 from odradek.storage.queue.unfinished import UnfinishedOffsets

@@ -11,7 +11,7 @@ from odradek.proto.kafka.records import RecordError
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.compaction.batch_filter import STEP_RECORDS, BatchFilter, Work
 from odradek.storage.compaction.loop import DROP, VALUE
-from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.queue.unfinished import UnfinishedOffsets
 from odradek.storage.segment.gaps import record_places
 from odradek.storage.segment.weight import SegmentWeight

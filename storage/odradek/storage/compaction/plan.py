@@ -15,8 +15,8 @@ from typing import NamedTuple
 from odradek.common.slices import Steps
 from odradek.storage.log.cleaner_checkpoint import read_cleaner_checkpoint
 from odradek.storage.log.local_log import LocalLog
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.segment.segment import Segment
 
 

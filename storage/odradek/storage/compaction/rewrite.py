@@ -27,7 +27,7 @@ from odradek.storage.compaction.segment_swap import CleanedSegment
 from odradek.storage.disk.maintenance_steps import BlockingJob, MaintenanceSteps, in_worker
 from odradek.storage.disk.port import DiskError, DiskFullError, File, NotCachedError, warming
 from odradek.storage.log.local_log import LocalLog
-from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.segment.segment import CorruptSegmentError, Segment
 
 _READ_BYTES: Final = 64 * 1024

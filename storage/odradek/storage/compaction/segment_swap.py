@@ -26,9 +26,9 @@ from odradek.storage.disk.port import DiskError
 from odradek.storage.disk.writability import Headroom
 from odradek.storage.log.cleaner_checkpoint import CLEANER_CHECKPOINT, CleanerCheckpoint
 from odradek.storage.log.local_log import LocalLog
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.purge_point import PURGE_POINT, PurgePoint
 from odradek.storage.log.recovery import SEGMENT_FILES, SWAP_MARK
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.segment.segment import Segment, segment_name
 
 _CLEANED: Final = ".cleaned"

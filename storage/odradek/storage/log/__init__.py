@@ -1,4 +1,4 @@
-"""The log of one partition and the log directory that holds it: appending, reading, truncation and recovery.
+"""The files of one log: its segments, leader epochs and producer snapshots, with their recovery and retention.
 
-Start with `partition_log`, then `local_log`.
+Start with `local_log`, then `recovery`.
 """

@@ -45,7 +45,7 @@ from odradek.proto.kafka.record_batch import (
     OFFSET_OF_ATTRIBUTES,
     BatchHeader,
 )
-from odradek.storage.log.log_dir import LogDirectory
+from odradek.storage.directory.log_dir import LogDirectory
 from odradek.storage.segment.batch_positions import PREFIX_SIZE, measure
 from odradek.storage.segment.segment import Chunk, Segment
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from odradek.storage.directory.checkpoints import LEADER_EPOCHS
 from odradek.storage.disk.port import DiskError, DiskFullError
-from odradek.storage.log.checkpoints import LEADER_EPOCHS
 from odradek.storage.log.leader_epoch_cache import LeaderEpochCache
 from odradek.storage.log.local_log import LocalLog
 

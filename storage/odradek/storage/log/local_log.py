@@ -22,6 +22,10 @@ from odradek.proto.kafka.compression import pieces
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader
 from odradek.proto.kafka.schema import Buffer
+from odradek.storage.directory.checkpoints import PARTITION_METADATA, encode_partition_metadata
+from odradek.storage.directory.log_dir import LogDirectory
+from odradek.storage.directory.partition_offsets import PartitionOffsets
+from odradek.storage.directory.recent_writes import SMALL_WRITE_BYTES
 from odradek.storage.disk.flusher import PathSync
 from odradek.storage.disk.port import (
     DiskError,
@@ -32,13 +36,9 @@ from odradek.storage.disk.port import (
     replace_file,
     write_file,
 )
-from odradek.storage.log.checkpoints import PARTITION_METADATA, encode_partition_metadata
 from odradek.storage.log.cleaner_checkpoint import after_cut
 from odradek.storage.log.damage import examine
-from odradek.storage.log.log_dir import LogDirectory
-from odradek.storage.log.partition_offsets import PartitionOffsets
 from odradek.storage.log.purge_point import NOTHING_PURGED, PURGE_POINT, PurgePoint
-from odradek.storage.log.recent_writes import SMALL_WRITE_BYTES
 from odradek.storage.log.recovery import SEGMENT_FILES, LoadedLog
 from odradek.storage.log.region import Region
 from odradek.storage.log.retention import NEVER, SegmentSummary

@@ -17,9 +17,9 @@ from odradek.proto.kafka.record_batch import (
     parse_end_txn_marker,
 )
 from odradek.proto.kafka.schema import Buffer
+from odradek.storage.directory.log_dir import LogDirectory
 from odradek.storage.disk.port import MissingFileError
 from odradek.storage.limits import StorageLimits
-from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.producers.producer_batches import ProducerBatches, producer_id_of
 from odradek.storage.producers.producer_entry import NO_COORDINATOR_EPOCH, decode_trailer
 from odradek.storage.producers.producer_state import ProducerState

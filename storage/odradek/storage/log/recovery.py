@@ -31,14 +31,16 @@ from typing import Final, NamedTuple
 from odradek.common.slices import Steps, collect
 from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader, HeaderFields, parse_header
 from odradek.proto.topic_ids import is_temporary
-from odradek.storage.disk.flusher import PathSync
-from odradek.storage.disk.port import Disk, DiskFullError, MissingFileError, replace_file
-from odradek.storage.log.checkpoints import (
+from odradek.storage.directory.checkpoints import (
     LEADER_EPOCHS,
     PARTITION_METADATA,
     decode_partition_metadata,
     encode_partition_metadata,
 )
+from odradek.storage.directory.folder_names import STRAY_SUFFIX
+from odradek.storage.directory.log_dir import LogDirectory
+from odradek.storage.disk.flusher import PathSync
+from odradek.storage.disk.port import Disk, DiskFullError, MissingFileError, replace_file
 from odradek.storage.log.cleaner_checkpoint import (
     CLEANER_CHECKPOINT,
     NOTHING_CLEANED,
@@ -47,9 +49,7 @@ from odradek.storage.log.cleaner_checkpoint import (
     read_cleaner_checkpoint,
 )
 from odradek.storage.log.damage import find_bit_rot, find_gaps, scan_checked
-from odradek.storage.log.folder_names import STRAY_SUFFIX
 from odradek.storage.log.leader_epoch_cache import CorruptCheckpoint, LeaderEpochCache, decode
-from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.log.producer_replay import load_producers
 from odradek.storage.log.purge_point import PURGE_POINT, PurgePoint, read_purge_point
 from odradek.storage.producers.producer_batches import ProducerBatches

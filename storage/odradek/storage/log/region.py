@@ -22,8 +22,8 @@ from contextlib import closing
 from typing import Final, TypeVar
 
 from odradek.proto.kafka.schema import Buffer
+from odradek.storage.directory.log_dir import LogDirectory
 from odradek.storage.disk.port import DiskError, File, MissingFileError, NotCachedError
-from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.segment.batch_order import BatchOrder
 from odradek.storage.segment.batch_positions import PREFIX_SIZE, measure
 from odradek.storage.segment.segments import Segments

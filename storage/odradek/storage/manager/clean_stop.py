@@ -14,14 +14,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from odradek.storage.directory.checkpoints import CLEAN_SHUTDOWN
+from odradek.storage.directory.log_dir import PLAIN, SYNCED, LogDirectory
 from odradek.storage.disk.failed_sync import clear_failed_sync
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import DiskFullError, DiskSyncError, replace_file
-from odradek.storage.log import saving
-from odradek.storage.log.checkpoints import CLEAN_SHUTDOWN
-from odradek.storage.log.log_dir import PLAIN, SYNCED, LogDirectory
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.manager.log_schedule import MANY_LOGS
+from odradek.storage.partition import saving
+from odradek.storage.partition.partition_log import PartitionLog
 
 _CLEAN_LOGS_MAX: Final = 400
 

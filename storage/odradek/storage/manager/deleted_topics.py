@@ -12,10 +12,10 @@ from contextlib import closing, suppress
 from typing import Final
 
 from odradek.common.slices import Steps, in_order
+from odradek.storage.directory.checkpoints import PARTITION_METADATA, decode_partition_metadata
+from odradek.storage.directory.log_dir import LogDirectory
 from odradek.storage.disk.flusher import PathSync
 from odradek.storage.disk.port import DiskError, DiskFullError, MissingFileError
-from odradek.storage.log.checkpoints import PARTITION_METADATA, decode_partition_metadata
-from odradek.storage.log.log_dir import LogDirectory
 
 _FILE: Final = "odradek-deleted"
 """Not hidden, or it would survive `rm -rf DIR/*`, and delete the topics from a copy that is put back."""

@@ -20,6 +20,10 @@ from contextlib import suppress
 from typing import Final, cast
 
 from odradek.common.slices import Steps, Wait, as_long_as
+from odradek.storage.directory.checkpoints import LEADER_EPOCHS, PARTITION_METADATA, encode_partition_metadata
+from odradek.storage.directory.folder_names import FUTURE_SUFFIX
+from odradek.storage.directory.journal import FOLDER, files_of
+from odradek.storage.directory.log_dir import MOVED, LogDirectory
 from odradek.storage.disk.flusher import PathSync
 from odradek.storage.disk.port import (
     DiskError,
@@ -30,16 +34,12 @@ from odradek.storage.disk.port import (
     replace_file,
 )
 from odradek.storage.disk.writability import Headroom
-from odradek.storage.log import saving
-from odradek.storage.log.checkpoints import LEADER_EPOCHS, PARTITION_METADATA, encode_partition_metadata
 from odradek.storage.log.cleaner_checkpoint import CLEANER_CHECKPOINT
-from odradek.storage.log.folder_names import FUTURE_SUFFIX
-from odradek.storage.log.journal import FOLDER, files_of
 from odradek.storage.log.local_log import LocalLog
-from odradek.storage.log.log_dir import MOVED, LogDirectory
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.purge_point import PURGE_POINT
 from odradek.storage.log.recovery import SEGMENT_FILES
+from odradek.storage.partition import saving
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.segment.segment import Segment, segment_name
 
 NAME_MAX: Final = 255

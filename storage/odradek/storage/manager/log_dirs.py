@@ -21,21 +21,21 @@ from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, finish, in_order
 from odradek.proto.topic_ids import is_temporary
+from odradek.storage.directory.checkpoints import PARTITION_METADATA, decode_partition_metadata
+from odradek.storage.directory.folder_names import STRAY_SUFFIX, log_name_of_future
+from odradek.storage.directory.log_dir import MOVED, LogDirectory
 from odradek.storage.disk.flusher import FlusherFactory, ThreadFlusher
 from odradek.storage.disk.lost_cache import note_boot
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import Disk, DiskError, DiskFullError, DiskLockedError
 from odradek.storage.disk.worker import Post
 from odradek.storage.limits import DEFAULT_LIMITS, StorageLimits
-from odradek.storage.log.checkpoints import PARTITION_METADATA, decode_partition_metadata
-from odradek.storage.log.folder_names import STRAY_SUFFIX, log_name_of_future
-from odradek.storage.log.log_dir import MOVED, LogDirectory
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.clean_stop import close_directory
 from odradek.storage.manager.deleted_topics import DeletedTopics
 from odradek.storage.manager.future_log import FutureLog
 from odradek.storage.manager.log_schedule import LogSchedule
+from odradek.storage.partition.partition_log import PartitionLog
 
 log = logging.getLogger(__name__)
 

@@ -16,12 +16,12 @@ from typing import Final
 from odradek.common.slices import Steps
 from odradek.proto.kafka.record_batch import HEADER_SIZE, parse_header
 from odradek.storage.compaction.plan import may_be_due
+from odradek.storage.directory.log_dir import LogDirectory
 from odradek.storage.disk.maintenance_steps import MaintenanceSteps
 from odradek.storage.disk.port import DiskError, DiskFullError, MissingFileError
-from odradek.storage.log import saving, upkeep
-from odradek.storage.log.log_dir import LogDirectory
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
+from odradek.storage.partition import saving, upkeep
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.segment.segment import segment_name
 
 MANY_LOGS: Final = 64

@@ -20,6 +20,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import InvalidBatchError, parse_header, record_runs
 from odradek.proto.queue_headers import DEFAULT_LANE
 from odradek.proto.routes import Bindings
+from odradek.storage.directory.queue_pages import LostRunError
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.arrivals import summary_by_arrival
 from odradek.storage.log.local_log import LocalLog
@@ -38,7 +39,7 @@ from odradek.storage.queue.marks import (
     window_marks,
 )
 from odradek.storage.queue.run import PLACE_BITS, IndexRun, place_of, ranges_of
-from odradek.storage.queue.run_file import LostRunError, path_of
+from odradek.storage.queue.run_file import path_of
 from odradek.storage.queue.runs import DraftRuns, Runs
 from odradek.storage.queue.skipped import Skipped
 from odradek.storage.queue.taking import Taking, run_number

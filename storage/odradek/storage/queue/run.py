@@ -83,7 +83,7 @@ class IndexRun:
         """First offset, end offset and producer id of each transactional batch. A marker has NO_PRODUCER."""
         self.gaps: RunGaps | None = None
         self.file: Any = None
-        """The `run_file.RunFile` that its columns read, once it is written."""
+        """The `queue_pages.RunFile` that its columns read, once it is written."""
         self.outcomes = (0, b"")
         """For `marks`: how much of `batches` is decided, and the compressed marks."""
         self.route_count = 0

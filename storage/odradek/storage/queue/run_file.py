@@ -8,16 +8,15 @@ from __future__ import annotations
 
 import struct
 from array import array
-from collections import OrderedDict
-from contextlib import closing
 from typing import Any, Final
 from zlib import crc32
 
 from odradek.common.slices import Steps
-from odradek.storage.disk.port import Disk, MissingFileError, write_from
+from odradek.storage.directory.queue_pages import PAGE_BYTES, LostRunError, Pages, RunFile
+from odradek.storage.disk.port import MissingFileError, write_from
 from odradek.storage.queue.run import IndexRun, LaneKeys, Numbers
 from odradek.storage.queue.run_gaps import RunGaps
-from odradek.storage.segment.segment import CorruptSegmentError, segment_name
+from odradek.storage.segment.segment import segment_name
 
 SUFFIX: Final = ".queue"
 
@@ -33,52 +32,6 @@ _LANE: Final = struct.Struct("=5q")
 _CRC: Final = struct.Struct("=Q")
 _ITEMS: Final = {code: struct.Struct(f"={code}") for code in "BHq"}
 _PIECE_BYTES: Final = 256 * 1024
-_PAGE_BYTES: Final = 8192
-_CACHED_PAGES: Final = 512
-
-
-class LostRunError(CorruptSegmentError):
-    """The file of a run was removed or cut while the index used it."""
-
-
-class Pages:
-    """The pages of run files that were read last, for all logs of a log directory. No file stays open."""
-
-    def __init__(self, disk: Disk) -> None:
-        self.disk = disk
-        self._pages: OrderedDict[tuple[RunFile, int], bytes] = OrderedDict()
-
-    def page(self, file: RunFile, number: int) -> bytes:
-        key = file, number
-        page = self._pages.get(key)
-        if page is None:
-            page = self._pages[key] = file.read(number * _PAGE_BYTES, _PAGE_BYTES)
-            if len(self._pages) > _CACHED_PAGES:
-                self._pages.popitem(last=False)
-        else:
-            self._pages.move_to_end(key)
-        return page
-
-
-class RunFile:
-    """A file that was written or checked by this process. A new file of the same name gets a new object."""
-
-    __slots__ = ("pages", "path", "size")
-
-    def __init__(self, pages: Pages, path: str, size: int) -> None:
-        self.pages = pages
-        self.path = path
-        self.size = size
-
-    def read(self, position: int, length: int) -> bytes:
-        """Read from the disk, at most to the end. Raises DiskError."""
-        try:
-            with closing(self.pages.disk.open(self.path)) as file:
-                if file.size == self.size:
-                    return file.pread(position, length)
-        except MissingFileError:
-            pass
-        raise LostRunError(self.path, "the file was removed or changed")
 
 
 class Column:
@@ -98,14 +51,14 @@ class Column:
     def __getitem__(self, index: int | slice) -> Any:
         file, item = self._file, _ITEMS[self._code]
         if isinstance(index, int):
-            number, at = divmod(self._position + index * item.size, _PAGE_BYTES)
+            number, at = divmod(self._position + index * item.size, PAGE_BYTES)
             return item.unpack_from(file.pages.page(file, number), at)[0]
         start, stop, _ = index.indices(self._length)
         if stop <= start:
             return array(self._code)
         position, length = self._position + start * item.size, (stop - start) * item.size
-        number, at = divmod(position, _PAGE_BYTES)
-        if at + length > _PAGE_BYTES:
+        number, at = divmod(position, PAGE_BYTES)
+        if at + length > PAGE_BYTES:
             return array(self._code, file.read(position, length))
         return array(self._code, file.pages.page(file, number)[at : at + length])
 

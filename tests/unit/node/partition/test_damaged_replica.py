@@ -7,9 +7,9 @@ from tests.support.in_process.truncating import repair
 from odradek.node.metadata.image import LOST_DIRECTORY
 from odradek.node.partition.damaged_replica import must_leave_isr
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.directory.checkpoints import encode_partition_metadata
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import write_file
-from odradek.storage.log.checkpoints import encode_partition_metadata
 
 DIRECTORY, OTHER = b"d" * 16, b"x" * 16
 FIRST = "d/t-0/00000000000000000000.log"

@@ -8,7 +8,7 @@ from odradek.node.metadata.image import PartitionImage
 from odradek.node.partition.isr import IsrAnswer, IsrOutcome
 from odradek.node.partition.replica import Replica
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.log.partition_offsets import PartitionOffsets
+from odradek.storage.directory.partition_offsets import PartitionOffsets
 
 LAG_MS = 100
 

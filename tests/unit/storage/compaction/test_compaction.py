@@ -29,7 +29,7 @@ from odradek.proto.kafka.record_batch import (
 from odradek.storage.compaction.batch_filter import STEP_RECORDS
 from odradek.storage.compaction.loop import KEY_BYTES, KeyMap, digest
 from odradek.storage.disk.maintenance_steps import do_now
-from odradek.storage.log.timestamps import search_newest, search_timestamp
+from odradek.storage.partition.timestamps import search_newest, search_timestamp
 from odradek.storage.validation.batch_validator import Validated
 
 LATER_MS = NOW_MS + RETENTION_MS

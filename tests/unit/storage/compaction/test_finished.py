@@ -16,9 +16,9 @@ from odradek.proto.kafka.record_batch import iter_records
 from odradek.proto.routes import Bindings
 from odradek.storage.compaction.finished import FinishedCompaction
 from odradek.storage.disk.maintenance_steps import do_now
-from odradek.storage.log import upkeep
 from odradek.storage.log.retention import NEVER
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition import upkeep
 from odradek.storage.queue.lanes import Cursor, QueueSelection
 from odradek.storage.queue.marks import LIVE
 from odradek.storage.queue.skipped import Skipped

@@ -6,7 +6,7 @@ from tests.support.in_process.truncating import repair
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.maintenance_steps import do_now
-from odradek.storage.log import upkeep
+from odradek.storage.partition import upkeep
 
 FOLDER = "data/t-0"
 BASES = [0, 16, 32, 48]

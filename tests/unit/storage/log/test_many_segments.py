@@ -8,8 +8,8 @@ from tests.support.in_process.storage_kit import NOW_MS, append
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.maintenance_steps import do_now
-from odradek.storage.log.timestamps import search_timestamp
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition.timestamps import search_timestamp
 
 COUNT = 30
 LATER_MS = NOW_MS + 600_000

@@ -3,9 +3,10 @@
 from tests.support.in_process.storage_kit import NOW_MS, Storage, batch
 from tests.support.in_process.truncating import start_over, truncate
 
+from odradek.storage.directory import log_dir
 from odradek.storage.disk.maintenance_steps import do_now
-from odradek.storage.log import log_dir, saving
 from odradek.storage.log.producer_snapshots import SNAPSHOT_BYTES
+from odradek.storage.partition import saving
 
 
 def _append(log, count):

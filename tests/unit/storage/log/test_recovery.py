@@ -7,8 +7,8 @@ from tests.support.in_process.storage_kit import NOW_MS, SMALL, TOPIC_ID, Storag
 from tests.support.in_process.truncating import repair
 
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.directory import log_dir
 from odradek.storage.disk.maintenance_steps import do_now
-from odradek.storage.log import log_dir
 from odradek.storage.segment.segment import Segment
 
 LOG = "data/t-0/00000000000000000000.log"

@@ -10,9 +10,10 @@ from tests.support.in_process.storage_kit import NOW_MS, Storage, append, end_tx
 
 from odradek.storage.disk.memory_disk import MemoryFile
 from odradek.storage.limits import DEFAULT_LIMITS
-from odradek.storage.log import damage, saving
+from odradek.storage.log import damage
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager import log_schedule
+from odradek.storage.partition import saving
 from odradek.storage.producers import producer_batches
 
 BATCHES = 2400

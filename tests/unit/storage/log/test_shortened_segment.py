@@ -10,7 +10,7 @@ from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.os_disk import OsDisk
 from odradek.storage.log.region import Region, RegionGoneError
-from odradek.storage.log.timestamps import search_timestamp
+from odradek.storage.partition.timestamps import search_timestamp
 
 
 @pytest.mark.parametrize("kept", [0, 10, 340, 370, 500, 900])

@@ -14,9 +14,9 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.flusher import PathSync
 from odradek.storage.disk.port import DiskError, DiskFullError
 from odradek.storage.disk.worker import Worker
-from odradek.storage.log import upkeep
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.future_log import TAIL_BYTES_MAX, SourceGoneError, future_name
+from odradek.storage.partition import upkeep
 
 UNIQUE = "ab" * 16
 FUTURE = future_name("t-0", UNIQUE)

@@ -5,9 +5,9 @@ from tests.support.in_process.storage_kit import NOW_MS, SMALL, TOPIC_ID, Storag
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.directory.checkpoints import LOG_START_OFFSETS
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.disk.port import DiskError, DiskLockedError
-from odradek.storage.log.checkpoints import LOG_START_OFFSETS
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.log_dirs import LogDirs
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from tests.support.in_process.storage_kit import NOW_MS, SMALL, append, batch, produce
 
-from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.partition.partition_log import PartitionLog
 
 INTERVAL_MS = 300_000
 

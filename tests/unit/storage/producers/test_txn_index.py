@@ -12,8 +12,8 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import EndTxnMarker
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import DiskError
-from odradek.storage.log.fetch_reads import aborted_transactions
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition.fetch_reads import aborted_transactions
 from odradek.storage.producers import txn_index
 from odradek.storage.producers.producer_state import ProducerState
 

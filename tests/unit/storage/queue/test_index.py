@@ -12,9 +12,9 @@ from odradek.proto.kafka.record_batch import Record, build_batch, gap_batch
 from odradek.proto.routes import Bindings
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import DiskError, write_file
-from odradek.storage.log import upkeep
 from odradek.storage.log.retention import NEVER
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition import upkeep
 from odradek.storage.queue import index, runs
 from odradek.storage.queue.lanes import Cursor, QueueSelection
 from odradek.storage.queue.skipped import Skipped

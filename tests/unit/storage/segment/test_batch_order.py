@@ -11,10 +11,10 @@ from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.storage.disk.maintenance_steps import do_now
-from odradek.storage.log.fetch_reads import check_refused
 from odradek.storage.log.region import Region, RegionGoneError
-from odradek.storage.log.timestamps import search_timestamp
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition.fetch_reads import check_refused
+from odradek.storage.partition.timestamps import search_timestamp
 
 SIZE = len(batch(3))
 CONFIG = LogConfig(segment_bytes=8 * SIZE, index_interval_bytes=2 * SIZE)

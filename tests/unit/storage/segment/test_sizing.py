@@ -8,8 +8,8 @@ from tests.support.in_process.storage_kit import NOW_MS, Storage, append, batch,
 
 from odradek.common.slices import finish
 from odradek.storage.disk.memory_disk import MemoryDisk
-from odradek.storage.log import large_batches
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition import large_batches
 from odradek.storage.segment.sizing import SegmentBounds, bounds_of_volume, segment_limit
 from odradek.storage.validation.batch_validator import LARGE_BYTES
 

@@ -10,9 +10,9 @@ from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import BatchHeader, InvalidBatchError, parse_header
 from odradek.proto.kafka.schema import Buffer
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.region import Region
 from odradek.storage.log.retention import NEVER
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.validation.arrival import NEAR_MS
 
 

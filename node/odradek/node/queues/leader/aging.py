@@ -19,7 +19,7 @@ from odradek.node.queues.leader.sweeping import selection_of
 from odradek.node.queues.state.open_records import ARCHIVING
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.storage.disk.port import DiskError
-from odradek.storage.log.timestamps import first_arrival_after
+from odradek.storage.partition.timestamps import first_arrival_after
 from odradek.storage.queue.index import QueueIndex
 
 REST_MS: Final = 1_000

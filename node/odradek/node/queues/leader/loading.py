@@ -16,7 +16,7 @@ from odradek.node.queues.state.settings import ShareSettings
 from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate
-from odradek.storage.log.timestamps import search_timestamp
+from odradek.storage.partition.timestamps import search_timestamp
 
 _DURATION: Final = re.compile(r"([\d.]+)([DHMS])")
 _UNIT_MS: Final = {"D": 86_400_000, "H": 3_600_000, "M": 60_000, "S": 1_000}

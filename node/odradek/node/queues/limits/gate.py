@@ -33,7 +33,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import BatchHeader, Header, InvalidBatchError, parse_header, record_runs
 from odradek.proto.queue_configs import QUEUE_FULL
 from odradek.proto.queue_headers import QueueHeaders, valid_queue_headers
-from odradek.storage.log.partition_log import AppendResult
+from odradek.storage.partition.partition_log import AppendResult
 from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID, LETTER_PRODUCER_BITS
 from odradek.storage.validation.batch_validator import RecordFault
 

@@ -24,7 +24,7 @@ from odradek.node.queues.state.queue import LogMoment, ShareQueue
 from odradek.proto.kafka.messages.between_nodes import ShareCounts
 from odradek.proto.queue_headers import DEFAULT_LANE, valid_queue_headers
 from odradek.storage.log.retention import NEVER
-from odradek.storage.log.upkeep import overdue_segments
+from odradek.storage.partition.upkeep import overdue_segments
 from odradek.storage.queue.lanes import Backlog
 
 _EXPIRY_WAIT_S: Final = 0.3

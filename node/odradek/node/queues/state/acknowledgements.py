@@ -11,7 +11,7 @@ from typing import Any, Final
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.share import ShareAcknowledgeRequest
 from odradek.proto.kafka.request_error import RequestError
-from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.partition.partition_log import PartitionLog
 
 
 class Answer(IntEnum):

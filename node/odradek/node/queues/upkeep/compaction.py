@@ -41,8 +41,8 @@ from odradek.proto.kafka.messages.between_nodes import CompactQueueRequest
 from odradek.storage.compaction.finished import holds_finished, is_worth_compacting
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.retention import NEVER
-from odradek.storage.log.upkeep import retained_from
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition.upkeep import retained_from
 from odradek.storage.queue.unfinished import UnfinishedOffsets
 
 FINISHED_STAY_S: Final = 5.0

@@ -20,7 +20,7 @@ from odradek.node.queues.upkeep.finished import StoredCount, count_stored
 from odradek.node.queues.upkeep.trimming import SmallLogs, Trimmer, is_large
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.log.retention import NEVER
-from odradek.storage.log.timestamps import TimestampOffset, search_arrival
+from odradek.storage.partition.timestamps import TimestampOffset, search_arrival
 from odradek.storage.queue.index import QueueIndex
 
 ROUND_MS: Final = 5_000

@@ -7,8 +7,8 @@ from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps
 from odradek.proto.queue_headers import MAX_TIME_MS
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.queue.run import IndexRun
 
 _RECORDS_PER_STEP: Final = 4096

@@ -41,10 +41,10 @@ from odradek.proto.kafka.messages.between_nodes import (
 )
 from odradek.proto.queue_configs import DELETING, is_queue
 from odradek.storage.disk.port import DiskError
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
-from odradek.storage.log.upkeep import overdue_segments, retained_from
 from odradek.storage.manager.log_schedule import LogSchedule
+from odradek.storage.partition.partition_log import PartitionLog
+from odradek.storage.partition.upkeep import overdue_segments, retained_from
 
 _PAUSE_S: Final = 1.0
 _PAUSE_PER_COUNT_S: Final = 0.02

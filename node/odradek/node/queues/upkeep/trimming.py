@@ -16,7 +16,7 @@ from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.upkeep.finished import StoredCount, delete_finished, first_needed
 from odradek.node.runtime.deadline_timer import NewTimer
-from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.partition.partition_log import PartitionLog
 
 LARGE_LOG_BYTES: Final = 256 * 1024
 SMALL_LOG_WAIT_MS: Final = 300_000

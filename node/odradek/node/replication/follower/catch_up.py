@@ -22,11 +22,11 @@ from odradek.node.replication.follower.truncation import truncation_offset
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import HEADER_SIZE, LOG_OVERHEAD, InvalidBatchError, parse_header
 from odradek.proto.kafka.schema import Buffer
-from odradek.storage.log import large_batches
 from odradek.storage.log.damage import EXAMINED_BATCHES_MAX, EXAMINED_BYTES_MAX
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log.purge_point import PurgePoint
-from odradek.storage.log.truncation import repair, start_over, truncate
+from odradek.storage.partition import large_batches
+from odradek.storage.partition.truncation import repair, start_over, truncate
 from odradek.storage.segment.gaps import from_offset
 from odradek.storage.validation.batch_validator import LARGE_BYTES
 

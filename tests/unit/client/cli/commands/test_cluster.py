@@ -8,7 +8,7 @@ from odradek.client.cli import exits
 from odradek.client.descriptions import Acl, ConfigResource
 from odradek.common.version import VERSION
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
-from odradek.storage.log.log_dir import LogDirectory
+from odradek.storage.directory.log_dir import LogDirectory
 from odradek.testing import BrokerThread
 
 

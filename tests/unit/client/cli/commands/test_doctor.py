@@ -12,7 +12,7 @@ from odradek.client.cli.commands.doctor import dial, exit_code
 from odradek.client.doctor.facts import DoctorFinding
 from odradek.common import native
 from odradek.storage.compaction.compaction import Compaction
-from odradek.storage.log.log_dir import LogDirectory
+from odradek.storage.directory.log_dir import LogDirectory
 from odradek.testing import BrokerThread
 
 

@@ -14,7 +14,7 @@ from odradek.client.doctor.diagnosis import diagnose
 from odradek.client.doctor.facts import Facts, GroupSample, LagFact
 from odradek.node.api.http import cluster
 from odradek.node.api.http.scrapes import Content, Scrapes
-from odradek.storage.log import timestamps
+from odradek.storage.partition import timestamps
 from odradek.testing import Broker
 
 SERIES = "kafka_consumergroup_lag", "odradek_group_lag_records", "odradek_group_has_unread"

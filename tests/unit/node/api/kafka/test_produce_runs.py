@@ -13,9 +13,9 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.messages.produce import ProduceResponse
 from odradek.proto.kafka.record_batch import iter_headers, parse_header
-from odradek.storage.log.partition_log import PartitionLog
-from odradek.storage.log.timestamps import search_timestamp
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition.partition_log import PartitionLog
+from odradek.storage.partition.timestamps import search_timestamp
 
 
 def frame_of(batches, number=0, version=9, **fields):

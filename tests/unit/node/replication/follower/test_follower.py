@@ -16,9 +16,9 @@ from odradek.node.replication.assignments import BROKER
 from odradek.node.replication.follower.catch_up import PIECE_BATCHES_MAX
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.port import DiskError, DiskFullError
-from odradek.storage.log import saving
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition import saving
 
 
 async def test_an_offset_is_asked_for_only_when_everything_before_it_is_on_disk(cluster):
@@ -50,7 +50,7 @@ async def test_a_log_that_cannot_be_loaded_confirms_nothing(cluster, monkeypatch
     await cluster.result(one.produce(batch(value=b"old"), acks=1))
     one.partition().log.unload()  # as a truncation does on a full disk
     full = Mock(side_effect=DiskFullError("d", "full"))
-    monkeypatch.setattr("odradek.storage.log.partition_log.load_log", full)
+    monkeypatch.setattr("odradek.storage.partition.partition_log.load_log", full)
     cluster.elect(2, (1, 2))
     await cluster.settle()
     written = two.produce(batch(value=b"new"))

@@ -26,7 +26,13 @@ from odradek.proto.kafka.messages.list_offsets import (
 )
 from odradek.proto.kafka.messages.topics import DeleteRecordsRequest, DeleteRecordsResponse
 from odradek.proto.kafka.messages.transactions import DescribeProducersRequest, DescribeProducersResponse
-from odradek.storage.log.timestamps import Found, search_batch, search_newest, search_timestamp, search_unread
+from odradek.storage.partition.timestamps import (
+    Found,
+    search_batch,
+    search_newest,
+    search_timestamp,
+    search_unread,
+)
 
 _CONSUMER, _DEBUGGER = -1, -2
 """Special values of a request's replica id. A debugging client may ask any replica, not only the leader."""

@@ -44,7 +44,7 @@ from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
 from odradek.proto.kafka.produce_frames import FIRST_VERSION, PartitionKey
 from odradek.proto.kafka.record_batch import HEADER_SIZE, parse_header
 from odradek.proto.schemas import SCHEMAS_TOPIC
-from odradek.storage.log.partition_log import AppendResult
+from odradek.storage.partition.partition_log import AppendResult
 from odradek.storage.validation.arrival import needs_arrival
 from odradek.storage.validation.batch_validator import LARGE_BYTES, Rejected, Validated
 
@@ -56,7 +56,7 @@ _INTERNAL = AppendResult(
 )
 _NAMED_TWICE = AppendResult(ErrorCode.INVALID_REQUEST, error_message="the request names this partition twice")
 _BULK_FROM = 33
-"""From this many partitions on, a request's logs are fsynced after those of small requests (`storage/log/backlog`)."""
+"""From this many partitions on, a request's logs sync after those of small requests (`storage/directory/backlog`)."""
 _UNPAUSED_PARTITIONS = 8
 _COLLECTED_BYTES_MAX = 32 * 1024 if COMPILED else 2 * 1024
 """The batches of a request up to this size wait for the end of the turn. A larger request is appended at once."""

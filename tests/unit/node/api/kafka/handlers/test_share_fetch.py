@@ -30,7 +30,7 @@ from odradek.node.queues.upkeep.expiry import ExpiryWatch
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, compute_crc, iter_records, parse_header
 from odradek.storage.log.local_log import LocalLog
-from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.partition.partition_log import PartitionLog
 
 
 async def test_members_share_a_partition_and_each_record_has_one_holder(any_topic):

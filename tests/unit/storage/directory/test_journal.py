@@ -15,15 +15,15 @@ from tests.support.in_process.truncating import start_over, truncate
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import iter_records
+from odradek.storage.directory.checkpoints import PARTITION_METADATA, encode_partition_metadata
+from odradek.storage.directory.journal_format import journal_files, read_journal
+from odradek.storage.directory.journal_replay import replay
 from odradek.storage.disk.failed_sync import has_failed_sync
 from odradek.storage.disk.flusher import ThreadFlusher
 from odradek.storage.disk.io_uring import SyncRing
 from odradek.storage.disk.os_disk import OsDisk, OsFile
 from odradek.storage.disk.port import DiskError, DiskFullError, DiskSyncError, write_file
 from odradek.storage.disk.ring_flusher import RingFlusher, ring_or_thread
-from odradek.storage.log.checkpoints import PARTITION_METADATA, encode_partition_metadata
-from odradek.storage.log.journal_format import journal_files, read_journal
-from odradek.storage.log.journal_replay import replay
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.log_dirs import LogDirs
 

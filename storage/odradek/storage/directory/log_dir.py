@@ -22,6 +22,26 @@ from typing import Final
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps, as_long_as, finish
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.directory.backlog import SyncBacklog
+from odradek.storage.directory.checkpoints import (
+    CLEAN_SHUTDOWN,
+    HIGH_WATERMARKS,
+    LOG_START_OFFSETS,
+    PARTITION_METADATA,
+    RECOVERY_POINTS,
+    OffsetFile,
+    decode_partition_metadata,
+)
+from odradek.storage.directory.folder_names import (
+    DELETE_SUFFIX,
+    FUTURE_SUFFIX,
+    log_name_of_future,
+    name_aside,
+)
+from odradek.storage.directory.journal import Journal
+from odradek.storage.directory.journal_format import TAG_PREFIX, journal_files
+from odradek.storage.directory.queue_pages import Pages
+from odradek.storage.directory.recent_writes import RecentWrites
 from odradek.storage.disk.failed_sync import has_failed_sync, mark_failed_sync
 from odradek.storage.disk.flusher import FlusherFactory, PathSync
 from odradek.storage.disk.lost_cache import is_cache_lost, note_boot
@@ -43,21 +63,6 @@ from odradek.storage.disk.sync_queue import SyncQueue
 from odradek.storage.disk.worker import Post
 from odradek.storage.disk.writability import Writability
 from odradek.storage.limits import StorageLimits
-from odradek.storage.log.backlog import SyncBacklog
-from odradek.storage.log.checkpoints import (
-    CLEAN_SHUTDOWN,
-    HIGH_WATERMARKS,
-    LOG_START_OFFSETS,
-    PARTITION_METADATA,
-    RECOVERY_POINTS,
-    OffsetFile,
-    decode_partition_metadata,
-)
-from odradek.storage.log.folder_names import DELETE_SUFFIX, FUTURE_SUFFIX, log_name_of_future, name_aside
-from odradek.storage.log.journal import Journal
-from odradek.storage.log.journal_format import TAG_PREFIX, journal_files
-from odradek.storage.log.recent_writes import RecentWrites
-from odradek.storage.queue.run_file import Pages
 from odradek.storage.segment.segment import CorruptSegmentError
 from odradek.storage.segment.sizing import SegmentBounds, bounds_of_volume
 
@@ -191,7 +196,7 @@ class LogDirectory:
         self.writability.recall()
         entries = disk.listdir(self.path)
         if journal := journal_files(entries):
-            from odradek.storage.log.journal_replay import replay  # a clean start does not need it
+            from odradek.storage.directory.journal_replay import replay  # a clean start does not need it
 
             replay(disk, self.path, journal)
             entries = disk.listdir(self.path)

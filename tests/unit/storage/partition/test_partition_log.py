@@ -8,10 +8,10 @@ from tests.support.in_process.truncating import start_over, truncate
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import parse_header
-from odradek.storage.log import upkeep
 from odradek.storage.log.retention import NEVER
-from odradek.storage.log.timestamps import search_newest, search_timestamp
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition import upkeep
+from odradek.storage.partition.timestamps import search_newest, search_timestamp
 
 
 def test_offsets_and_epochs_are_stamped(log):

@@ -32,13 +32,8 @@ from typing import Final, Protocol
 
 from odradek.common.slices import Steps, finish
 from odradek.proto.kafka.schema import Buffer
-from odradek.storage.disk.flusher import Flusher, OnFailure, PathSync
-from odradek.storage.disk.port import Disk, DiskError, DiskFullError, DiskSyncError, File, error_of_sync
-from odradek.storage.disk.sync_queue import SyncQueue
-from odradek.storage.disk.worker import Worker
-from odradek.storage.limits import StorageLimits
-from odradek.storage.log.checkpoints import PARTITION_METADATA
-from odradek.storage.log.journal_format import (
+from odradek.storage.directory.checkpoints import PARTITION_METADATA
+from odradek.storage.directory.journal_format import (
     ENTRY,
     MARKER_BYTES,
     encode_frame,
@@ -46,7 +41,12 @@ from odradek.storage.log.journal_format import (
     file_name,
     tag_of,
 )
-from odradek.storage.log.partition_offsets import PartitionOffsets
+from odradek.storage.directory.partition_offsets import PartitionOffsets
+from odradek.storage.disk.flusher import Flusher, OnFailure, PathSync
+from odradek.storage.disk.port import Disk, DiskError, DiskFullError, DiskSyncError, File, error_of_sync
+from odradek.storage.disk.sync_queue import SyncQueue
+from odradek.storage.disk.worker import Worker
+from odradek.storage.limits import StorageLimits
 from odradek.storage.segment.segment import segment_name
 from odradek.storage.segment.segments import Segments
 

@@ -20,9 +20,9 @@ from odradek.common.slices import Steps, as_long_as
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.port import DiskError, DiskFullError
 from odradek.storage.log.local_log import LocalLog
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.producer_replay import Replayed
-from odradek.storage.log.upkeep import drop_oldest
+from odradek.storage.partition.partition_log import PartitionLog
+from odradek.storage.partition.upkeep import drop_oldest
 
 _SEGMENTS_PER_CUT: Final = 4
 

@@ -6,12 +6,12 @@ import pytest
 from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append
 from tests.support.in_process.truncating import truncate
 
+from odradek.storage.directory.checkpoints import CLEAN_SHUTDOWN, LOG_START_OFFSETS, RECOVERY_POINTS
+from odradek.storage.directory.log_dir import RETRY_MS
 from odradek.storage.disk.failed_sync import FAILED_SYNC
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import DiskError, DiskFullError, DiskSyncError
 from odradek.storage.limits import DEFAULT_LIMITS
-from odradek.storage.log.checkpoints import CLEAN_SHUTDOWN, LOG_START_OFFSETS, RECOVERY_POINTS
-from odradek.storage.log.log_dir import RETRY_MS
 from odradek.storage.log.retention import NEVER
 from odradek.storage.manager.log_schedule import MANY_LOGS
 

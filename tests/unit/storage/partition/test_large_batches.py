@@ -8,8 +8,8 @@ from tests.support.in_process.truncating import truncate
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.log.large_batches import append_as_follower, write_then
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition.large_batches import append_as_follower, write_then
 from odradek.storage.validation.batch_validator import validate
 
 CONFIG = LogConfig(max_message_bytes=1 << 30)

@@ -16,8 +16,8 @@ from odradek.common.slices import Steps, as_long_as, collect
 from odradek.storage.disk.port import DiskError, DiskFullError
 from odradek.storage.log.arrivals import summary_by_arrival
 from odradek.storage.log.local_log import LocalLog
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER, SegmentSummary, plan_retention
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.segment.sizing import is_too_old
 
 logger = logging.getLogger(__name__)

@@ -29,13 +29,13 @@ from odradek.proto.kafka.record_batch import (
     parse_header,
 )
 from odradek.proto.kafka.schema import Buffer
+from odradek.storage.directory.log_dir import LogDirectory
+from odradek.storage.directory.partition_offsets import PartitionOffsets
 from odradek.storage.disk.port import DiskError, DiskFullError
 from odradek.storage.disk.writability import BLOCK_BYTES, Headroom
 from odradek.storage.log.epoch_checkpoint import StoredEpochs
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log.local_log import LocalLog
-from odradek.storage.log.log_dir import LogDirectory
-from odradek.storage.log.partition_offsets import PartitionOffsets
 from odradek.storage.log.producer_snapshots import StoredProducers
 from odradek.storage.log.purge_point import NOTHING_PURGED, PURGE_POINT, PurgePoint
 from odradek.storage.log.recovery import load_log

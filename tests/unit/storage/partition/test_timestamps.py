@@ -6,9 +6,14 @@ from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append,
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.log import timestamps
-from odradek.storage.log.timestamps import TimestampOffset, search_newest, search_timestamp, search_unread
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition import timestamps
+from odradek.storage.partition.timestamps import (
+    TimestampOffset,
+    search_newest,
+    search_timestamp,
+    search_unread,
+)
 
 
 def _log(times):

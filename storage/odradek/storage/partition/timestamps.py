@@ -17,8 +17,8 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import NO_TIMESTAMP, BatchHeader, InvalidBatchError, Record, record_runs
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.local_log import LocalLog
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
+from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.segment.segment import CorruptSegmentError, Segment
 
 _READ_BYTES: Final = 1 << 20

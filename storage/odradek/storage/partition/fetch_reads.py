@@ -7,8 +7,8 @@ from collections.abc import Callable
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.port import DiskError
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.region import Region
+from odradek.storage.partition.partition_log import PartitionLog
 
 
 def read_for_consumer(

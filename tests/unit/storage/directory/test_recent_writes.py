@@ -7,7 +7,7 @@ from tests.support.in_process.storage_kit import NOW_MS, Storage, append, batch
 from tests.support.in_process.truncating import truncate
 
 from odradek.proto.kafka.record_batch import gap_batch
-from odradek.storage.log.fetch_reads import read_for_consumer
+from odradek.storage.partition.fetch_reads import read_for_consumer
 from odradek.storage.segment.segment import Segment
 
 

@@ -18,18 +18,18 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Final
 
-from odradek.storage.disk.failed_sync import has_failed_sync
-from odradek.storage.disk.flusher import sync_each
-from odradek.storage.disk.port import Disk, MissingFileError, write_file
-from odradek.storage.log.checkpoints import (
+from odradek.storage.directory.checkpoints import (
     CLEAN_SHUTDOWN,
     PARTITION_METADATA,
     decode_partition_metadata,
     encode_partition_metadata,
 )
-from odradek.storage.log.folder_names import STRAY_SUFFIX, name_aside
-from odradek.storage.log.journal import FOLDER, MANY_SYNCS, files_of
-from odradek.storage.log.journal_format import TAG_PREFIX, JournaledLog, Write, read_journal, tag_of
+from odradek.storage.directory.folder_names import STRAY_SUFFIX, name_aside
+from odradek.storage.directory.journal import FOLDER, MANY_SYNCS, files_of
+from odradek.storage.directory.journal_format import TAG_PREFIX, JournaledLog, Write, read_journal, tag_of
+from odradek.storage.disk.failed_sync import has_failed_sync
+from odradek.storage.disk.flusher import sync_each
+from odradek.storage.disk.port import Disk, MissingFileError, write_file
 from odradek.storage.segment.segment import segment_name
 
 logger = logging.getLogger(__name__)

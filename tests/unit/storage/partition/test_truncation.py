@@ -10,8 +10,8 @@ from tests.support.in_process.storage_kit import NOW_MS, Storage, append, produc
 from odradek.common import slices
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.compaction.plan import plan_compaction
-from odradek.storage.log.truncation import start_over, truncate
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition.truncation import start_over, truncate
 
 TWO_BATCHES = LogConfig(segment_bytes=150)
 LATER_MS = NOW_MS + 61_000

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from odradek.storage.log.partition_log import QUICK_BYTES, PartitionLog
+from odradek.storage.partition.partition_log import QUICK_BYTES, PartitionLog
 
 
 def is_changed(log: PartitionLog) -> bool:

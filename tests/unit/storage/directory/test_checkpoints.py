@@ -5,11 +5,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 from tests.support.in_process.storage_kit import read_offsets
 
+from odradek.storage.directory.checkpoints import (
+    OffsetFile,
+    decode_partition_metadata,
+    encode_partition_metadata,
+)
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.disk.sync_queue import SyncQueue
-from odradek.storage.log.checkpoints import OffsetFile, decode_partition_metadata, encode_partition_metadata
 
 
 def decode_offsets(data):

@@ -6,8 +6,8 @@ from random import Random
 import pytest
 from tests.support.in_process.storage_kit import NOW_MS, Storage, append, batch, read_all
 
-from odradek.storage.log import partition_log
 from odradek.storage.log_config import LogConfig
+from odradek.storage.partition import partition_log
 
 LIMITS = [{"segment_bytes": 2000}, {"segment_ms": 50}, {"segment_index_bytes": 120}, {}]
 
