@@ -12,7 +12,7 @@ def limit_segments(patch, size):
     def limit(segments, config, bounds):
         return size if config.queue_enable else segment_limit(segments, config, bounds)
 
-    for module in "log.partition_log", "compaction.finished":
+    for module in "partition.partition_log", "compaction.finished":
         patch.setattr(import_module(f"odradek.storage.{module}"), "segment_limit", limit)
 
 
