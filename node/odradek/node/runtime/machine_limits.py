@@ -45,7 +45,10 @@ def _cgroups(process: Path, controller: str) -> Iterator[Path]:
             own["cgroup" if controllers else "cgroup2"] = Path(path)
     for line in _text(process / "mountinfo").splitlines():
         mount, _, source = line.partition(" - ")
-        if (group := own.get(source.partition(" ")[0])) is not None:
+        kind, options = source.partition(" ")[0], source.rpartition(" ")[2]
+        if kind == "cgroup" and controller not in options.split(","):
+            continue  # cgroup v1 has a mount for each controller
+        if (group := own.get(kind)) is not None:
             # A container sees only a subtree, which begins at `root`.
             root, mount_point = mount.split()[3:5]
             below = group.relative_to(root) if group.is_relative_to(root) else Path()

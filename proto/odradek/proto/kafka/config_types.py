@@ -19,6 +19,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from enum import IntEnum
+from functools import cache
 from typing import Final, NamedTuple
 
 ConfigValue = bool | int | float | str | tuple[str, ...] | None
@@ -99,7 +100,7 @@ class ConfigDefinition(NamedTuple):
     @property
     def default_value(self) -> ConfigValue:
         """The default as a value, None where there is none."""
-        return None if self.default is None else _read(self.type, self.default)
+        return None if self.default is None else _read_default(self.type, self.default)
 
 
 def format_value(value: ConfigValue) -> str | None:
@@ -175,6 +176,11 @@ def _read(kind: ConfigType, text: str, strip: Callable[[str], str] = str.strip) 
         # An element given twice counts once, as in Kafka.
         return tuple(dict.fromkeys(elements)) if all(elements) else None
     return Secret(text) if kind is ConfigType.PASSWORD else text
+
+
+@cache
+def _read_default(kind: ConfigType, text: str) -> ConfigValue:
+    return _read(kind, text)
 
 
 def _read_whole_number(text: str, bits: int) -> int | None:
