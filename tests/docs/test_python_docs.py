@@ -34,13 +34,14 @@ async def test_the_examples_run(page: str, capsys: pytest.CaptureFixture[str]) -
     blocks = re.findall(r"```python\n(.*?)```", (DOCS / page).read_text(encoding="utf-8"), re.DOTALL)
     names: dict[str, object] = {"asyncio": asyncio}
     async with Broker() as broker, asyncio.timeout(60):
-        for block in blocks:
-            if block.startswith("# "):  # a program, which the test of the pages runs
-                continue
-            source = block.replace("localhost:50051", broker.grpc_servers)
-            code = compile(source, block.splitlines()[0], "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
-            outcome = eval(code, names)
-            if inspect.iscoroutine(outcome):
-                await outcome
+        with broker.as_default():
+            for block in blocks:
+                if block.startswith("# "):  # a program, which the test of the pages runs
+                    continue
+                source = block.replace("localhost:50051", broker.grpc_servers)
+                code = compile(source, block.splitlines()[0], "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
+                outcome = eval(code, names)
+                if inspect.iscoroutine(outcome):
+                    await outcome
     printed = capsys.readouterr().out.splitlines()
     assert [line for line in EXPECTED[page] if line not in printed] == []
