@@ -36,6 +36,15 @@ docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the small
   dead letters, and `x-dead-letter-routing-key` removes `CC`.
 * A full quorum queue takes messages again as soon as it is within its limit, not only at 80 % of it. A consumer without
   a prefetch keeps at most 25,000 messages from counting towards a length limit.
+* `drop-head` treats messages that are stored together as arriving at once. So with priorities and `x-max-length-bytes`,
+  a burst can lose an urgent message that RabbitMQ keeps by dropping after each one.
+* A consistent-hash exchange counts the higher weight of a queue that is bound twice.
+* A change of a queue's or the cluster's consumer timeout applies to messages that are already held. Both cover
+  `basic.get`.
+* The priorities of an alias's consumers hold only within one node. A crash flags an alias's whole backlog as
+  `redelivered`. After a restore, all queues have the flags of the time of the backup.
+* A failing message that backs off in a quorum queue counts as ready, but `basic.get` does not return it.
+* A planned change of leader can double dead letters whose destination refuses them, or takes over a second.
 * A global prefetch does not limit `no_ack` consumers. For py-amqp, a new prefetch also applies to running consumers.
 * A client that holds a message from `basic.get` is not counted as a consumer.
 * A consumer gets no messages while its node lacks its lease, or has not reached the queue's coordinator for a session

@@ -59,5 +59,8 @@ docs/use/queues.md has the main differences from Kafka 4.4. These are the smalle
 * `batch_optimized` does not round up a redelivery, nor past a record that is delayed or in another lane.
 * A record is delivered alone at its last attempt, but earlier attempts do not come in smaller portions.
 * The tools show a start offset and lag from the first fetch on, and the lag includes delayed messages.
+* In an ordered queue, an empty key is a key. A record that `retention.bytes` has removed, or whose batch is damaged,
+  may be passed by later ones. The queue looks ahead only for its workers, so without any it counts none as blocked.
+* The old AlterConfigs is refused if it would remove a queue's own configs (`metadata/guards`).
 * The state is in the coordinator shards, not in the topic `__share_group_state`.
 """
