@@ -10,11 +10,13 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
+from dataclasses import dataclass
 from itertools import chain, groupby, repeat
 from math import inf
 from typing import Final
 
 from odradek.common.slices import Steps, finish
+from odradek.node.gateway.consume.reading import check_crc
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.consuming.consumer import Delivery, SubscribedConsumer, unsubscribed
@@ -28,13 +30,13 @@ from odradek.node.queues.consuming.settlements import Verdict
 from odradek.node.queues.consuming.settler import Pipelining, Settler
 from odradek.node.queues.consuming.watches import Watches
 from odradek.node.queues.leader.ownership import PartitionId
-from odradek.node.queues.leader.reader import decode_batches
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.options import is_ordered_alias, options_of
-from odradek.node.queues.state.acknowledgements import Answer, ShareError
+from odradek.node.queues.state.acknowledgements import Answer
 from odradek.node.queues.state.queue import CUT_OFF_MS
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import Record
+from odradek.proto.kafka.record_batch import InvalidBatchError, Record, iter_headers, record_runs
+from odradek.proto.kafka.schema import Buffer
 from odradek.proto.queue_headers import PRIORITY, TENANT, lane_of, valid_queue_headers
 
 ACCEPT: Final = Verdict(Answer.ACCEPT)
@@ -226,31 +228,31 @@ class QueueSubscription:
 
     def hold(self, acquired: Acquired) -> Steps[list[Delivery]]:
         """Take over the locks of an acquisition, and return its messages in the order of their delivery."""
-        decoded: list[list[Record]] = []
-        try:
-            for part in acquired.parts:
-                records = yield from decode_batches(part.records)
-                decoded.append(records)
-        except ShareError as failure:  # the other locks run out
-            log.error("the topic of the queue %r is damaged: %s", self.queue.key, failure)
-            acquired.fail(ErrorCode.UNKNOWN_SERVER_ERROR)
+        decoded: list[_DecodedPart] = []
+        for part in acquired.parts:
+            found = yield from _decode_intact(part.records)
+            decoded.append(found)
+            if found.damage:  # the locks of the damaged messages run out
+                log.error("the topic of the queue %r is damaged: %s", self.queue.key, found.damage)
+                acquired.fail(ErrorCode.UNKNOWN_SERVER_ERROR)
         if self.queue.target_group:
             self.verdicts.are_accepts_awaited = self.is_ordered
         # No pause from here on: a message that is held is renewed until somebody settles it.
         deliveries: list[Delivery] = []
-        for part, records in zip(acquired.parts, decoded, strict=False):
-            by_offset = {record.offset: record for record in records}
+        for part, found in zip(acquired.parts, decoded, strict=True):
             for locked in part.ranges:
-                deliveries += self._hold_range(part, locked, by_offset, acquired.lock_ms / 1000)
+                deliveries += self._hold_range(part, locked, found, acquired.lock_ms / 1000)
         # A leader sends the messages in the order of their offsets, whatever their priorities.
         if self._has_priorities and len(deliveries) > 1 and _has_lane_headers(deliveries):
             deliveries.sort(key=_lane, reverse=True)
         return deliveries
 
     def _hold_range(
-        self, part: AcquiredPart, locked: AcquiredRange, by_offset: dict[int, Record], lock_s: float
+        self, part: AcquiredPart, locked: AcquiredRange, found: _DecodedPart, lock_s: float
     ) -> list[Delivery]:
-        """Hold the records of a range and return them. Finish its offsets that have no record."""
+        """Hold the records of a range and return them. Finish its offsets that have no record, unless they may be
+        damaged."""
+        by_offset = found.by_offset
         deliveries: list[Delivery] = []
         now_s = self.loop.time()
         for has_records, neighbours in groupby(range(locked.first, locked.end), by_offset.__contains__):
@@ -271,7 +273,8 @@ class QueueSubscription:
                 delivered_s=now_s,
             )
             if not has_records:
-                self._settler.skip(run)
+                if not found.damage:
+                    self._settler.skip(run)
                 continue
             ids = run.ids
             self._settler.hold(run, may_join=True)
@@ -402,6 +405,35 @@ class QueueSubscription:
     async def close_sessions(self) -> None:
         for closing in [leader.close() for leader in self.leaders.used()]:
             await closing.wait()
+
+
+@dataclass(slots=True)
+class _DecodedPart:
+    """The records of the intact batches that a leader has sent for one partition."""
+
+    by_offset: dict[int, Record]
+    damage: str = ""
+    """What is wrong with another batch, if anything."""
+
+
+def _decode_intact(batches: Buffer) -> Steps[_DecodedPart]:
+    """Decode all batches but markers and damaged ones. An AMQP client has no checksum to verify, so the node does."""
+    found = _DecodedPart({})
+    try:
+        for at, header in iter_headers(batches):
+            try:
+                check_crc(batches, at, header)
+            except InvalidBatchError as error:
+                found.damage = str(error)
+                continue
+            if header.is_control:
+                continue
+            for records in record_runs(batches, at):
+                found.by_offset |= {record.offset: record for record in records}
+                yield
+    except InvalidBatchError as error:
+        found.damage = str(error)
+    return found
 
 
 def _has_lane_headers(deliveries: list[Delivery]) -> bool:
