@@ -132,9 +132,8 @@ def _parser() -> CommandParser:
         "--force-voters",
         action="store_true",
         help="recover from the permanent loss of most controllers by making this node the only voter."
-        " Before you use this option, remove all other nodes from the setting"
-        " controller.quorum.voters. Metadata that only the other controllers had is"
-        " LOST",
+        " If the settings have controller.quorum.voters, first remove all other nodes from it."
+        " Metadata that only the other controllers had is LOST",
     )
     start.add_argument(
         "--lost-directory",

@@ -183,7 +183,7 @@ def _quorum(facts: Facts) -> Iterator[DoctorFinding]:
         yield DoctorFinding(
             "note", "quorum", "metadata quorum",
             "There is one voter: if its disk is lost, the cluster is lost.",
-            "Fine for development. Otherwise run three nodes (controller.quorum.voters).",
+            "Fine for development. Otherwise run three nodes (docs/operate/cluster.md).",
         )  # fmt: skip
     elif count % 2 == 0 and count:
         yield DoctorFinding(

@@ -553,7 +553,7 @@ def _check_standalone(settings: Mapping[str, str]) -> None:
         raise ConfigError(
             "zookeeper.connect without process.roles is a configuration for Kafka with ZooKeeper, which Odradek does"
             " not need: remove zookeeper.connect for a node on its own; for one of several, set"
-            " process.roles=broker,controller, node.id, controller.quorum.voters=1@host:9093,... and"
+            " process.roles=broker,controller, node.id, controller.quorum.bootstrap.servers=host:9093,... and"
             " controller.listener.names=CONTROLLER, and add CONTROLLER://:9093 to listeners"
         )
     for name in _ROLE_SETTINGS:
@@ -595,8 +595,8 @@ def _check_quorum(config: NodeConfig) -> None:
     voters = [voter.node_id for voter in config.quorum_voters]
     if not voters and not config.quorum_bootstrap_servers:
         raise ConfigError(
-            "controller.quorum.voters is missing: with process.roles it names the controllers, such as"
-            f" {config.node_id}@localhost:9093"
+            "controller.quorum.bootstrap.servers is missing: with process.roles it names the controllers, such as"
+            " localhost:9093"
         )
     if voters and config.is_controller and config.node_id not in voters:
         raise ConfigError(

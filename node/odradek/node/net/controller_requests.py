@@ -44,7 +44,7 @@ class ControllerRequests:
         except CannotBeAskedError:
             return await self._brokers.request(node_id, message, version, timeout_ms)
         except NotAskedError as error:
-            raise PeerNotReachedError(f"{error} (controller.quorum.voters)") from None
+            raise PeerNotReachedError(f"{error} (controller.quorum.bootstrap.servers or .voters)") from None
         return await slices.run(decode_response(answer, api_key_of(message), version))
 
     async def is_listening(self, node_id: int) -> bool:

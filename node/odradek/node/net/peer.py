@@ -354,7 +354,8 @@ class Peers:
             reason = str(error) or f"no answer in {self.connect_timeout_ms} ms"
             raise PeerNotReachedError(
                 f"this node cannot reach node {node_id} at {format_address(*address)} (advertised.listeners and"
-                f" inter.broker.listener.name; for a controller, controller.quorum.voters): {reason}"
+                f" inter.broker.listener.name; for a controller, controller.quorum.bootstrap.servers or .voters):"
+                f" {reason}"
             ) from None
         connection.address = address
         return connection

@@ -182,7 +182,7 @@ class RemoteQuorum:
             raise PeerUnavailableError(_REFUSALS.get(error, error.name) + said)
         if 0 <= node_id != response.node_id:
             raise PeerUnavailableError(
-                f"it is node {response.node_id}, not {node_id} (controller.quorum.voters)"
+                f"it is node {response.node_id}, not {node_id} (controller.quorum.bootstrap.servers or .voters)"
             )
         return response
 

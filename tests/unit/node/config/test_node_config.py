@@ -327,7 +327,7 @@ def test_the_same_verdict_as_kafka(verdict, changes):
     [
         ("node.id", "node.id is missing"),
         ("broker.id=3", "node.id=1 and broker.id=3 must be the same"),
-        ("controller.quorum.bootstrap.servers", "controller.quorum.voters is missing"),
+        ("controller.quorum.bootstrap.servers", "controller.quorum.bootstrap.servers is missing"),
         ("controller.quorum.voters=2@h:1", r"has the ids \[2\], but not node.id=1"),
         (
             "listeners=PLAINTEXT://:9092",

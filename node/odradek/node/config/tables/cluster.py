@@ -50,7 +50,8 @@ ROWS = (
     Row("controller.quorum.request.timeout.ms", "INT", "2000", ">=0", NOT_IMPLEMENTED),
     Row("controller.quorum.retry.backoff.ms", "INT", "20", ">=0", NOT_IMPLEMENTED),
     Row("controller.quorum.voters", "LIST", "", "", SUPPORTED,
-        doc="The voting controllers of the cluster, each as `id@host:port`."),
+        doc="The voting controllers of the cluster, each as `id@host:port`. This is Kafka's older alternative to"
+        " controller.quorum.bootstrap.servers."),
     Row("controller.quota.window.num", "INT", "11", ">=1", SUPPORTED,
         doc="Number of time windows over which a client can save unused controller_mutation_rate quota for a burst."
         " That quota limits how fast a client creates and deletes partitions."),
