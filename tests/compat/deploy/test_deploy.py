@@ -419,10 +419,10 @@ def test_containers_reach_all_leaders(docker: Engine, file: str) -> None:
 def test_writes_go_on_during_the_upgrade_of_the_manual(docker: Engine, file: str, tmp_path: Path) -> None:
     """A throttle stands for a backlog. It ends only when the recipe waits before the second broker."""
     blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "deploy" / "README.md").read_text(), re.DOTALL)
-    (recipe,) = (one for one in blocks if "--no-deps" in one and f"deploy/{file}" in one)
-    recipe = f'sleep() {{ touch "{tmp_path}/$node"; command sleep $1; }}\n' + recipe.replace(
-        "compose build", ":"
-    )
+    (loop,) = (one for one in blocks if one.startswith("upgrade() {"))
+    (call,) = (one for one in blocks if "\nupgrade " in one and f"deploy/{file}" in one)
+    noting_sleep = f'sleep() {{ touch "{tmp_path}/$node"; command sleep $1; }}\n'
+    recipe = noting_sleep + loop.replace("compose build", ":") + call
     second, rate = "broker-2" if "roles" in file else "odradek-2", "follower.replication.throttled.rate"
     docker.run("tag", IMAGE, "odradek:next")
 
