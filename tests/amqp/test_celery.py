@@ -21,6 +21,15 @@ def site_with(amqp_url, tmp_path):
         yield lambda **settings: stack.enter_context(Site(tmp_path, {"broker_url": amqp_url} | settings))
 
 
+def test_a_worker_runs_a_task_and_leaves_a_countdown_to_the_broker(site_with):
+    site = site_with(result_backend="rpc://")
+    site.start("one", pool="solo")
+    mark.apply_async(["tomorrow"], countdown=DAY_S)
+    assert add.delay(2, 3).get(30) == 5
+    assert site.inspect().scheduled() == {"one@test": []}
+    assert site.labels() == []
+
+
 @pytest.mark.ci
 @pytest.mark.parametrize("pool", ["prefork", "gevent"])
 def test_results_errors_and_retries_come_back_by_rpc(site_with, pool):
@@ -203,8 +212,8 @@ def test_quorum_queues_delay_tasks_by_celery_s_own_chain_of_queues(site_with):
         broker_transport_options={"confirm_publish": True},
     )
     (worker,) = site.start("one")
-    sent = time.time()
     mark.apply_async(["far"], countdown=30 * DAY_S)
+    sent = time.time()
     mark.apply_async(["near"], countdown=3)
     mark.delay("now")
     now, near = site.runs(2)

@@ -159,6 +159,7 @@ def test_two_consumers_of_one_channel_get_a_burst_in_turns_and_in_order(client):
     assert "".join(one["consumer_tag"] for one in got) in ("xy" * 5, "yx" * 5)
 
 
+@pytest.mark.ci
 def test_a_queue_that_an_older_copy_of_the_metadata_lacks_keeps_its_log(node, tmp_path):
     """The queue is durable, which counts for more than its auto-delete flag."""
     data = node.folder / "data"

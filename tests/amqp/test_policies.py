@@ -15,8 +15,6 @@ from odradek.node.cli import main
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
 from odradek.testing import BrokerThread
 
-pytestmark = pytest.mark.ci
-
 LETTERS = {"dead-letter-exchange": "", "dead-letter-routing-key": "failed"}
 
 
@@ -91,6 +89,7 @@ def test_the_command_sets_lists_and_deletes_policies(broker, odradek, monkeypatc
     )
 
 
+@pytest.mark.ci
 def test_another_teams_acl_ends_the_default_permission_and_both_outcomes_are_audited(broker, tmp_path):
     policy = AmqpPolicy("p", "^mine", {"expires": 1000})
     with broker.admin() as admin:
@@ -109,6 +108,7 @@ def test_another_teams_acl_ends_the_default_permission_and_both_outcomes_are_aud
     assert (denial["api"], denial["resource_name"]) == ("policy.delete", "amqp.salaries")
 
 
+@pytest.mark.ci
 def test_a_restore_brings_policies_back(broker, saved, target, odradek):
     (manifest,) = saved.glob("backups/*")
     assert manifest.read_text().startswith("odradek-backup 4 "), "an earlier release must refuse it"
@@ -118,6 +118,7 @@ def test_a_restore_brings_policies_back(broker, saved, target, odradek):
         assert letter_of_a_rejection(client, "jobs.mail") == b"job"
 
 
+@pytest.mark.ci
 def test_a_chosen_queue_keeps_its_policy_and_no_other_queue_gets_it(saved, target, odradek):
     with channel_of(target) as client, target.admin() as admin:
         declare(client, "failed")

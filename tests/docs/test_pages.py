@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import argparse
 import os
 import re
 import shlex
 import subprocess
 import sys
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -123,11 +125,16 @@ def commands(document: Path) -> Iterator[list[str]]:
                     call = []
 
 
+@pytest.fixture(scope="module")
+def parser() -> argparse.ArgumentParser:
+    return cli._parser()
+
+
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: path.relative_to(ROOT).as_posix())
-def test_every_command_line_parses(document: Path) -> None:
+def test_every_command_line_parses(parser: argparse.ArgumentParser, document: Path) -> None:
     for arguments in commands(document):
         try:
-            cli._parser().parse_args(arguments)
+            parser.parse_args(arguments)
         except SystemExit as stopped:
             assert stopped.code == 0, f"odradek {shlex.join(arguments)}"
 
@@ -143,6 +150,7 @@ def links(document: Path) -> list[str]:
     return [target for target in re.findall(r"\]\(([^)\s]+)\)", prose(document)) if ":" not in target]
 
 
+@cache
 def anchors(document: Path) -> set[str]:
     """The anchors that GitHub gives the headings."""
     headings = re.findall(r"^#+ (.+)$", prose(document), re.MULTILINE)
@@ -150,7 +158,7 @@ def anchors(document: Path) -> set[str]:
 
 
 def resolves(path: Path, anchor: str) -> bool:
-    return path.exists() and (not anchor or anchor in anchors(path))
+    return path.exists() and (not anchor or anchor in anchors(path.resolve()))
 
 
 def test_every_page_is_in_the_index() -> None:

@@ -6,7 +6,7 @@ import sys
 from contextlib import contextmanager
 from pathlib import Path
 
-from confluent_kafka import OFFSET_BEGINNING, KafkaError, TopicPartition
+from confluent_kafka import KafkaError, TopicPartition
 from tests.support.clients import confluent
 from tests.support.processes.servers import HOST, Odradek, Server, free_port
 
@@ -89,8 +89,7 @@ class Side(Server):
             check_crcs=True,
             fetch_wait_max_ms=5,
         ) as client:
-            client.list_topics(topic)
-            client.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
+            confluent.assign(client, topic, [partition])
             while not (one := client.poll(30)).error():
                 found.append((one.offset(), one.key(), one.value(), one.headers(), one.timestamp()))
         assert one.error().code() == KafkaError._PARTITION_EOF

@@ -14,7 +14,7 @@ from tests.support.processes.servers import Server
 
 def reader(node: Server, topic: str, offset: int = OFFSET_BEGINNING, **settings: object) -> Consumer:
     client = confluent.consumer(node, f"reader-{topic}", **settings)
-    client.assign([TopicPartition(topic, 0, offset)])
+    confluent.assign(client, topic, [0], offset)
     return client
 
 
@@ -57,7 +57,7 @@ def test_key_headers_timestamp_null_and_empty(node: Server, topic: CreateTopic) 
     assert (empty.key(), empty.value()) == (b"", b"")
 
 
-@pytest.mark.parametrize("codec", ["none", "lz4"])
+@pytest.mark.parametrize("codec", [pytest.param("none", marks=pytest.mark.ci), "lz4"])
 def test_idempotent_producer(node: Server, topic: CreateTopic, codec: str) -> None:
     name = topic()
     values = [str(number).encode() for number in range(3000)]
@@ -192,7 +192,7 @@ def test_many_partitions_in_one_fetch(node: Server, topic: CreateTopic) -> None:
         client.produce(name, value=str(index).encode(), partition=index)
     assert client.flush(20) == 0
     consumer = confluent.consumer(node, f"reader-{name}")
-    consumer.assign([TopicPartition(name, index, OFFSET_BEGINNING) for index in range(200)])
+    confluent.assign(consumer, name, range(200))
     messages = confluent.poll(consumer, 200)
     consumer.close()
     assert sorted(_int(message.partition()) for message in messages) == list(range(200))

@@ -8,8 +8,6 @@ from collections.abc import Callable
 import aiokafka
 import kafka
 import pytest
-from confluent_kafka import OFFSET_BEGINNING
-from confluent_kafka import TopicPartition as LibrdkafkaPartition
 from kafka import TopicPartition
 from tests.support.clients import confluent
 from tests.support.processes.presets import CreateTopic
@@ -30,7 +28,7 @@ def write_confluent(node: Server, topic: str, codec: str) -> None:
 
 def read_confluent(node: Server, topic: str) -> list[Row]:
     client = confluent.consumer(node, f"confluent-{topic}")
-    client.assign([LibrdkafkaPartition(topic, 0, OFFSET_BEGINNING)])
+    confluent.assign(client, topic, [0])
     messages = confluent.poll(client, len(ROWS))
     client.close()
     assert [message.offset() for message in messages] == list(range(len(ROWS)))

@@ -84,6 +84,7 @@ class Worker:
             self.buried.set()
 
 
+@pytest.mark.ci
 async def test_a_work_queue_loses_nothing(node: Node) -> None:
     worker = Worker()
     log = Cluster(node.address, producer={"linger_ms": 1})

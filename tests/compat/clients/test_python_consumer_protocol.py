@@ -87,7 +87,7 @@ async def test_a_slow_member_holds_up_only_the_partitions_that_it_gives_up(broke
     assert set(Counter(one.value for one in handled).values()) == {1}
 
 
-@pytest.mark.parametrize("runs_it", ["node", "program"])
+@pytest.mark.parametrize("runs_it", ["node", pytest.param("program", marks=pytest.mark.ci)])
 async def test_exactly_once_while_members_come_and_go(broker, runs_it):
     failed = []
 
@@ -223,7 +223,7 @@ async def test_the_synchronous_consumer_commits_in_its_callback(broker):
 @pytest.mark.parametrize(
     "settings", [MEMBER, CLASSIC, {"topics": ["t"]}, {"partitions": {("t", 0): 1}, "group_id": "g"}]
 )
-@pytest.mark.parametrize("is_same_topic", [False, True])
+@pytest.mark.parametrize("is_same_topic", [False, pytest.param(True, marks=pytest.mark.ci)])
 async def test_a_topic_that_is_created_again_during_a_reconnect_is_read_from_its_start(
     broker, settings, is_same_topic
 ):

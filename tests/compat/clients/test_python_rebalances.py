@@ -26,6 +26,7 @@ def member(broker, name):
     return Cluster(broker.grpc_servers, consumer={**SETTINGS, "instance_id": name})
 
 
+@pytest.mark.ci
 async def test_a_worker_finishes_its_first_record_and_leaves_the_rest(broker):
     handled, revoked = [], asyncio.Event()
 
@@ -69,6 +70,7 @@ async def test_a_retry_that_is_not_due_does_not_hold_up_a_new_worker(broker):
     assert (copy.value, copy.headers) == (b"job", original.headers)
 
 
+@pytest.mark.ci
 async def test_steps_in_progress_end_before_their_sagas_move(broker):
     begun = []
 

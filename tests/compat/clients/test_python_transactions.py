@@ -1,4 +1,7 @@
-"""A consume-transform-produce loop in each Python client, with an abort, a killed node and a fenced producer."""
+"""A consume-transform-produce loop in each Python client, with an abort, a killed node and a fenced producer.
+
+A loop's group and transactional id have the name of its source topic.
+"""
 
 import aiokafka
 import confluent_kafka
@@ -16,9 +19,9 @@ class Confluent:
     fenced = confluent_kafka.KafkaException
 
     async def start(self, server, source):
-        self._producer = confluent.producer(server, transactional_id="loop", reconnect_backoff_max_ms=100)
+        self._producer = confluent.producer(server, transactional_id=source, reconnect_backoff_max_ms=100)
         self._producer.init_transactions(30)
-        self._consumer = confluent.consumer(server, "loop", reconnect_backoff_max_ms=100)
+        self._consumer = confluent.consumer(server, source, reconnect_backoff_max_ms=100)
         self._consumer.subscribe([source])
 
     async def write(self, target):
@@ -45,9 +48,9 @@ class KafkaPython:
 
     async def start(self, server, source):
         settings = {"bootstrap_servers": server.bootstrap, "reconnect_backoff_max_ms": 100}
-        self._producer = kafka.KafkaProducer(transactional_id="loop", **settings)
+        self._producer = kafka.KafkaProducer(transactional_id=source, **settings)
         self._producer.init_transactions()
-        self._consumer = kafka.KafkaConsumer(source, **settings, **consumer_settings())
+        self._consumer = kafka.KafkaConsumer(source, **settings, **consumer_settings(source))
 
     async def write(self, target):
         records = [next(self._consumer) for _ in range(STEP)]
@@ -73,10 +76,10 @@ class Aiokafka:
 
     async def start(self, server, source):
         self._producer = aiokafka.AIOKafkaProducer(
-            bootstrap_servers=server.bootstrap, transactional_id="loop"
+            bootstrap_servers=server.bootstrap, transactional_id=source
         )
         self._consumer = aiokafka.AIOKafkaConsumer(
-            source, bootstrap_servers=server.bootstrap, **consumer_settings()
+            source, bootstrap_servers=server.bootstrap, **consumer_settings(source)
         )
         await self._producer.start()
         await self._consumer.start()
@@ -87,7 +90,7 @@ class Aiokafka:
         for number, record in enumerate(records):
             await self._producer.send(target, record.value.upper(), partition=number % 2)
         offsets = {aiokafka.TopicPartition(record.topic, 0): record.offset + 1}
-        await self._producer.send_offsets_to_transaction(offsets, "loop")
+        await self._producer.send_offsets_to_transaction(offsets, record.topic)
         await self._producer.flush()
 
     async def end(self, *, commit):
@@ -100,9 +103,9 @@ class Aiokafka:
         await self._producer.stop()
 
 
-def consumer_settings():
+def consumer_settings(group):
     return {
-        "group_id": "loop",
+        "group_id": group,
         "auto_offset_reset": "earliest",
         "enable_auto_commit": False,
         "isolation_level": "read_committed",
@@ -111,14 +114,18 @@ def consumer_settings():
 
 
 @pytest.mark.parametrize("kind", [Confluent, KafkaPython, Aiokafka])
-async def test_each_input_is_in_the_output_once(own_node, kind):
-    source, target = create_topic(own_node), create_topic(own_node, 2)
-    confluent.send(own_node, source, INPUT)
+@pytest.mark.parametrize(
+    "is_killed", [False, pytest.param(True, marks=pytest.mark.ci)], ids=["running", "killed"]
+)
+async def test_each_input_is_in_the_output_once(request, kind, is_killed):
+    node = request.getfixturevalue("own_node" if is_killed else "node")
+    source, target = create_topic(node), create_topic(node, 2)
+    confluent.send(node, source, INPUT)
 
     async def instance(commits):
         """It commits so often, and then has a transaction open."""
         loop = kind()
-        await loop.start(own_node, source)
+        await loop.start(node, source)
         for _ in range(commits):
             await loop.write(target)
             await loop.end(commit=True)
@@ -133,17 +140,18 @@ async def test_each_input_is_in_the_output_once(own_node, kind):
     last = await instance(len(INPUT) // STEP - 5)
     with pytest.raises(kind.fenced):
         await zombie.end(commit=True)
-    own_node.kill()
-    own_node.start()
+    if is_killed:
+        node.kill()
+        node.start()
     await last.end(commit=True)
     for loop in (zombie, last):
         await loop.close()
 
-    committed = confluent.consumer(own_node, "loop")
+    committed = confluent.consumer(node, source)
     (stable,) = committed.committed([confluent_kafka.TopicPartition(source, 0)], 30)  # waits for the markers
     committed.close()
     assert stable.offset == len(INPUT)
-    with own_node.connect() as connection:
+    with node.connect() as connection:
         output = []
         for index in (0, 1):
             while (found := await read_committed(over(connection), target, index))[1]:

@@ -50,7 +50,6 @@ def read(url, kind, data):
         return deserializer(schema_registry_client=client, schema_str=None)(data, CONTEXT)["item"]
 
 
-@pytest.mark.ci
 @pytest.mark.parametrize("kind", SCHEMAS)
 def test_serializers_register_look_up_and_read(url, kind):
     data = write(url, kind)

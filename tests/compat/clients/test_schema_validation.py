@@ -13,8 +13,6 @@ from odradek.client import InvalidRecordError
 from odradek.client.errors import SendFailedError
 from odradek.testing import BrokerThread
 
-pytestmark = pytest.mark.ci
-
 JSON = b'{"item": "spool"}'
 
 
@@ -62,6 +60,7 @@ def test_librdkafka_reports_the_invalid_record_and_goes_on(broker, topic):
     assert values(broker, topic) == [prefixed, bare, prefixed]
 
 
+@pytest.mark.ci
 def test_librdkafka_commits_the_transaction_after_one_that_was_refused(broker, topic):
     settings = {"transactional.id": "refused", "batch.num.messages": 1, "log_level": 0}
     producer = confluent_kafka.Producer(settings | {"bootstrap.servers": broker.bootstrap_servers})
@@ -82,6 +81,7 @@ def test_librdkafka_commits_the_transaction_after_one_that_was_refused(broker, t
     assert values(broker, topic) == [good]
 
 
+@pytest.mark.ci
 def test_kafka_python_goes_on_after_a_refusal(broker, topic):
     producer = kafka.KafkaProducer(bootstrap_servers=broker.bootstrap_servers, enable_idempotence=True)
     good = serialized(broker, topic)
@@ -93,6 +93,7 @@ def test_kafka_python_goes_on_after_a_refusal(broker, topic):
     assert values(broker, topic) == [good, good]
 
 
+@pytest.mark.ci
 def test_the_python_client_fails_only_the_invalid_records_of_a_batch(broker, topic):
     good = serialized(broker, topic)
     with broker.producer(linger_ms=60_000) as producer:

@@ -46,6 +46,8 @@ def values_of(broker: BrokerThread, topic: str, partitions: int = 1) -> list[byt
         "bootstrap.servers": broker.bootstrap_servers,
         "group.id": "values",
         "enable.auto.commit": False,
+        "fetch.wait.max.ms": 10,  # the end is reported when a fetch comes back empty
+        "fetch.error.backoff.ms": 10,
     }
     consumer = Consumer({**config, "auto.offset.reset": "earliest", "enable.partition.eof": True})
     consumer.assign([TopicPartition(topic, index, 0) for index in range(partitions)])
@@ -124,6 +126,7 @@ def test_a_consumer_reads_on_behind_late_fetches_and_fetches_that_fail(broker: B
     assert (late.fired, failing.fired, lost.fired) == (2, 2, 1)
 
 
+@pytest.mark.ci
 def test_a_group_forms_although_its_coordinator_is_not_there_at_first(broker: BrokerThread) -> None:
     topic = broker.create_topic("orders")
     produced(new_producer(broker), topic, b"one")
@@ -170,6 +173,7 @@ def test_a_topic_without_a_leader_is_waited_for(broker: BrokerThread) -> None:
     assert isinstance(message, Message) and fault.fired == 2
 
 
+@pytest.mark.ci
 def test_a_client_outlives_a_restart(broker: BrokerThread) -> None:
     topic = broker.create_topic("orders")
     producer = new_producer(broker, reconnect_backoff_ms=10)
@@ -227,6 +231,7 @@ async def test_aiokafka_hears_of_what_no_retry_helps() -> None:
             assert (await producer.send_and_wait("orders", b"two")).offset == 0
 
 
+@pytest.mark.ci
 def test_no_batch_overtakes_the_first_one_of_a_producer_when_that_fails(broker: BrokerThread) -> None:
     """librdkafka would count the first as written once a later one is."""
     broker.create_topic("orders")

@@ -70,6 +70,7 @@ def test_too_few_in_sync_replicas_refuse_to_write_and_let_read(cluster: Cluster)
     assert b"second" in records and b"refused" not in records
 
 
+@pytest.mark.ci
 def test_one_of_three_acknowledges_nothing_and_lets_read(cluster: Cluster) -> None:
     """No quorum: the in-sync set cannot be changed, so nothing may be acknowledged by the last node alone."""
     topic = replicated_topic(cluster, configs={"min.insync.replicas": "2"})

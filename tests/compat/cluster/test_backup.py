@@ -242,6 +242,7 @@ def secured(password):
     return BrokerThread(grpc=True, settings=settings)
 
 
+@pytest.mark.ci
 def test_users_keep_their_passwords_and_permissions(tmp_path):
     def login(user, password):
         return {

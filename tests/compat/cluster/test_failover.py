@@ -107,7 +107,7 @@ def taken_at(connection: wire.Connection, topic: str, value: bytes) -> int:
     return wait_until(look, 20, f"{value!r} acknowledged")
 
 
-@pytest.mark.parametrize("acks", [1, -1])
+@pytest.mark.parametrize("acks", [pytest.param(1, marks=pytest.mark.ci), -1])
 def test_a_leader_that_was_frozen_acknowledges_nothing_that_is_not_kept(cluster: Cluster, acks: int) -> None:
     """Its clients' requests wait in its sockets meanwhile; when it wakes up, another leads."""
     topic = replicated_topic(cluster)
@@ -135,6 +135,7 @@ def test_a_leader_that_was_frozen_acknowledges_nothing_that_is_not_kept(cluster:
         assert len(stored) == 2
 
 
+@pytest.mark.ci
 def test_what_a_frozen_leader_shows_is_not_ahead_of_the_cluster(cluster: Cluster) -> None:
     """A reader at the old leader sees records that the new one has at the same offsets."""
     topic = replicated_topic(cluster)

@@ -51,7 +51,9 @@ def committed(client: Consumer, topic: str, partitions: Sequence[int] = range(PA
     return wait_until(ask, 20, "committed offsets")
 
 
-@pytest.mark.parametrize("protocol", [classic(), NEW], ids=["classic", "consumer"])
+@pytest.mark.parametrize(
+    "protocol", [pytest.param(classic(), marks=pytest.mark.ci), NEW], ids=["classic", "consumer"]
+)
 def test_a_group_outlives_its_coordinator_without_joining_again(
     cluster: Cluster, protocol: dict[str, Any]
 ) -> None:
@@ -86,6 +88,7 @@ def test_a_group_outlives_its_coordinator_without_joining_again(
         member.close()
 
 
+@pytest.mark.ci
 def test_committed_offsets_outlive_all_nodes(cluster: Cluster) -> None:
     topic = replicated_topic(cluster, PARTITIONS)
     groups = [f"group-{number}-{topic}" for number in range(8)]  # spread over shards and nodes

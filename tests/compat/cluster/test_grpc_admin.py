@@ -338,6 +338,7 @@ def _groups_by_pages(api: GrpcApi, node: int) -> list[Any] | None:
             return groups
 
 
+@pytest.mark.ci
 def test_a_dead_controller_is_replaced_under_the_calls_and_its_node_is_named_as_missing(
     api: GrpcApi, listed_groups: list[str]
 ) -> None:

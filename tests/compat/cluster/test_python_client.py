@@ -140,6 +140,7 @@ async def test_every_node_is_killed_once(cluster) -> None:
     )
 
 
+@pytest.mark.ci
 async def test_a_member_that_is_gone_leaves_its_partitions(cluster) -> None:
     bootstrap = cluster.addresses()
     cluster.create_topic("shared", PARTITIONS, 3)

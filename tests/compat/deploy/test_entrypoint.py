@@ -61,6 +61,7 @@ def store_node(folder: Path, properties: str = "") -> None:
     (folder / "meta.properties").write_text(properties)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "options",
     ["", "--log-level debug", "--force-voters --set a.b=c", "--lost-directory a --lost-directory=-b"],
@@ -105,6 +106,7 @@ def test_a_file_among_the_options_replaces_the_mounted_one(tmp_path: Path) -> No
     ]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("options", "data"),
     [
@@ -130,6 +132,7 @@ def test_earlier_data_gets_the_defaults_if_a_variable_names_its_folder_but_not_i
     assert listeners not in told(tmp_path, "start", "--data=x", KAFKA_LOG_DIRS="x")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("arguments", ["start", "start --set num.partitions=3"])
 def test_earlier_data_in_the_folder_of_a_variable_stays_on_loopback(tmp_path: Path, arguments: str) -> None:
     """Image 0.4.0 ran these commands on the same folder, and without a listener for other machines."""
@@ -145,6 +148,7 @@ def test_earlier_data_in_the_folder_of_a_variable_stays_on_loopback(tmp_path: Pa
     assert listeners in told(tmp_path, *arguments.split(), KAFKA_LOG_DIRS="x")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("mounted", "options", "properties"),
     [("node.id=7", "--data data", f"{CREATED_BY}=0.5.0"), ("log.dirs=./data/", "--log-level debug", "")],
@@ -174,6 +178,7 @@ def test_what_is_set_stays(tmp_path: Path) -> None:
     assert told(tmp_path, **given)[1:] == sorted(f"{name}={value}" for name, value in given.items())
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
 def test_a_mounted_file_is_read_and_what_it_sets_stays(tmp_path: Path, encoding: str, line_end: str) -> None:
@@ -181,7 +186,10 @@ def test_a_mounted_file_is_read_and_what_it_sets_stays(tmp_path: Path, encoding:
     lines = ("# données", "listeners PLAINTEXT://:1", " log.dirs : /données", "")
     file.write_bytes(line_end.join(lines).encode(encoding))
     assert told(tmp_path) == [f"arguments start --config {file}"]
-    file.write_text("#listeners=PLAINTEXT://:1\nnum.partitions=3\n")
+
+
+def test_a_setting_that_is_commented_out_gets_its_default(tmp_path: Path) -> None:
+    (tmp_path / "server.properties").write_text("#listeners=PLAINTEXT://:1\nnum.partitions=3\n")
     assert len(told(tmp_path)) == 4
 
 

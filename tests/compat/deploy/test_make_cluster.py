@@ -71,6 +71,7 @@ def test_each_node_has_an_amqp_port_that_it_does_not_insist_on() -> None:
     ]
 
 
+@pytest.mark.ci
 def test_three_nodes_live_and_end_together(tmp_path: Path) -> None:
     # It is not started here: it makes files with free ports.
     amqp_port = free_port()  # the same for all, so two find it taken

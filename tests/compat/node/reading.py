@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 from tests.support.clients import confluent, wire
 from tests.support.processes.servers import Server
 
@@ -12,7 +11,7 @@ def read_all(server: Server, topic: str, partition: int) -> dict[int, bytes]:
     with server.connect() as connection:
         (end,) = wire.list_offsets(connection, {topic: [partition]})
     consumer = confluent.consumer(server, f"auditor-{topic}-{partition}")
-    consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
+    confluent.assign(consumer, topic, [partition])
     messages = confluent.poll(consumer, end.offset)
     consumer.close()
     assert len(messages) == end.offset

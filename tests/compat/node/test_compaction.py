@@ -57,16 +57,19 @@ def compacted(tmp_path_factory):
         yield node
 
 
+@pytest.mark.ci
 def test_librdkafka_reads_the_same_after_a_kill(compacted):
     compacted.kill()
     compacted.start()
     assert read_table(compacted, TOPIC) == WANTED
 
 
-@pytest.mark.ci
 @pytest.mark.parametrize(
     ("topic", "limit"),
-    [("keys", {"cleanup.policy": "compact"}), ("bytes", {"retention.bytes": str(1 << 20)})],
+    [
+        pytest.param("keys", {"cleanup.policy": "compact"}, marks=pytest.mark.ci),
+        ("bytes", {"retention.bytes": str(1 << 20)}),
+    ],
 )
 def test_a_topic_without_a_segment_size_stays_small(compacted, topic, limit):
     value = bytes(50_000)

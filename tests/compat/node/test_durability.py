@@ -34,6 +34,7 @@ def crash_under_load(server: Server, load: Load, times: int) -> None:
         server.start()
 
 
+@pytest.mark.ci
 def test_kill_under_load_loses_nothing_acknowledged(own_node: Server) -> None:
     topic = create_topic(own_node, PARTITIONS)
     load = Load(own_node, topic, acks="all", message_timeout_ms=20_000)
@@ -65,7 +66,7 @@ def test_idempotent_producer_over_kills_writes_each_record_once_and_in_order(own
         assert numbers == list(range(partition, load.sent, PARTITIONS))
 
 
-@pytest.mark.parametrize("how", ["kill", "stop"])
+@pytest.mark.parametrize("how", [pytest.param("kill", marks=pytest.mark.ci), "stop"])
 def test_groups_offsets_topics_and_configs_outlive_the_process(own_node: Server, how: str) -> None:
     topic = create_topic(own_node, PARTITIONS)
     gone = create_topic(own_node, 1)
@@ -124,6 +125,7 @@ def describe_topics(server: Server, topic: str) -> dict[str, Any]:
     return {topic: admin.describe_topics(TopicCollection([topic]))[topic].result(10)}
 
 
+@pytest.mark.ci
 def test_stop_does_not_wait_for_parked_fetches(own_node: Server) -> None:
     topic = create_topic(own_node)
     with own_node.connect() as connection:
@@ -134,6 +136,7 @@ def test_stop_does_not_wait_for_parked_fetches(own_node: Server) -> None:
         assert time.monotonic() - started < 30
 
 
+@pytest.mark.ci
 def test_a_second_term_ends_at_once(own_node: Server) -> None:
     assert own_node.process is not None
     own_node.process.terminate()
@@ -146,6 +149,7 @@ def segment_of(server: Server, topic: str) -> Path:
     return segment
 
 
+@pytest.mark.ci
 def test_a_torn_tail_is_cut_back_to_the_last_whole_batch(own_node: Server) -> None:
     cut, noise, zeros = (create_topic(own_node, prefix=tail) for tail in ("cut", "noise", "zeros"))
     with own_node.connect() as connection:
@@ -174,6 +178,7 @@ def test_a_second_process_on_the_folder_is_refused(node: Server) -> None:
         assert wire.metadata(connection, [])[0]
 
 
+@pytest.mark.ci
 def test_a_topic_that_differs_only_in_case_is_refused_on_a_disk_that_ignores_case(tmp_path):
     with Server(Odradek(), tmp_path) as node:
         node.start()

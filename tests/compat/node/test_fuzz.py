@@ -115,6 +115,7 @@ def tracebacks(server: Server) -> list[str]:
     return list(dict.fromkeys(found))
 
 
+@pytest.mark.ci
 @pytest.mark.timeout(300)
 def test_random_frames(target: Server) -> None:
     rng = random.Random(20241124)
@@ -159,9 +160,9 @@ def _string(length: int) -> bytes:
 @pytest.mark.parametrize(
     ("frame_of", "most"), [(_tagged_fields, 10_000), (_elements, 1_000_000), (_string, 32_767)]
 )
-def test_a_request_beyond_a_limit_closes_its_connection(target: Server, frame_of: Any, most: int) -> None:
+def test_a_request_beyond_a_limit_closes_its_connection(node: Server, frame_of: Any, most: int) -> None:
     def ask(count: int) -> bytes:
-        with target.connect() as connection:
+        with node.connect() as connection:
             frame = frame_of(count)
             connection.send(len(frame).to_bytes(4) + frame)
             return connection.receive()

@@ -9,7 +9,6 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 from tests.support.clients import confluent, wire
 from tests.support.clients.load import PARTITIONS, Load
 from tests.support.clients.toolchains import kafka_tool
@@ -88,7 +87,7 @@ def audit(node: Server, topic: str, load: Load) -> None:
         with node.connect() as connection:
             (end,) = wire.list_offsets(connection, {topic: [partition]})
         consumer = confluent.consumer(node, f"auditor-{partition}")
-        consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
+        confluent.assign(consumer, topic, [partition])
         stored = {one.offset(): int(one.value() or b"-1") for one in confluent.poll(consumer, end.offset)}
         consumer.close()
         assert len(stored) == end.offset

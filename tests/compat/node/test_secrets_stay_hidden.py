@@ -123,6 +123,7 @@ def over_http(port: int, ca: Authority, password: str) -> bytes:
         return answer.read()
 
 
+@pytest.mark.ci
 def test_a_running_node(tmp_path, monkeypatch):
     ca, (grpc, http) = Authority(tmp_path), quiet_ports(2)
     given = settings(tmp_path, ca, grpc, http)

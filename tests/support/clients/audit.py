@@ -5,7 +5,6 @@ from __future__ import annotations
 import itertools
 from collections.abc import Mapping
 
-from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 from tests.support.clients import confluent, wire
 from tests.support.clients.load import PARTITIONS, Load
 from tests.support.processes.clusters import Cluster
@@ -30,7 +29,7 @@ def read_all(cluster: Cluster, topic: str, partition: int) -> dict[int, bytes]:
     """Offset -> value of everything in a partition."""
     end = end_offset(cluster, topic, partition)
     consumer = confluent.consumer(cluster, f"auditor-{next(_readers)}")
-    consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
+    confluent.assign(consumer, topic, [partition])
     messages = confluent.poll(consumer, end)
     consumer.close()
     assert len(messages) == end, f"{len(messages)} of {end} records could be read from {topic}-{partition}"

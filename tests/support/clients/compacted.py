@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from confluent_kafka import OFFSET_BEGINNING, KafkaError, TopicPartition
+from confluent_kafka import KafkaError
 from tests.support.clients import confluent
 
 
@@ -32,7 +32,7 @@ def read_table(server, topic, partition=0, **settings):
     consumer = confluent.consumer(
         server, "table", enable_partition_eof=True, check_crcs=True, fetch_wait_max_ms=5, **settings
     )
-    consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
+    confluent.assign(consumer, topic, [partition])
     found, deadline = [], time.monotonic() + confluent.DEADLINE_S
     try:
         while time.monotonic() < deadline:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 import confluent_kafka.admin
-from confluent_kafka import Consumer, KafkaException, Message, Producer
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Message, Producer, TopicPartition
 from tests.support.processes.clusters import Cluster
 from tests.support.processes.servers import Server
 
@@ -33,6 +33,13 @@ def consumer(server: Server | Cluster, group: str, **settings: object) -> Consum
         "fetch.wait.max.ms": 100,
     }
     return Consumer(defaults | dotted(settings))
+
+
+def assign(client: Consumer, topic: str, partitions: Iterable[int], offset: int = OFFSET_BEGINNING) -> None:
+    """Read these partitions from that offset on."""
+    # If librdkafka does not know the leaders yet, it pauses for half a second before it looks up an offset.
+    client.list_topics(topic, DEADLINE_S)
+    client.assign([TopicPartition(topic, index, offset) for index in partitions])
 
 
 def admin(server: Server | Cluster) -> Any:
