@@ -75,8 +75,9 @@ class Workers(contextlib.ExitStack):
         self._environment = environment | {"JOURNAL": str(self._journal)}
         self._journal.touch()
 
-    def spawn(self, name, *arguments):
-        worker = Worker(arguments, self._environment | {"WORKER": name}, self._folder / f"{name}.log")
+    def spawn(self, name, *arguments, **variables):
+        environment = self._environment | variables | {"WORKER": name}
+        worker = Worker(arguments, environment, self._folder / f"{name}.log")
         self.callback(lambda: sys.stdout.write(f"--- {name}\n{worker.log.read_text()[-4000:]}"))
         self.callback(worker.kill)
         return worker

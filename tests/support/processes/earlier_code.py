@@ -27,7 +27,9 @@ class EarlierNode(OdradekFromFile):
     """A node that runs the code of another checkout, without its compiled core."""
 
     def __init__(self, root):
-        self._path = ":".join(str(package.parent) for package in root.glob("*/odradek"))
+        path = ":".join(str(package.parent) for package in root.glob("*/odradek"))
+        #: The variables with which any Python program imports that checkout.
+        self.environment = {"PYTHONPATH": path, "ODRADEK_PURE_PYTHON": "1"}
 
     def command(self, *arguments):
         _, *start = super().command(*arguments)
@@ -36,4 +38,5 @@ class EarlierNode(OdradekFromFile):
     def tool(self, *arguments):
         """The command line of that checkout's `odradek`."""
         program = str(Path(sys.executable).parent / "odradek")
-        return ["env", f"PYTHONPATH={self._path}", "ODRADEK_PURE_PYTHON=1", program, *arguments]
+        variables = [f"{name}={value}" for name, value in self.environment.items()]
+        return ["env", *variables, program, *arguments]
