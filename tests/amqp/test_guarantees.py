@@ -291,6 +291,7 @@ def test_an_exchange_feeds_a_kafka_topic(amqp_node, client):
         assert c.poll(0.1) is None
 
 
+@pytest.mark.ci
 def test_an_amqp_consumer_works_on_a_queue_of_the_command(node):
     def odradek(*arguments):
         command = [Path(sys.executable).parent / "odradek", *arguments, "-s", node.grpc]

@@ -77,6 +77,7 @@ def test_another_protocol_is_told_this_one(amqp_node):
     assert end.value.args == (b"AMQP\0\0\x09\x01",)
 
 
+@pytest.mark.ci
 def test_queues_exchanges_and_bindings_have_limits(start_amqp_node):
     node = start_amqp_node({"odradek.amqp.max.queues": "2", "odradek.amqp.max.bindings": "2"})
     declarations = [

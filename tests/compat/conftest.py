@@ -10,6 +10,7 @@ from tests.support.processes.grpc_cluster import GrpcCluster
 from tests.support.processes.presets import (
     OF_THREE,
     PROPERTIES,
+    QUICK_ABORTS,
     QUICK_GROUPS,
     CreateTopic,
     create_topic,
@@ -21,7 +22,8 @@ from tests.support.processes.servers import Server
 @pytest.fixture(scope="session")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """One node for all tests that leave it running."""
-    with Server(flavour(), tmp_path_factory.mktemp("node"), PROPERTIES | QUICK_GROUPS) as server:
+    properties = PROPERTIES | QUICK_GROUPS | QUICK_ABORTS
+    with Server(flavour(), tmp_path_factory.mktemp("node"), properties) as server:
         server.start()
         yield server
         assert server.process is not None

@@ -55,11 +55,9 @@ FOR_READING = [
 ]
 
 
+@pytest.mark.ci
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize(
-    "page",
-    ["README.md", *(pytest.param(page, marks=pytest.mark.ci) for page in PAGES if page not in FOR_READING)],
-)
+@pytest.mark.parametrize("page", ["README.md", *(page for page in PAGES if page not in FOR_READING)])
 def test_the_reader_of_a_page_gets_going(page: str) -> None:
     command = [sys.executable, "-m", "tests.docs.follow", page]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=280, check=False)

@@ -29,7 +29,8 @@ EXPECTED = {
 }
 
 
-@pytest.mark.parametrize("page", EXPECTED)
+# An example of python.md ends with a poll that waits for five seconds.
+@pytest.mark.parametrize("page", [pytest.param("python.md", marks=pytest.mark.ci), "patterns.md"])
 async def test_the_examples_run(page: str, capsys: pytest.CaptureFixture[str]) -> None:
     blocks = re.findall(r"```python\n(.*?)```", (DOCS / page).read_text(encoding="utf-8"), re.DOTALL)
     names: dict[str, object] = {"asyncio": asyncio}

@@ -68,7 +68,10 @@ SCRAM_LOGINS = {
 }
 
 
-@pytest.mark.parametrize("form", ["killed", "stopped", "backup"])
+@pytest.mark.parametrize(
+    "form",
+    ["killed", pytest.param("stopped", marks=pytest.mark.ci), pytest.param("backup", marks=pytest.mark.ci)],
+)
 @pytest.mark.parametrize("release", RELEASES)
 def test_the_data_of_a_release_comes_back(release, form, tmp_path, monkeypatch):
     unpack(release, tmp_path)

@@ -104,6 +104,7 @@ def test_committed_offsets_outlive_all_nodes(cluster: Cluster) -> None:
         client.close()
 
 
+@pytest.mark.ci
 @pytest.mark.skipif(
     on_kafka(), reason="there, what was led by a killed node is not led by it again for minutes"
 )

@@ -9,9 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.support.clients.kafka_errors import errors_in
 from tests.support.clients.raw_producer import V1, V2, RawProducer, over, read_committed
-from tests.support.processes.presets import PROPERTIES, create_topic, flavour, on_kafka
+from tests.support.processes.presets import PROPERTIES, QUICK_ABORTS, create_topic, on_kafka
 from tests.support.processes.roles import Isolated
-from tests.support.processes.servers import Server
 from tests.support.waiting import wait_until
 
 from odradek.proto.kafka.errors import ErrorCode
@@ -144,15 +143,12 @@ CASES = {
 
 @pytest.fixture(scope="module", params=["direct", pytest.param("passed on", marks=pytest.mark.long)])
 def server(request, tmp_path_factory):
-    properties = PROPERTIES | {"transaction.abort.timed.out.transaction.cleanup.interval.ms": "100"}
-    if request.param == "passed on":
-        with Isolated(tmp_path_factory.mktemp("roles"), 1, 1, properties) as cluster:
-            cluster.start()
-            yield cluster.nodes[1]
+    if request.param == "direct":
+        yield request.getfixturevalue("node")
         return
-    with Server(flavour(), tmp_path_factory.mktemp("node"), properties) as server:
-        server.start()
-        yield server
+    with Isolated(tmp_path_factory.mktemp("roles"), 1, 1, PROPERTIES | QUICK_ABORTS) as cluster:
+        cluster.start()
+        yield cluster.nodes[1]
 
 
 @pytest.fixture

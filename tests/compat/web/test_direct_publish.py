@@ -11,13 +11,23 @@ from tests.compat.web.shops import Deployment, GrpcNode
 from tests.support.processes.programs import wait_for
 
 from odradek.client.sync import Consumer
-
-pytestmark = pytest.mark.ci
+from odradek.testing import BrokerThread
 
 ACCEPTED = 202
 UNAVAILABLE = 503
 
 
+def test_a_signup_is_published(tmp_path: Path) -> None:
+    with (
+        BrokerThread(grpc=True) as broker,
+        Deployment(tmp_path, f"ODRADEK_SERVER={broker.grpc_servers}") as site,
+    ):
+        web = site.serve("uvicorn signups:app", "--port {port}")
+        wait_for(lambda: site.post("/signups?email=first") == ACCEPTED, "a signup", web)
+        assert broker.records("newsletter")[0].value == b'{"email":"first"}'
+
+
+@pytest.mark.ci
 def test_the_view_answers_whatever_the_node_does(tmp_path: Path) -> None:
     with (
         GrpcNode(tmp_path / "node") as node,

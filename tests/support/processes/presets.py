@@ -41,6 +41,8 @@ QUICK_GROUPS = {
         "assignment.interval.ms": "0",
     }.items()
 } | {"group.streams.initial.rebalance.delay.ms": "0", "group.share.min.record.lock.duration.ms": "1000"}
+#: A transaction is aborted soon after its timeout.
+QUICK_ABORTS = {"transaction.abort.timed.out.transaction.cleanup.interval.ms": "100"}
 CreateTopic = Callable[..., str]
 """(partitions=1) -> the name of a new topic, each partition of which has a leader."""
 _numbers = itertools.count(1)
