@@ -165,6 +165,8 @@ SCENARIOS = [
         cluster=AmqpCluster,
     ),
     queue_listing.scenario("A list of many queues on one node", "many-one-listing", nodes=1),
+]
+ON_THREE_NODES = [
     Scenario(
         "Many queues on three nodes",
         [*_costs("many-three"), _idle_load("many-three", 10_000)],

@@ -50,7 +50,7 @@ SUITES = {
     "groups": (groups.SCENARIOS, []),
     "queues": (
         [*queues.SCENARIOS, *amqp.SCENARIOS, *many_queues.SCENARIOS],
-        [queues.TEN_MILLION, real_clients.SHARE],
+        [*many_queues.ON_THREE_NODES, queues.TEN_MILLION, real_clients.SHARE],
     ),
 }
 """By suite: the scenarios of a whole run, and those that run only when `--only` names them."""
@@ -87,12 +87,42 @@ def _stands_for(word, name):
     return f"{name}-".startswith(f"{word}-")
 
 
+def _loads_of(scenarios):
+    return [load for scenario in scenarios for load in scenario.loads]
+
+
+def _rivals_of(scenarios):
+    return {rival for load in _loads_of(scenarios) for rival in load.rivals}
+
+
 def arguments(suite, argv):
     """The options, with the chosen loads in `scenarios` and their columns in `systems`."""
     whole, on_request = SUITES[suite]
-    names = [load.name for scenario in whole + on_request for load in scenario.loads]
+    parser = _parser(suite, whole + on_request)
+    options = parser.parse_args(argv)
+    options.scenarios = _named_scenarios(parser, whole + on_request, options.only) if options.only else whole
+    if options.rounds < 1 or options.scale <= 0:
+        parser.error("--rounds and --scale must be above 0")
+    if options.beside:
+        _check_checkout(parser, options.beside)
+    options.systems = _chosen_systems(options)
+    if options.login:
+        options.scenarios = _with_login(parser, options.scenarios)
+    options.is_for_page = _is_for_page(options)
+    if options.amend and not options.is_for_page:
+        parser.error(
+            f"--amend needs all rivals of its loads and {report.FEWEST_ROUNDS} rounds or more,"
+            " and goes with no --scale, --login or property"
+        )
+    if options.is_for_page:
+        machine.refuse_without_pgo()
+    return options
+
+
+def _parser(suite, scenarios):
+    names = ", ".join(load.name for load in _loads_of(scenarios))
     parser = argparse.ArgumentParser(
-        f"make bench SUITE={suite}", description=__doc__, epilog=f"Loads: {', '.join(names)}"
+        f"make bench SUITE={suite}", description=__doc__, epilog=f"Loads: {names}"
     )
     add = parser.add_argument
     add("--only", metavar="LOAD,...", help="a name also stands for those that begin with it and a hyphen")
@@ -105,47 +135,49 @@ def arguments(suite, argv):
     add("--amend", action="store_true", help="put the chosen loads into the saved results for the page")
     for name in "odradek", "kafka":
         add(f"--{name}-set", type=_property, action="append", default=[], metavar="NAME=VALUE")
-    options = parser.parse_args(argv)
-    options.scenarios = whole
-    if options.only:
-        wanted = set(options.only.split(","))
-        if unknown := {word for word in wanted if not any(_stands_for(word, name) for name in names)}:
-            parser.error(f"no load is named {', '.join(sorted(unknown))}. There are: {', '.join(names)}")
-        options.scenarios = [
-            scenario._replace(loads=loads)
-            for scenario in whole + on_request
-            if (
-                loads := [
-                    load for load in scenario.loads if any(_stands_for(word, load.name) for word in wanted)
-                ]
-            )
-        ]
-    if options.rounds < 1 or options.scale <= 0:
-        parser.error("--rounds and --scale must be above 0")
-    loads = [load for scenario in options.scenarios for load in scenario.loads]
-    rivals = {rival for load in loads for rival in load.rivals}
-    options.systems = (options.systems or {ODRADEK, *(() if options.beside else rivals)}) & {ODRADEK, *rivals}
+    return parser
+
+
+def _named_scenarios(parser, scenarios, only):
+    """The scenarios that have a load which `--only` names, each with just those loads."""
+    words = set(only.split(","))
+    names = [load.name for load in _loads_of(scenarios)]
+    if unknown := {word for word in words if not any(_stands_for(word, name) for name in names)}:
+        parser.error(f"no load is named {', '.join(sorted(unknown))}. There are: {', '.join(names)}")
+    chosen = []
+    for scenario in scenarios:
+        loads = [load for load in scenario.loads if any(_stands_for(word, load.name) for word in words)]
+        if loads:
+            chosen.append(scenario._replace(loads=loads))
+    return chosen
+
+
+def _chosen_systems(options):
+    possible = {ODRADEK, *_rivals_of(options.scenarios)}
+    default = {ODRADEK} if options.beside else possible
+    systems = (options.systems or default) & possible
     if options.no_kafka:
-        options.systems -= {KAFKA, FLUSHING}
-    if options.beside:
-        _check_checkout(parser, options.beside)
-        options.systems |= {ODRADEK, OTHER}
+        systems -= {KAFKA, FLUSHING}
     if options.login:
-        if unable := [load.name for load in loads if not load.can_log_in]:
-            parser.error(f"these loads cannot log in: {', '.join(unable)}. Choose others with --only")
-        options.scenarios = [scenario._replace(cluster=LoginCluster) for scenario in options.scenarios]
-        options.systems -= _QUEUE_RIVALS.keys()
-    is_changed = options.odradek_set or options.kafka_set or options.login or options.scale != 1
-    is_whole = options.systems >= {ODRADEK, *rivals} and options.rounds >= report.FEWEST_ROUNDS
-    options.is_for_page = is_whole and not is_changed and (options.amend or not options.only)
-    if options.amend and not options.is_for_page:
-        parser.error(
-            f"--amend needs all rivals of its loads and {report.FEWEST_ROUNDS} rounds or more,"
-            " and goes with no --scale, --login or property"
-        )
-    if options.is_for_page:
-        machine.refuse_without_pgo()
-    return options
+        systems -= _QUEUE_RIVALS.keys()
+    if options.beside:
+        systems |= {ODRADEK, OTHER}
+    return systems
+
+
+def _with_login(parser, scenarios):
+    if unable := [load.name for load in _loads_of(scenarios) if not load.can_log_in]:
+        parser.error(f"these loads cannot log in: {', '.join(unable)}. Choose others with --only")
+    return [scenario._replace(cluster=LoginCluster) for scenario in scenarios]
+
+
+def _is_for_page(options):
+    if options.odradek_set or options.kafka_set or options.login or options.scale != 1:
+        return False
+    if options.only and not options.amend:
+        return False
+    has_all_systems = options.systems >= {ODRADEK, *_rivals_of(options.scenarios)}
+    return has_all_systems and options.rounds >= report.FEWEST_ROUNDS
 
 
 def _check_checkout(parser, root):
@@ -188,7 +220,7 @@ def _find_tools(suite, options):
 @contextlib.contextmanager
 def started(scenario, options):
     """The stages of a scenario by column. Their data is on the disk of the repository, never in a tmpfs."""
-    rivals = options.systems & {rival for load in scenario.loads for rival in load.rivals}
+    rivals = options.systems & _rivals_of([scenario])
     flavours = {column: kind() for column, kind in _QUEUE_RIVALS.items() if column in rivals}
     if ODRADEK in options.systems:
         flavours[ODRADEK] = Checkout(ROOT, Path(sys.executable).parent)
