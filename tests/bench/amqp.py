@@ -1,4 +1,6 @@
-"""`make bench-queues ARGS="--only amqp"`: the same AMQP clients on Odradek and on RabbitMQ's quorum queues.
+"""`make bench-queues ARGS="--only amqp"`: the same AMQP clients on Odradek and on RabbitMQ.
+
+Odradek stores both types of queue alike, but a quorum queue has priorities. So each type is measured on both brokers.
 
 To load a node that you have started yourself, for example under a profiler, run the built Go program:
 
@@ -11,6 +13,7 @@ from functools import partial
 
 from tests.bench.definitions import RABBITMQ, Line, Load, Scenario
 from tests.bench.queue_rivals import load_generator
+from tests.bench.queues import DELIVERIES
 from tests.bench.stage import output_of
 from tests.support.places import ROOT
 from tests.support.processes.clusters import Cluster
@@ -19,7 +22,6 @@ from tests.support.processes.servers import HOST, free_port
 _LISTENER = "odradek.amqp.listener"
 _TURN_S = 1.5
 _FEWEST, _MOST = 1000, 1_500_000
-_RATE, _LATENCY_S = 1000, 3
 _CELERY_TASKS = 2000
 _TIMES_RABBITMQ = {1: 0.7, 100: 1}
 """By prefetch."""
@@ -60,11 +62,11 @@ def _generate(stage, load, **flags):
 def _rate_load(name, words, load, times_rabbitmq=None, **flags):
     """The number of messages follows from the rate of the same system's last turn."""
 
-    def turn(stage):
+    def turn(stage, queue_type="quorum"):
         wanted = min(_last_rates.get((stage, name), 0) * _TURN_S, _MOST)
         prefetched = flags.get("consumers", 0) * flags.get("poll", 0)
         messages = max(100, stage.scaled(max(wanted, _FEWEST, 4 * prefetched)))
-        (_last_rates[stage, name],) = _generate(stage, load, messages=messages, **flags)
+        (_last_rates[stage, name],) = _generate(stage, load, type=queue_type, messages=messages, **flags)
         return [_last_rates[stage, name]]
 
     return Load(f"amqp-{name}", turn, [Line(words, "messages/s", times_rabbitmq=times_rabbitmq)], [RABBITMQ])
@@ -89,9 +91,14 @@ def _flow_load(prefetch):
     return _rate_load(f"flow-{prefetch}", words, "flow", _TIMES_RABBITMQ[prefetch], **flags)
 
 
-def _latency(stage):
-    messages = max(100, stage.scaled(_RATE * _LATENCY_S))
-    return _generate(stage, "latency", consumers=10, poll=100, rate=_RATE, messages=messages)
+def _delivery_load(rate):
+    def turn(stage, queue_type="quorum"):
+        messages = max(100, stage.scaled(DELIVERIES[rate]))
+        flags = {"consumers": 10, "poll": 100, "rate": rate, "messages": messages}
+        return _generate(stage, "latency", type=queue_type, **flags)
+
+    lines = [Line(f"From publish to delivery at {rate:,} messages/s, p50", "ms"), Line("Latency, p99", "ms")]
+    return Load(f"amqp-delivery-{rate}", turn, lines, [RABBITMQ])
 
 
 def _celery(stage):
@@ -100,9 +107,26 @@ def _celery(stage):
     return [float(word) for word in output_of(*program, _address(stage), tasks, folder=ROOT).split()]
 
 
-_beside_rabbitmq = partial(Load, rivals=[RABBITMQ])
-_ONE_NODE = Scenario(
-    "AMQP on one node",
+def _on_classic_queue(load):
+    """Odradek has no targets here, because RabbitMQ's classic queues do not sync."""
+    return load._replace(
+        name=load.name.replace("amqp-", "amqp-classic-"),
+        turn=partial(load.turn, queue_type="classic"),
+        lines=[line._replace(times_rabbitmq=None) for line in load.lines],
+    )
+
+
+def _on_three_nodes(load):
+    return load._replace(name=load.name.replace("amqp-", "amqp-three-"))
+
+
+def _named(*names):
+    loads = {load.name: load for load in QUORUM.loads}
+    return [loads[f"amqp-{name}"] for name in names]
+
+
+QUORUM = Scenario(
+    "Quorum queues on one node",
     [
         *(_consume_load(prefetch, consumers) for prefetch in (1, 100) for consumers in (1, 10, 100)),
         _rate_load(
@@ -116,36 +140,39 @@ _ONE_NODE = Scenario(
         ),
         *map(_publish_load, (1, 100)),
         *map(_flow_load, (1, 100)),
-        _beside_rabbitmq(
-            "amqp-delivery",
-            _latency,
-            [
-                Line(f"From publish to delivery at {_RATE:,} messages/s, p50", "ms"),
-                Line("Latency, p99", "ms"),
-            ],
-        ),
-        _beside_rabbitmq(
+        *map(_delivery_load, DELIVERIES),
+        Load(
             "amqp-celery",
             _celery,
             [
                 Line("Celery: sent by one process, with confirms", "tasks/s", times_rabbitmq=1),
                 Line("Celery: run by one worker with two processes", "tasks/s", times_rabbitmq=1),
             ],
+            [RABBITMQ],
         ),
     ],
     cluster=AmqpCluster,
 )
-_ON_THREE_NODES = ("prefetch1-1", "prefetch100-10", "publish-1", "publish-100", "flow-100", "delivery")
+_CLASSIC_LOADS = _named(
+    "prefetch1-10",
+    "prefetch100-10",
+    "publish-1",
+    "publish-100",
+    "flow-1",
+    "flow-100",
+    "delivery-1000",
+    "delivery-200",
+)
+CLASSIC = Scenario(
+    "Classic queues on one node", [*map(_on_classic_queue, _CLASSIC_LOADS)], cluster=AmqpCluster
+)
+_THREE_NODE_LOADS = _named(
+    "prefetch1-1", "prefetch100-10", "publish-1", "publish-100", "flow-100", "delivery-1000"
+)
 SCENARIOS = [
-    _ONE_NODE,
+    CLASSIC,
+    QUORUM,
     Scenario(
-        "AMQP on three nodes",
-        [
-            load._replace(name=f"amqp-three-{name}")
-            for load in _ONE_NODE.loads
-            if (name := load.name.removeprefix("amqp-")) in _ON_THREE_NODES
-        ],
-        3,
-        cluster=AmqpCluster,
+        "Quorum queues on three nodes", [*map(_on_three_nodes, _THREE_NODE_LOADS)], 3, cluster=AmqpCluster
     ),
 ]

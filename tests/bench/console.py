@@ -114,7 +114,7 @@ def many_tabs(run, new_profile):
     kinds = [("", "broker up"), ("topics", "in all"), ("topics/orders", "50 messages")]
     kinds += [("groups", "No groups"), (f"topics/{TOPIC}", r"\d messages?,")]
     profiles = [new_profile() for _ in range(PROFILES)]
-    with run.row(f"Keep {TABS} tabs open, ten with live messages, for {WATCH_S} s"):
+    with run.row(f"Open {TABS} tabs one by one, ten with live messages, and then wait for {WATCH_S} s"):
         for number in range(TABS):
             (address, text), tab = kinds[number // PROFILES], profiles[number % PROFILES].new_page()
             tab.set_default_timeout(PATIENCE_S * 1000)  # the open tabs compete for the cores
@@ -156,7 +156,7 @@ def main():
     parser.add_argument("--scale", type=float, default=1, help="a factor for the sizes")
     parser.add_argument("--rounds", type=int, default=3, help="rounds of a scenario; the median is shown")
     options = parser.parse_args()
-    if is_for_page := not options.only and options.scale == 1:
+    if is_for_page := not options.only and options.scale == 1 and options.rounds >= report.FEWEST_ROUNDS:
         machine.refuse_without_pgo()
     raise_limit()
     machine.touch_memory()

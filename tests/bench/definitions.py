@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from tests.support.processes.clusters import Cluster
 
-ODRADEK, KAFKA, FLUSHING, OTHER = "Odradek", "Kafka", "Kafka, flush.messages=1", "Other checkout"
+ODRADEK, KAFKA, FLUSHING, OTHER = "Odradek", "Kafka", "Syncing Kafka", "Other checkout"
 """The columns of the tables. Both of Kafka's are measured on the same processes."""
 NATS, RABBITMQ = "NATS", "RabbitMQ"
 

@@ -204,7 +204,10 @@ def main():
     options = parser.parse_args()
     if unknown := set(options.only.split(",")) - set(LOADS):
         parser.error(f"no load is named {min(unknown)}. There are: {', '.join(LOADS)}")
-    if is_for_page := options.only == ",".join(LOADS) and options.scale == 1:
+    is_for_page = (
+        options.only == ",".join(LOADS) and options.scale == 1 and options.rounds >= report.FEWEST_ROUNDS
+    )
+    if is_for_page:
         machine.refuse_without_pgo()
     raise_limit()
     say(f"Load average {os.getloadavg()[0]:.2f}, Odradek on {machine.PYTHON}, {machine.CORE}\n")

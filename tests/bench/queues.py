@@ -35,7 +35,8 @@ _PROTOCOLS = {"nats": "nats", "rabbitmq": "amqp"}
 _PATIENCE_S = 60
 _DRAIN_S = 1.5
 _LARGEST_BACKLOG = 1_500_000
-_RATE, _LATENCY_S = 1000, 3
+DELIVERIES = {1000: 3000, 200: 1250}
+"""How many messages a latency load sends, by its rate. The first fifth is not measured, which leaves 1,000 or more."""
 _SPREAD_MS = 1000
 _QUEUE_TOPIC = {"odradek.queue.enable": "true"}
 PROPERTIES = BULK_PROPERTIES | {
@@ -168,10 +169,10 @@ def _drain(stage, consumers, poll):
     return [_last_rates[key]]
 
 
-def _latency(stage):
-    """Sends 1,000 messages per second for 3 s to ten waiting consumers. The first fifth is not measured."""
-    messages = max(100, stage.scaled(_RATE * _LATENCY_S))
-    return _on_new_queue(stage, "latency", consumers=10, poll=500, rate=_RATE, messages=messages)
+def _latency(stage, rate):
+    """Sends `rate` messages per second to ten waiting consumers."""
+    messages = max(100, stage.scaled(DELIVERIES[rate]))
+    return _on_new_queue(stage, "latency", consumers=10, poll=500, rate=rate, messages=messages)
 
 
 def _counts(stage, group_id):
@@ -245,12 +246,12 @@ def _drain_load(poll, consumers, **targets):
     )
 
 
-def _delivery_load(**targets):
+def _delivery_load(rate, **targets):
     lines = (
-        Line(f"From send to delivery at {_RATE:,} messages/s, p50", "ms", **targets),
+        Line(f"From send to delivery at {rate:,} messages/s, p50", "ms", **targets),
         Line("Latency, p99", "ms"),
     )
-    return Load("delivery", _latency, lines, _RIVALS, can_log_in=True)
+    return Load(f"delivery-{rate}", partial(_latency, rate=rate), lines, _RIVALS, can_log_in=True)
 
 
 def _delayed_scenario(title, millions):
@@ -275,7 +276,7 @@ SCENARIOS = [
             _drain_load(1, 10, **_AHEAD),
             _drain_load(1, 100, times_other=2, times=1),
             *(_drain_load(500, consumers, **_AHEAD) for consumers in (1, 10, 100)),
-            _delivery_load(times_rabbitmq=1),
+            *(_delivery_load(rate, times_rabbitmq=1) for rate in DELIVERIES),
         ],
         properties=PROPERTIES,
     ),
@@ -283,7 +284,7 @@ SCENARIOS = [
         "Queues on three nodes",
         [
             load._replace(name=f"three-{load.name}", rivals=(FLUSHING, KAFKA))
-            for load in (_drain_load(1, 1), _drain_load(1, 100), _delivery_load())
+            for load in (_drain_load(1, 1), _drain_load(1, 100), _delivery_load(1000))
         ],
         3,
         PROPERTIES,

@@ -1,57 +1,67 @@
 """Turns samples into tables, and saved results into docs/benchmarks.md and its chart.
 
 `make bench SUITE=page` writes the page from the suites in `MAIN_SUITES`. The others write their own sections.
+Each change of the page also renews the README's table.
 """
 
 import itertools
 import json
+import re
 import sys
 
-from tests.bench import amqp, chart, cluster_scenarios, groups, many_queues, queues, scenarios
+from tests.bench import amqp, chart, cluster_scenarios, groups, many_queues, queues, readme, scenarios
 from tests.bench.definitions import FLUSHING, KAFKA, NATS, ODRADEK, OTHER, RABBITMQ, Runs
 from tests.support.places import CACHE, ROOT
 
 PAGE = ROOT / "docs" / "benchmarks.md"
+README = ROOT / "README.md"
 MAIN_SUITES = {
     "node": scenarios.SCENARIOS,
     "cluster": cluster_scenarios.SCENARIOS,
     "queues": queues.SCENARIOS,
 }
 _COLUMNS = NATS, RABBITMQ, FLUSHING, KAFKA, OTHER, ODRADEK
+_PAGE_COLUMNS = [column for column in _COLUMNS if column != OTHER]
 _RATIOS = {OTHER: "× other", RABBITMQ: "× RabbitMQ", FLUSHING: "× syncing Kafka", KAFKA: "× Kafka"}
 FEWEST_ROUNDS = 3
 _DAY_S = 24 * 3600
+_FACT = re.compile(r"^\* (.+?): (.+)\n", re.MULTILINE)
 _MAIN = """\
 # Benchmarks
 
-<!-- `make bench SUITE=page` writes this page and its chart: edit tests/bench/report.py. -->
+<!-- The benchmarks write this page and its chart: edit tests/bench/report.py. -->
 
 {result}
 
 ![How many times better Odradek is than Kafka, when Kafka syncs and with its defaults](benchmarks.svg)
 
-A column with × says how many times better Odradek is: below 1, the other system is better. Figures are
-medians of {rounds} rounds in which the systems take turns. Figures marked † are from one round. Each system has one
-node unless a heading says three, and shares [one machine](#machine-and-versions) with its clients. The
-[method](benchmark-method.md) explains each measurement, and how to repeat it.
+A column with × says how many times better Odradek is: below 1, the other system is better. Figures are medians of
+{rounds} rounds in which the systems take turns. Figures marked † are from one round, and an empty cell was not
+measured. Each system has one node unless a heading says three, and shares [one machine](#machine-and-versions) with its
+clients. The [method](benchmark-method.md) explains each measurement, and how to repeat it.
 
 *p50* is the median, and *p99* is the time within which 99 % of the samples finished. A *gap* is the longest pause in
 a producer's acknowledged writes. A *poll* is one request of a consumer for messages.
 
-## At equal durability
+## Beside Kafka
 
-These systems sync a message to disk before they confirm it: Odradek, Kafka with `flush.messages=1`, and RabbitMQ with a
-quorum queue (its replicated queue type). In the queue tables, a consumer *acknowledges* each message to say that it is
-finished. For Odradek and Kafka, the rate includes a message only once the broker reports that this acknowledgement is
-on disk. RabbitMQ sends no such report, so its rate includes a message once the acknowledgement is sent.
+The same Kafka clients run against both brokers. Odradek always syncs a record to disk before it confirms the write.
+*Syncing Kafka* does so too, because it has `flush.messages=1`. The column *Kafka* has Kafka's defaults, with which it
+leaves the sync to the operating system, and relies on replicas to survive a power cut.
 
-{durable}## With the rivals' defaults
+{logs}## Queues over Kafka's protocol
 
-In these tables too, Odradek syncs each message to disk before it confirms the write. Kafka leaves the sync to the
-operating system, and NATS JetStream syncs within 2 minutes, so both rely on replicas to survive a power cut. RabbitMQ
-is not repeated here, because it already ran with its defaults above.
+**The clients differ here.** Odradek and Kafka serve a share group to the Kafka client franz-go. RabbitMQ serves a
+quorum queue (its replicated type) over AMQP to amqp091-go, and NATS serves JetStream over its own protocol to nats.go.
+For what a RabbitMQ program gets from Odradek, see [AMQP and Celery](#amqp-and-celery).
 
-{defaults}## Odradek alone
+RabbitMQ syncs each message before it confirms it, and NATS syncs within 2 minutes. A consumer *acknowledges* each
+message to say that it is finished. For Odradek and Kafka, the rate includes a message only once the broker has
+confirmed this acknowledgement. RabbitMQ sends no such confirmation, so its rate includes a message once the
+acknowledgement is sent. For RabbitMQ and NATS, the size of a poll is how many unacknowledged messages a consumer may
+hold.
+
+{queues}## Odradek alone
 
 {alone}## Machine and versions
 
@@ -61,23 +71,26 @@ The sections below used this machine and these versions too, unless they list th
 _RESULT = """\
 When both systems sync (fsync) each record to disk, Odradek writes {syncing} times as fast as Apache Kafka on one node,
 depending on the load. By default, Kafka does not sync. Odradek then writes {defaults} times as fast, and a record
-reaches its consumer in {ours} ms, against Kafka's {theirs} ms. As a queue, Odradek delivers at {single} times
-RabbitMQ's rate when consumers take one message at a time, and at {many} times its rate when they take 500."""
+reaches its consumer in {ours} ms, against Kafka's {theirs} ms.
+
+With [the same AMQP client](#amqp-and-celery) on both sides, one node of Odradek has {quorum} times the message
+rate of RabbitMQ's quorum queues, which also sync each message. It has {classic} times the rate of classic queues,
+which are RabbitMQ's default and confirm without a sync."""
 _CHARTED = {
     "node": ("requests-1", "requests-100", "latency-1000", "produce-100", "produce-1k"),
     "cluster": ("produce-1k", "latency"),
-    "queues": ("poll1-1", "poll1-100", "poll500-10", "delivery"),
+    "queues": ("poll1-1", "poll1-100", "poll500-10", "delivery-1000"),
 }
 _PAUSES = """
-`make bench SUITE=pauses` writes this section. Each cluster has three brokers and default settings.
+Each cluster has three brokers and default settings.
 
 {facts}
 {tables}
 """
 _GROUPS = f"""
-`make bench SUITE=groups` writes this section. Both brokers have a heartbeat interval of {groups.HEARTBEAT_S} s in place
-of 5 s, and a session timeout of {groups.SESSION_S} s in place of 45 s. A group notices a killed member only after that
-timeout, which the measured time includes. Figures are medians of {{rounds}} alternating rounds.
+Both brokers have a heartbeat interval of {groups.HEARTBEAT_S} s in place of 5 s, and a session timeout of
+{groups.SESSION_S} s in place of 45 s. A group notices a killed member only after that timeout, which the measured time
+includes. Figures are medians of {{rounds}} alternating rounds.
 
 A group is *settled* when every member has learned the result of the rebalance. Members learn the result at their next
 heartbeat, so even a small change takes about one heartbeat interval. Odradek takes longer than Kafka to divide the
@@ -87,67 +100,69 @@ partitions, and syncs each result to disk. *ApiVersions* is a trivial request th
 {{tables}}
 """
 _AMQP = """
-`make bench-queues ARGS="--amend --only amqp"` writes this section. Celery and the Go client amqp091-go run against
-Odradek and against RabbitMQ with a quorum queue. Both brokers sync a message to disk before they confirm it. *Prefetch*
-is how many unacknowledged messages a consumer may hold. Messages *in flight* are published but not yet confirmed.
-Figures are medians of {rounds} alternating rounds.
+The same AMQP clients run against Odradek and RabbitMQ: the Go client amqp091-go, and Celery where a row says so. They
+use durable queues, persistent messages and publisher confirms. *Prefetch* is how many unacknowledged messages a
+consumer may hold. Messages *in flight* are published but not yet confirmed. Figures are medians of {rounds} alternating
+rounds.
+
+Odradek syncs a message to disk before it confirms it, in both types of queue. RabbitMQ does so in a *quorum* queue. In
+a *classic* queue, which is its default, RabbitMQ confirms without an fsync, so a power cut can lose confirmed messages.
 
 {facts}
 {tables}
 """
 _MANY = """
-`make bench-queues ARGS="--amend --only many-one"` writes this section. The client is pika. RabbitMQ's queues are
-classic ones unless a row says quorum. Figures are medians of {rounds} alternating rounds.
+The AMQP client pika runs against both brokers. The queues are classic ones unless a row says quorum. Figures are
+medians of {rounds} alternating rounds.
 
 {facts}
 {tables}
 """
 _SQS = """
-`make bench SUITE=sqs` writes this section. Each client sends, receives and deletes in a loop, on one queue. Odradek
-syncs each of these three steps to disk before it answers, while ElasticMQ and moto keep their messages in memory.
-Figures are medians of {rounds} alternating rounds. The
+The same SQS clients run against all three brokers. Each client sends, receives and deletes in a loop, on one queue.
+Odradek syncs each of these three steps to disk before it answers, while ElasticMQ and moto keep their messages in
+memory. Figures are medians of {rounds} alternating rounds. The
 [method](benchmark-method.md#sqs-beside-elasticmq-and-moto) has the load.
 
 {facts}
 {tables}
 """
 _FIFO = """
-`make bench SUITE=fifo-failover` writes this section. A FIFO queue on three nodes holds five minutes of messages and
-deduplication ids, at 1,000 a second. Its leader is then killed, and a client of another node sends and receives.
-Figures are medians of {rounds} rounds.
+A FIFO queue on three nodes holds five minutes of messages and deduplication ids, at 1,000 a second. Its leader is then
+killed, and a client of another node sends and receives. Figures are medians of {rounds} rounds.
 
 {facts}
 {tables}
 """
 _CONSOLE = """
-`make bench SUITE=console` writes this section. Each row is an
-action in the browser Chromium, which runs on the node's machine. Meanwhile another process sends trivial requests, and
-*others wait* is its longest wait for a response. Figures are medians of {rounds} rounds. The
-[method](benchmark-method.md#large-requests-and-large-nodes) explains the columns.
+Each row is an action in the browser Chromium, which runs on the node's machine. Meanwhile another process sends trivial
+requests, and *others wait* is its longest wait for a response. The time of the last row includes opening the tabs.
+Figures are medians of {rounds} rounds. The [method](benchmark-method.md#large-requests-and-large-nodes) explains the
+columns.
 
 {facts}
 {tables}
 """
 _MIGRATE = """
-`make bench SUITE=migrate` writes this section. `odradek migrate` and Kafka's tool MirrorMaker each copy 1 GB from one
-Kafka broker to one Odradek node, all on one machine. The rate of `odradek migrate` includes its startup time, and
-MirrorMaker's does not. With 5,000 partitions, the node spends most of the time on creating and syncing their files.
-Figures are medians of {rounds} alternating rounds. The [method](benchmark-method.md) has MirrorMaker's settings.
+`odradek migrate` and Kafka's tool MirrorMaker each copy 1 GB from one Kafka broker to one Odradek node, all on one
+machine. The rate of `odradek migrate` includes its startup time, and MirrorMaker's does not. With 5,000 partitions, the
+node spends most of the time on creating and syncing their files. Figures are medians of {rounds} alternating rounds.
+The [method](benchmark-method.md#migration-from-kafka) has MirrorMaker's settings.
 
 {facts}
 {tables}
 """
 _STANDBY = """
-`make bench SUITE=standby` writes this section. One node with 100 busy partitions is backed up to MinIO every 30 s, and
-a second node follows as its [standby](operate/standby.md), all on one machine. The first node is then killed, and the
-standby is promoted. Each column is one run. The [method](benchmark-method.md#backups-and-a-standby) has the load.
+One node with 100 busy partitions is backed up to MinIO every 30 s, and a second node follows as its
+[standby](operate/standby.md), all on one machine. The first node is then killed, and the standby is promoted. Each
+column is one run. The [method](benchmark-method.md#backups-and-a-standby) has the load.
 
 {facts}
 {tables}
 """
 OWN_SECTIONS = {
     "amqp": ("\n## AMQP and Celery\n", _AMQP, amqp.SCENARIOS),
-    "many": ("\n## Many queues\n", _MANY, many_queues.SCENARIOS[:2]),
+    "many": ("\n## Many queues\n", _MANY, many_queues.SCENARIOS),
     "sqs": ("\n## SQS\n", _SQS, ()),
     "fifo": ("\n## Failover of a FIFO queue\n", _FIFO, ()),
     "pauses": ("\n## Pauses and other faults\n", _PAUSES, cluster_scenarios.PAUSE_SCENARIOS),
@@ -187,7 +202,6 @@ class Row:
             for column, turns in rounds.items()
             if (found := [turn[index] for turn in turns if index < len(turn) and turn[index] is not None])
         }
-        self.rivals = self.values.keys() - {ODRADEK, OTHER}
 
     def times_better(self, column):
         ours, theirs = self.values.get(ODRADEK, 0), self.values.get(column, 0)
@@ -210,19 +224,19 @@ class Row:
             found[f"≤ {figure(line.bound)}"] = ours <= line.bound
         return found
 
-    def cells(self, columns):
-        """By heading: the figures of these columns, and how many times better Odradek is."""
+    def cells(self, columns, compared):
+        """By heading: the figures of `columns`, and how many times better Odradek is than each of `compared`."""
         return (
             {"What": self.line.words + " †" * self.is_single, "unit": self.line.unit}
             | {column: figure(self.values.get(column)) for column in columns}
-            | {_RATIOS[column]: figure(self.times_better(column)) for column in columns if column in _RATIOS}
+            | {_RATIOS[column]: figure(self.times_better(column)) for column in compared}
         )
 
     def judged_cells(self):
         verdicts = (
             f"{target}: {'yes' if is_reached else 'NO'}" for target, is_reached in self.verdicts().items()
         )
-        return self.cells(_COLUMNS) | {"targets reached": "; ".join(verdicts)}
+        return self.cells(_COLUMNS, _RATIOS) | {"targets reached": "; ".join(verdicts)}
 
 
 def rows_of(loads, samples):
@@ -291,42 +305,55 @@ def _facts(facts):
     return "".join(f"* {name}: {value}\n" for name, value in facts.items())
 
 
-def _beside(chosen, results, *rivals):
-    """The tables of the lines that have one of these rivals, or without any, of those that have no rival."""
+def _tables(own, results, compared):
+    """A table for each scenario. `compared` are the rivals that have Odradek's client, and so get a ratio."""
     text = ""
-    for suite, own in chosen.items():
-        for scenario in own:
-            rows = rows_of(scenario.loads, results[suite]["samples"])
-            shown = [row for row in rows if (row.rivals & {*rivals} if rivals else not row.rivals)]
-            text += _titled(scenario.title, [row.cells((*rivals, ODRADEK)) for row in shown])
+    for scenario in own:
+        rows = rows_of(scenario.loads, results["samples"])
+        text += _titled(scenario.title, [row.cells(_PAGE_COLUMNS, compared) for row in rows])
+    return text
+
+
+def _main_tables(results, suites, has_rivals):
+    text = ""
+    for suite in suites:
+        own = [one for one in MAIN_SUITES[suite] if any(load.rivals for load in one.loads) == has_rivals]
+        text += _tables(own, results[suite], (FLUSHING, KAFKA))
     return text
 
 
 def _replace_part(heading, text):
     """Writes the part of the page that begins with a heading of `OWN_SECTIONS`, or with "" the part before those."""
-    rest, parts = PAGE.read_text(encoding="utf-8"), {}
+    old_main, parts = PAGE.read_text(encoding="utf-8"), {}
     for one, _, _ in reversed(OWN_SECTIONS.values()):
-        rest, _, parts[one] = rest.partition(one)
-    parts |= {"": rest, heading: text}
+        old_main, _, parts[one] = old_main.partition(one)
+    parts |= {"": old_main, heading: text}
     main = parts.pop("")
-    sections = "".join(one + part for one, part in reversed(parts.items()) if part)
-    for fact in _stated(main):
-        sections = sections.replace(fact, "")
-    PAGE.write_text(main + sections.replace("\n\n\n", "\n\n"), encoding="utf-8")
-    if _stated(rest) - _stated(main):
-        say(
-            f"The machine or a version has changed. Measure these sections again: {', '.join(OWN_SECTIONS)}\n"
-        )
+    whole = main
+    for one, part in reversed(parts.items()):
+        if part:
+            whole += one + _with_own_facts(part, _stated(old_main), _stated(main))
+    PAGE.write_text(whole, encoding="utf-8")
+    README.write_text(readme.with_figures(README.read_text(encoding="utf-8"), whole), encoding="utf-8")
 
 
 def _stated(text):
-    return {line for line in text.splitlines(keepends=True) if line.startswith("* ")}
+    return dict(_FACT.findall(text))
+
+
+def _with_own_facts(section, old_main, new_main):
+    """Lists the facts of a section that differ from the page's, also when it is the page's that have changed."""
+    facts = old_main | _stated(section)
+    own = {name: value for name, value in facts.items() if new_main.get(name) != value}
+    words, tables = re.split(r"\n\n+(?=### |\| )", _FACT.sub("", section), maxsplit=1)
+    return "\n\n".join(filter(None, [words, _facts(own).rstrip(), tables]))
 
 
 def write_section(suite, results):
     """Replaces the section of a suite, and leaves the rest of the page. Exits if a load has not run in full."""
-    run = {suite: OWN_SECTIONS[suite][2]}, {suite: results}
-    write_tables(suite, results["facts"], _rounds(*run), _beside(*run, KAFKA, RABBITMQ))
+    own = OWN_SECTIONS[suite][2]
+    rounds = _rounds({suite: own}, {suite: results})
+    write_tables(suite, results["facts"], rounds, _tables(own, results, (KAFKA, RABBITMQ)))
 
 
 def write_tables(suite, facts, rounds, body):
@@ -340,30 +367,36 @@ def _first_rows(suite, results):
     return {load.name: Row(load, 0, results[suite]["samples"].get(load.name, {})) for load in loads}
 
 
-def _result(node, queue):
-    def span(rows, rival, *prefixes):
-        return _span([row.times_better(rival) for name, row in rows.items() if name.startswith(prefixes)])
+def _result(node, queue_results):
+    def writes(rival):
+        rows = [row for name, row in node.items() if name.startswith(("requests-", "produce-"))]
+        return _span([row.times_better(rival) for row in rows])
+
+    def amqp_rates(scenario):
+        rows = rows_of(scenario.loads, queue_results["samples"])
+        return _span([row.times_better(RABBITMQ) for row in rows if row.line.unit == "messages/s"])
 
     return _RESULT.format(
-        syncing=span(node, FLUSHING, "requests-", "produce-"),
-        defaults=span(node, KAFKA, "requests-", "produce-"),
+        syncing=writes(FLUSHING),
+        defaults=writes(KAFKA),
         ours=figure(node["latency-1000"].values[ODRADEK]),
         theirs=figure(node["latency-1000"].values[KAFKA]),
-        single=span(queue, RABBITMQ, "poll1-"),
-        many=span(queue, RABBITMQ, "poll500-"),
+        quorum=amqp_rates(amqp.QUORUM),
+        classic=amqp_rates(amqp.CLASSIC),
     )
 
 
 def page(results):
     """The text of the page and of its chart, from the results by suite. Exits if a load has not run in full."""
     refuse_unless_comparable(results.values())
+    rounds = _rounds(MAIN_SUITES | {"amqp": amqp.SCENARIOS}, results | {"amqp": results["queues"]})
     rows = {suite: _first_rows(suite, results) for suite in MAIN_SUITES}
     text = _MAIN.format(
-        rounds=_rounds(MAIN_SUITES, results),
-        result=_result(rows["node"], rows["queues"]),
-        durable=_beside(MAIN_SUITES, results, RABBITMQ, FLUSHING),
-        defaults=_beside(MAIN_SUITES, results, NATS, KAFKA),
-        alone=_beside(MAIN_SUITES, results),
+        rounds=rounds,
+        result=_result(rows["node"], results["queues"]),
+        logs=_main_tables(results, ("node", "cluster"), has_rivals=True),
+        queues=_main_tables(results, ("queues",), has_rivals=True),
+        alone=_main_tables(results, MAIN_SUITES, has_rivals=False),
         facts=_facts({name: value for one in results.values() for name, value in one["facts"].items()}),
     )
     charted = [rows[suite][name] for suite, names in _CHARTED.items() for name in names]
@@ -375,6 +408,9 @@ def page(results):
 def main():
     if absent := [f"make bench SUITE={suite}" for suite in MAIN_SUITES if not results_file(suite).exists()]:
         sys.exit(f"There are no results of a whole run. Run: {'; '.join(absent)}")
-    text, picture = page({suite: json.loads(results_file(suite).read_text()) for suite in MAIN_SUITES})
+    results = {suite: json.loads(results_file(suite).read_text()) for suite in MAIN_SUITES}
+    text, picture = page(results)
     _replace_part("", text)
     PAGE.with_suffix(".svg").write_text(picture, encoding="utf-8")
+    for section in "amqp", "many":  # a run of the queues writes neither if one of its AMQP loads fails
+        write_section(section, results["queues"])

@@ -2,11 +2,12 @@
 
 import json
 import re
+import shutil
 import sys
 from xml.etree import ElementTree
 
 import pytest
-from tests.bench import machine, report, run
+from tests.bench import machine, readme, report, run
 from tests.bench.definitions import FLUSHING, KAFKA, ODRADEK, OTHER, RABBITMQ, Line, Load, Runs
 from tests.support.places import ROOT
 
@@ -45,22 +46,54 @@ def results_of(scenarios, ours=3, rounds=5):
 
 @pytest.fixture
 def results():
-    return {suite: results_of(scenarios) for suite, scenarios in report.MAIN_SUITES.items()}
+    return {suite: results_of(run.SUITES[suite][0]) for suite in report.MAIN_SUITES}
 
 
-def test_the_page_has_the_result_then_equal_durability_then_the_defaults_and_no_targets(results):
-    results["queues"] = results_of(report.MAIN_SUITES["queues"], rounds=3) | {"facts": {"NATS": "2"}}
+@pytest.fixture
+def write_page(results, tmp_path, monkeypatch):
+    """Moves the page and the README to copies, and returns what `make bench SUITE=page` does with `results`."""
+    for name in "PAGE", "README":
+        shutil.copy(getattr(report, name), tmp_path / name)
+        monkeypatch.setattr(report, name, tmp_path / name)
+    monkeypatch.setattr(report, "results_file", lambda suite: tmp_path / suite)
+
+    def write():
+        for suite, saved in results.items():
+            (tmp_path / suite).write_text(json.dumps(saved))
+        report.main()
+
+    return write
+
+
+def test_the_page_has_the_result_then_one_table_for_each_subject_and_no_targets(results):
+    results["queues"] = results_of(run.SUITES["queues"][0], rounds=3) | {"facts": {"NATS": "2"}}
     text, picture = report.page(results)
-    result, durable, defaults, alone, facts = text.split("\n## ")
+    result, logs, queues, alone, facts = text.split("\n## ")
     assert re.findall(r"writes (\S+) times", result) == ["3", "0.5"]
-    assert "medians of 3 to 5" in result
-    assert "| One-record requests, 1 partition | requests/s | 1 | 3 | 3 |\n" in durable
-    assert "| OffsetCommit, p50 | ms | 6 | 3 | 2 |\n" in defaults
+    assert re.search(r"medians of\s3 to 5", result)
+    assert "| What | unit | Syncing Kafka | Kafka | Odradek | × syncing Kafka | × Kafka |\n" in logs
+    assert "| One-record requests, 1 partition | requests/s | 1 | 6 | 3 | 3 | 0.5 |\n" in logs
+    assert "| OffsetCommit, p50 | ms | 1 | 6 | 3 | 0.333 | 2 |\n" in logs
+    assert "| NATS | RabbitMQ | Syncing Kafka | Kafka | Odradek | × syncing Kafka | × Kafka |\n" in queues
     assert "| `WorkQueue`, concurrency 1 | messages/s | 3 |\n" in alone
     assert "* Machine: 2 cores\n* NATS: 2\n" in facts
+    titles = [scenario.title for own in report.MAIN_SUITES.values() for scenario in own]
+    assert sorted(re.findall(r"### (.*)", text)) == sorted(titles)
     assert not re.search("target|reached|77", text)
     words = [element.text for element in ElementTree.fromstring(picture) if element.text]
     assert words[words.index("End to end at 1,000 records/s, p50") + 1 :][:2] == ["0.33", "2.00"]
+
+
+def test_the_result_compares_with_rabbitmq_only_where_both_have_the_same_client(results):
+    samples = results["queues"]["samples"]
+    samples["poll500-10"][ODRADEK] = [[50]] * 5
+    samples["amqp-flow-100"][ODRADEK] = [[4]] * 5
+    samples["amqp-classic-publish-1"][ODRADEK] = [[0.2]] * 5
+    text, _ = report.page(results)
+    assert re.findall(r"has (\S+ to \S+) times", text) == ["3 to 4", "0.2 to 3"]
+    del samples["amqp-classic-flow-1"]
+    with pytest.raises(SystemExit, match='SUITE=queues ARGS="--amend --only amqp-classic-flow-1"'):
+        report.page(results)
 
 
 @pytest.mark.parametrize(
@@ -77,12 +110,10 @@ def test_the_page_comes_only_from_whole_and_comparable_results(results, spoil, m
         report.page(results)
 
 
-def test_the_sections_and_the_rest_of_the_page_leave_each_other_alone(results, tmp_path, monkeypatch):
+def test_the_sections_and_the_rest_of_the_page_leave_each_other_alone(results, write_page):
     def write(suite, value, rounds=5):
         report.write_section(suite, results_of(report.OWN_SECTIONS[suite][2], value, rounds))
 
-    monkeypatch.setattr(report, "PAGE", tmp_path / "page.md")
-    monkeypatch.setattr(report, "results_file", lambda suite: tmp_path / suite)
     report.PAGE.write_text("The rest\n")
     write("groups", 7)
     write("pauses", 12)
@@ -96,10 +127,18 @@ def test_the_sections_and_the_rest_of_the_page_leave_each_other_alone(results, t
         *["One leaves: until settled | s | 6 | 3 | 2 |"] * 2,
     ]
 
-    for suite, saved in results.items():
-        (tmp_path / suite).write_text(json.dumps(saved))
-    report.main()
-    assert report.PAGE.read_text() == report.page(results)[0] + section.replace("* Machine: 2 cores\n\n", "")
+    write_page()
+    page = report.PAGE.read_text()
+    assert page.startswith(report.page(results)[0])
+    assert page.endswith(section.replace("* Machine: 2 cores\n\n", ""))
+
+
+def test_a_section_that_is_not_measured_again_keeps_its_machine(results, write_page):
+    report.PAGE.write_text("The rest\n\n* Machine: 8 cores\n")
+    report.write_tables("fifo", {"Machine": "8 cores"}, 3, "| What |\n| --- |\n")
+    assert report.PAGE.read_text().count("8 cores") == 1
+    write_page()
+    assert report.PAGE.read_text().endswith("rounds.\n\n* Machine: 8 cores\n\n| What |\n| --- |\n")
 
 
 def test_only_a_run_for_the_page_needs_pgo(monkeypatch):
@@ -128,14 +167,20 @@ def test_the_method_explains_every_load():
     assert [name for name in names if f"`{name}`" not in method] == []
 
 
-def test_the_readme_has_figures_of_the_page() -> None:
-    def rows(page):
-        return [
-            found
-            for line in page.read_text().splitlines()
-            if (found := re.findall(r"\| ([\d.,]+) (?=\|)", line))
-        ]
+def test_the_readme_has_the_figures_of_the_page():
+    text = report.README.read_text(encoding="utf-8")
+    assert text == readme.with_figures(text, report.PAGE.read_text(encoding="utf-8"))
 
-    measured, repeated = [set(row) for row in rows(report.PAGE)], rows(ROOT / "README.md")
-    assert len(repeated) > 3
-    assert [row for row in repeated if not any(whole.issuperset(row) for whole in measured)] == []
+
+def test_a_whole_run_fills_each_row_of_the_readme_and_marks_where_odradek_is_slower(results, write_page):
+    results["queues"]["samples"]["amqp-classic-flow-100"][RABBITMQ] = [[12_000]] * 5
+    before = report.README.read_text(encoding="utf-8")
+    write_page()
+    after = report.README.read_text(encoding="utf-8")
+    rows = re.findall(r"^\|.* \| [\d.,]+ \| [\d.,]+ \|$", after, re.MULTILINE)
+    assert len(rows) == len(readme.COPIES)
+    assert "messages/s (**slower**) | RabbitMQ, classic queue | 12,000 | 3 |" in after
+    assert "messages/s | RabbitMQ, quorum queue | 1 | 3 |" in after
+    assert "ms (**slower**) | RabbitMQ, quorum queue | 1 | 3 |" in after
+    assert "ms | Kafka | 6 | 3 |" in after
+    assert set(before.splitlines()) - set(after.splitlines()) <= set(re.findall(r".*\d \|", before))

@@ -7,7 +7,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// An amqpQueue is a quorum queue of RabbitMQ, or what Odradek makes of the same declaration.
+// An amqpQueue is a durable queue of RabbitMQ, or what Odradek makes of the same declaration.
 type amqpQueue struct {
 	control    *amqp.Channel
 	publishers []amqpPublisher
@@ -25,7 +25,7 @@ func newChannel() *amqp.Channel {
 
 func openAmqp() queue {
 	q := &amqpQueue{control: newChannel()}
-	must(q.control.QueueDeclare(*name, true, false, false, false, amqp.Table{"x-queue-type": "quorum"}))
+	must(q.control.QueueDeclare(*name, true, false, false, false, amqp.Table{"x-queue-type": *queueType}))
 	for range *publishers {
 		q.publishers = append(q.publishers, newPublisher())
 	}

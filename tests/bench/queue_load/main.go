@@ -39,6 +39,7 @@ var (
 	noLinger   = flag.Bool("nolinger", false, "log: send each record at once")
 	publishers = flag.Int("publishers", 1, "amqp: each has its own connection")
 	window     = flag.Int("window", 4000, "amqp: the most unconfirmed messages of a publisher")
+	queueType  = flag.String("type", "quorum", "amqp: quorum or classic")
 	eachAck    = flag.Bool("eachack", false, "amqp, nats: one acknowledgement covers one message, not a fifth of the prefetch")
 	load       string
 )
