@@ -128,6 +128,31 @@ class FetchClient:
         return denial
 
 
+class _ReadPass:
+    """What one pass over the partitions of a Fetch has found. A parked request begins a new pass when it is woken."""
+
+    __slots__ = ("is_cold", "is_full", "must_answer", "reads", "room", "size", "steps", "unknown")
+
+    def __init__(self, room: int) -> None:
+        self.reads: list[PartitionRead] = []
+        self.size = 0
+        """The record bytes in `reads` that count towards `min_bytes`."""
+        self.room = room
+        """The bytes that still fit into the response. The first batch may take it below 0."""
+        self.steps = 0
+        self.unknown = 0
+        """The number of partitions that do not exist, or that the client may not read."""
+        self.must_answer = False
+        self.is_cold = False
+        """Whether the records of a partition are still being loaded into the page cache."""
+        self.is_full = False
+        """Whether an incremental response has enough records, and had no room for those of a partition."""
+
+    def has_enough_without(self, asked: FetchPartition, min_bytes: int) -> bool:
+        """Whether the response can be sent as it is, and has less room than a partition may need."""
+        return self.size >= max(min_bytes, 1) and self.room < asked.wanted.partition_max_bytes
+
+
 @dataclass(slots=True, eq=False)
 class FetchOperation(FetchParams):
     """Serves one Fetch request: reads its partitions, and waits for more records like Kafka's DelayedFetch.
@@ -279,73 +304,104 @@ class FetchOperation(FetchParams):
 
     def _read(self) -> Steps[bool]:
         """Read every partition that may have changed. True if the request can be answered with what was read."""
-        watch, reader, is_incremental = self._watch, self._fetches.reader, self._is_incremental
-        room, min_bytes = min(self.request.max_bytes, self._fetches.bytes_max), self.request.min_bytes
+        assert not self.reads, "a request is answered once"
+        found = _ReadPass(min(self.request.max_bytes, self._fetches.bytes_max))
         self.copy_room = self.copied_bytes_max
-        size = unknown = count = 0
-        must_answer = is_cold = is_full = False
-        reads, unchanged = [], self._unchanged
-        for asked in list(watch.session.dirty) if watch and is_incremental else self._asked:
-            if (count := count + 1) > STEPS_AT_ONCE:
+        yield from self._read_partitions(found)
+        # One unknown topic among others does not end the wait, or its client would poll in a busy loop.
+        is_all_unknown = found.unknown == len(self._watch.session.partitions if self._watch else self._asked)
+        has_enough = found.must_answer or found.size >= self.request.min_bytes
+        if not found.is_cold and (has_enough or self._is_due or is_all_unknown):
+            yield from self._take(found.reads)
+            return True
+        self._found_bytes = found.size
+        self._was_cold = found.is_cold
+        if found.is_cold:
+            self.disk_waits_left -= 1
+        if found.size or len(found.reads) > STEPS_AT_ONCE:
+            yield from self._discard(found.reads)
+        return False
+
+    def _read_partitions(self, found: _ReadPass) -> Steps[None]:
+        """Read the dirty partitions of an incremental request, or all of any other, while the response has room."""
+        reader = self._fetches.reader
+        unchanged = self._unchanged
+        partitions = self._asked
+        if self._is_incremental:
+            assert self._watch is not None, "an incremental request has a session"
+            partitions = list(self._watch.session.dirty)
+        for asked in partitions:
+            found.steps += 1
+            if found.steps > STEPS_AT_ONCE:
                 yield
             if unchanged and (read := unchanged.get(asked.partition)) and read.asked is asked:
-                reads.append(read)
+                found.reads.append(read)
                 continue
-            if room <= 0 and (is_cold or (size and is_incremental)):
+            if found.room <= 0 and (found.is_cold or (found.size and self._is_incremental)):
                 break  # the rest stays dirty, and comes first in the next answer
-            if is_full and asked.is_reported:
+            if found.is_full and asked.is_reported:
                 continue  # stays dirty; a follower's new position is read, as it may move the high watermark
             if asked.partition is None and (loading := reader.look_up(self, asked)):
                 yield from loading
             asked.has_changed = False
-            read = reader.read(self, asked, room, not size)
-            while read is not None and read.behind_gap >= 0:
-                if (count := count + 1) > STEPS_AT_ONCE:
-                    yield
-                read = reader.read(self, asked, room, not size, read.behind_gap)
-            if read is None:
-                is_cold = True
-                self._pending_reads += 1
-                room -= asked.wanted.partition_max_bytes
-            elif watch and is_incremental and read.is_at_end and read.offsets == asked.sent:
-                watch.session.dirty.pop(asked, None)
-            else:
-                reads.append(read)
-                if read.error and read.error in _UNKNOWN:
-                    unknown += 1
-                # A follower that is new to a partition gets the high watermark of its leader at once.
-                elif read.end_offset < 0 or (self.replica_id >= 0 and asked.sent is None):
-                    must_answer = True
-                if (found := len(read.records)) and (found > HEADER_SIZE or not self._is_old_consumer):
-                    size, room, self.copy_room = size + found, room - found, self.copy_room - found
-                    must_answer = must_answer or size >= min_bytes or _is_cut_short(read)
-                elif (
-                    size >= min_bytes
-                    and size
-                    and room < asked.wanted.partition_max_bytes
-                    and not read.is_at_end
-                ):
-                    is_full = is_incremental
-                elif self.omits_records and asked.partition is not None:
-                    must_answer = must_answer or read.end_offset > asked.wanted.fetch_offset
-            if watch is not None:
-                if asked.partition not in watch.tracked:
-                    watch.track(asked)
-            elif not (must_answer or self._is_due) and asked.partition is not None:
-                self._is_watching = True
-                self._fetches.watchers.add(self, asked.partition)
-                if read is not None and read.is_at_end:
-                    unchanged[asked.partition] = read
-        # One unknown topic among others does not end the wait, or its client would poll in a busy loop.
-        is_all_unknown = unknown == len(watch.session.partitions if watch else self._asked)
-        if not is_cold and (must_answer or self._is_due or size >= min_bytes or is_all_unknown):
-            yield from self._take(reads)
-            return True
-        self._found_bytes, self._was_cold = size, is_cold
-        self.disk_waits_left -= is_cold
-        if size or len(reads) > STEPS_AT_ONCE:
-            yield from self._discard(reads)
-        return False
+            read = reader.read(self, asked, found.room, not found.size)
+            if read is not None and read.behind_gap >= 0:
+                read = yield from self._read_behind_gap(found, read)
+            self._on_read(found, asked, read)
+
+    def _read_behind_gap(self, found: _ReadPass, first: PartitionRead) -> Steps[PartitionRead | None]:
+        """Read on while a partition returns only the empty batches that compaction leaves."""
+        read: PartitionRead | None = first
+        while read is not None and read.behind_gap >= 0:
+            found.steps += 1
+            if found.steps > STEPS_AT_ONCE:
+                yield
+            read = self._fetches.reader.read(self, read.asked, found.room, not found.size, read.behind_gap)
+        return read
+
+    def _on_read(self, found: _ReadPass, asked: FetchPartition, read: PartitionRead | None) -> None:
+        """Note the result of one partition, and watch it for changes. `read` is None if it waits for the disk."""
+        watch = self._watch
+        if read is None:
+            found.is_cold = True
+            found.room -= asked.wanted.partition_max_bytes
+            self._pending_reads += 1
+        elif watch and self._is_incremental and read.is_at_end and read.offsets == asked.sent:
+            watch.session.dirty.pop(asked, None)  # the client knows all about this partition
+        else:
+            self._add(found, read)
+        if watch is not None:
+            if asked.partition not in watch.tracked:
+                watch.track(asked)
+            return
+        may_park = not (found.must_answer or self._is_due)
+        if may_park and asked.partition is not None:
+            self._is_watching = True
+            self._fetches.watchers.add(self, asked.partition)
+            if read is not None and read.is_at_end:
+                self._unchanged[asked.partition] = read
+
+    def _add(self, found: _ReadPass, read: PartitionRead) -> None:
+        """Add a read to the pass, and decide whether it ends the wait or fills the response."""
+        asked = read.asked
+        found.reads.append(read)
+        if read.error and read.error in _UNKNOWN:
+            found.unknown += 1
+        elif read.end_offset < 0:
+            found.must_answer = True  # an error, a diverging epoch or a preferred replica
+        elif self.replica_id >= 0 and asked.sent is None:
+            found.must_answer = True  # a follower that is new to a partition needs the high watermark
+        size = len(read.records)
+        if size > HEADER_SIZE or (size and not self._is_old_consumer):
+            found.size += size
+            found.room -= size
+            self.copy_room -= size
+            if not found.must_answer:
+                found.must_answer = found.size >= self.request.min_bytes or _is_cut_short(read)
+        elif not read.is_at_end and found.has_enough_without(asked, self.request.min_bytes):
+            found.is_full = self._is_incremental
+        elif self.omits_records and asked.partition and read.end_offset > asked.wanted.fetch_offset:
+            found.must_answer = True
 
     def _discard(self, reads: list[PartitionRead]) -> Steps[None]:
         while reads:

@@ -35,6 +35,7 @@ from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log.purge_point import PurgePoint
 from odradek.storage.log.region import Region
 from odradek.storage.partition.fetch_reads import aborted_transactions, check_refused, read_for_consumer
+from odradek.storage.partition.partition_log import PartitionLog
 
 READ_COMMITTED: Final = 1
 FIRST_WITH_RACK: Final = 11
@@ -268,69 +269,98 @@ class FetchReader:
         is_first: bool,
         offset: int,
     ) -> PartitionRead | None:
-        """Add the records from `offset` on to a read."""
-        asked, is_follower = read.asked, fetch.replica_id >= 0
-        is_committed = not is_follower and fetch.request.isolation_level == READ_COMMITTED
-        if not 0 <= (limit := asked.wanted.partition_max_bytes) <= room:
+        """Add the records from `offset` on to a read, as far as the size limits and the throttle allow."""
+        assert offset < read.end_offset, f"nothing to read from {offset} to {read.end_offset}"
+        limit = read.asked.wanted.partition_max_bytes
+        if not 0 <= limit <= room:
             limit = max(0, min(limit, room))
-        throttle = self._replication.throttle
-        is_throttled = is_follower and throttle.is_set
-        is_first = is_first and room != NO_RECORDS
-        if not (limit or is_first) or (is_throttled and not throttle.may_send(partition, fetch.replica_id)):
+        may_exceed_limit = is_first and room != NO_RECORDS
+        if not (limit or may_exceed_limit):
             return read
+        is_follower = fetch.replica_id >= 0
+        throttle = self._replication.throttle
+        if is_follower and throttle.is_set and not throttle.may_send(partition, fetch.replica_id):
+            return read
+        log = partition.log
+        if log.local is None:  # `read` has tried to load it
+            return PartitionRead(read.asked, ErrorCode.KAFKA_STORAGE_ERROR)
+        end = read.end_offset
         on_ready = fetch.on_read_ready if fetch.disk_waits_left else None
-        if (local := partition.log.local) is None:  # `read` has tried to load it
-            return PartitionRead(asked, ErrorCode.KAFKA_STORAGE_ERROR)
-        limits = offset, limit, read.end_offset, is_first, on_ready, fetch.copy_room
-        records = local.read(*limits) if is_follower else read_for_consumer(partition.log, *limits)
+        if is_follower:
+            records = log.local.read(offset, limit, end, may_exceed_limit, on_ready, fetch.copy_room)
+        else:
+            records = read_for_consumer(log, offset, limit, end, may_exceed_limit, on_ready, fetch.copy_room)
         if records is None:
             return read if fetch.skips_cold else None
         if isinstance(records, ErrorCode):
-            return PartitionRead(asked, records)
-        if (
-            len(records) == HEADER_SIZE
-            and not is_follower
-            and (end := next_offset(records)) < read.end_offset
-        ):
-            read.behind_gap = end
-            return read
-        # librdkafka defaults to read_committed, so skip the cost of `next_offset` in logs without aborts.
-        if fetch.request.include_outcomes and records and not is_committed:
-            read.undecided = partition.log.producers.state.open_transactions(read.end_offset)
-        if (
-            (is_committed or fetch.request.include_outcomes)
-            and records
-            and partition.log.producers.aborts.runs
-        ):
-            end = next_offset(records)
-            aborted = aborted_transactions(partition.log, offset, read.end_offset if end < 0 else end)
-            if isinstance(aborted, ErrorCode):
-                return PartitionRead(asked, aborted)
-            if aborted is None:
-                rebuilding = slices.later(partition.log.producers.rebuild_index())
-                if on_ready is None or fetch.skips_cold:
-                    return read
-                rebuilding.add_done_callback(lambda _: on_ready())
-                return None
-            read.aborted = aborted
+            return PartitionRead(read.asked, records)
+        if not is_follower:
+            return _for_consumer(fetch, read, log, offset, records)
         read.records = records
-        if is_throttled:
-            throttle.on_sent(partition, fetch.replica_id, len(records))
-        if is_follower and records:
-            if offset < local.purge_point.offset:
-                read.purge_point = partition.purge_point_for(fetch.replica_id, offset)
-            before, times = partition.sent.get(fetch.replica_id, (-1, 0))
-            times = times + 1 if before == offset else 1
-            partition.sent[fetch.replica_id] = offset, times
-            # Verify the batches only at the 2nd, 4th, 8th... fetch of an offset: a full follower refetches too.
-            if times > 1 and times.bit_count() == 1:
-                check_refused(partition.log, offset)
+        self._on_sent_to_follower(fetch.replica_id, read, partition, offset)
         return read
+
+    def _on_sent_to_follower(
+        self, follower_id: int, read: PartitionRead, partition: LocalPartition, offset: int
+    ) -> None:
+        """Charge the throttle, add the purge point, and verify batches that the follower keeps asking for."""
+        throttle = self._replication.throttle
+        if throttle.is_set:
+            throttle.on_sent(partition, follower_id, len(read.records))
+        if not read.records:
+            return
+        local = partition.log.local
+        assert local is not None, "records come from a loaded log"
+        if offset < local.purge_point.offset:
+            read.purge_point = partition.purge_point_for(follower_id, offset)
+        last_offset, times = partition.sent.get(follower_id, (-1, 0))
+        times = times + 1 if last_offset == offset else 1
+        partition.sent[follower_id] = offset, times
+        # Verify the batches only at the 2nd, 4th, 8th... fetch of an offset: a full follower refetches too.
+        if times > 1 and times.bit_count() == 1:
+            check_refused(partition.log, offset)
 
     def discard(self, fetch: FetchParams, read: PartitionRead) -> None:
         """Refund to the replication throttle the bytes that were read for a follower but will not be sent."""
         if fetch.replica_id >= 0 and read.asked.partition is not None:
             self._replication.throttle.on_sent(read.asked.partition, fetch.replica_id, -len(read.records))
+
+
+def _for_consumer(
+    fetch: FetchParams, read: PartitionRead, log: PartitionLog, offset: int, records: Buffer | Region
+) -> PartitionRead | None:
+    """Add records to a consumer's read, with the transactions that it needs to filter them."""
+    size = len(records)
+    if size == HEADER_SIZE and (end := next_offset(records)) < read.end_offset:
+        read.behind_gap = end
+        return read
+    if not size:
+        return read
+    is_committed = fetch.request.isolation_level == READ_COMMITTED
+    wants_outcomes = fetch.request.include_outcomes
+    if wants_outcomes and not is_committed:
+        read.undecided = log.producers.state.open_transactions(read.end_offset)
+    # librdkafka defaults to read_committed, so skip the cost of `next_offset` in logs without aborts.
+    if (is_committed or wants_outcomes) and log.producers.aborts.runs:
+        end = next_offset(records)
+        aborted = aborted_transactions(log, offset, read.end_offset if end < 0 else end)
+        if isinstance(aborted, ErrorCode):
+            return PartitionRead(read.asked, aborted)
+        if aborted is None:
+            return _rebuild_aborts(fetch, read, log)
+        read.aborted = aborted
+    read.records = records
+    return read
+
+
+def _rebuild_aborts(fetch: FetchParams, read: PartitionRead, log: PartitionLog) -> PartitionRead | None:
+    """Begin to rebuild a stale index of aborted transactions. None if the request waits for that, as for the disk."""
+    assert not read.records, "a consumer gets no records without their aborted transactions"
+    rebuilding = slices.later(log.producers.rebuild_index())
+    if not fetch.disk_waits_left or fetch.skips_cold:
+        return read
+    rebuilding.add_done_callback(lambda _: fetch.on_read_ready())
+    return None
 
 
 def _offsets(partition: LocalPartition) -> ReadOffsets:
