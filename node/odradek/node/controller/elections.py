@@ -155,63 +155,132 @@ def next_state(
     election: ElectionType = ElectionType.CLEAN,
 ) -> PartitionImage:
     """Return a partition's state after the requested change and any election, or `before` itself if nothing changes."""
-    replicas = before.replicas if target.replicas is None else target.replicas
-    isr = before.isr if target.isr is None else target.isr
-    adding = before.adding_replicas if target.adding is None else target.adding
-    removing = before.removing_replicas if target.removing is None else target.removing
-    if adding or removing:
-        wanted = tuple(broker for broker in replicas if broker not in removing)
-        # A reassignment removes no replica while none of the remaining ones could lead.
-        if set(wanted) <= set(isr) and any(eligible_brokers.is_active(broker) for broker in wanted):
-            replicas, adding, removing = wanted, (), ()
-            isr = tuple(broker for broker in isr if broker in wanted)
-    if not isr and not eligible_brokers.uses_elr:
-        last = before.isr or before.eligible_leader_replicas  # the ELR, if that feature is being disabled
-        isr = tuple(broker for broker in last if broker in replicas)
-    directories = before.directories
-    if replicas != before.replicas or target.directories:
-        directories = _directories(before, eligible_brokers, replicas, target.directories)
-    least = PartitionImage(replicas, isr, NO_LEADER, adding_replicas=adding).needed_in_sync(
-        rules.min_insync_replicas
-    )
-    elr: Ids = ()
-    last_known: Ids = ()
-    if eligible_brokers.uses_elr and len(isr) < least:
-        elr = tuple(one for one in _eligible(before, replicas, isr) if one != target.ineligible)
-        last_known = before.last_known_elr
-    candidates = Candidates(
-        replicas, directories or (UNASSIGNED_DIRECTORY,) * len(replicas), isr, elr, last_known
-    )
-    leader = _elect(before.leader, candidates, eligible_brokers, election)
-    if leader == before.leader == NO_LEADER and election is ElectionType.UNCLEAN:
-        leader, directories = _elect_emptied(candidates, eligible_brokers) or (leader, directories)
-    if leader != NO_LEADER and leader not in isr:
-        others = tuple(one for one in (*isr, *elr) if one != leader) if leader in elr else ()
-        isr, elr = (leader,), others
-        if not others or least <= 1:
-            elr = last_known = ()
-    elif leader == NO_LEADER and not isr:
-        if elr and before.leader != NO_LEADER:
-            last_known = (before.leader,)
-        elif not eligible_brokers.uses_elr:
-            isr = replicas  # no replica can lead: the first one that comes back will
-    # A removed replica deletes its log, and may be added again before its last fetches arrive. The new leader epoch
-    # tells these fetches from new ones.
-    is_new_epoch = leader != before.leader or not set(before.replicas) <= set(replicas)
-    after = PartitionImage(
-        replicas,
-        isr,
-        leader,
-        before.leader_epoch + is_new_epoch,
-        before.partition_epoch,
-        directories,
-        adding,
-        removing,
-        elr,
-        last_known,
-        before.opening_epoch,
-    )
-    return before if after == before else after._replace(partition_epoch=after.partition_epoch + 1)
+    draft = _PartitionDraft(before, target, eligible_brokers)
+    draft.complete_reassignment()
+    draft.keep_last_in_sync()
+    draft.assign_directories(target.directories)
+    needed = draft.needed_in_sync(rules)
+    draft.choose_elr(needed, target.ineligible)
+    draft.elect(election)
+    draft.follow_leader(needed)
+    after = draft.image()
+    assert after.leader == NO_LEADER or after.leader in after.isr, after
+    assert set(after.isr).isdisjoint(after.eligible_leader_replicas), after
+    assert len(after.isr) < needed or not after.eligible_leader_replicas, (after, needed)
+    if after == before:
+        return before
+    return after._replace(partition_epoch=before.partition_epoch + 1)
+
+
+class _PartitionDraft:
+    """A partition's state while `next_state` changes it step by step, like Kafka's PartitionChangeBuilder."""
+
+    def __init__(self, before: PartitionImage, target: PartitionTarget, brokers: EligibleBrokers) -> None:
+        self._before = before
+        self._brokers = brokers
+        self.replicas = before.replicas if target.replicas is None else target.replicas
+        self.isr = before.isr if target.isr is None else target.isr
+        self.adding = before.adding_replicas if target.adding is None else target.adding
+        self.removing = before.removing_replicas if target.removing is None else target.removing
+        self.directories = before.directories
+        self.leader = before.leader
+        self.elr: Ids = ()
+        self.last_known: Ids = ()
+
+    def complete_reassignment(self) -> None:
+        """End a reassignment once all replicas that remain are in sync, and one of them could lead."""
+        if not (self.adding or self.removing):
+            return
+        remaining = tuple(broker for broker in self.replicas if broker not in self.removing)
+        if set(remaining) <= set(self.isr) and any(map(self._brokers.is_active, remaining)):
+            self.replicas = remaining
+            self.isr = tuple(broker for broker in self.isr if broker in remaining)
+            self.adding = ()
+            self.removing = ()
+
+    def keep_last_in_sync(self) -> None:
+        """Keep the ISR from becoming empty in a cluster that has no ELR."""
+        if self.isr or self._brokers.uses_elr:
+            return
+        last = (
+            self._before.isr or self._before.eligible_leader_replicas
+        )  # the ELR, while it is being disabled
+        self.isr = tuple(broker for broker in last if broker in self.replicas)
+
+    def assign_directories(self, given: Mapping[int, bytes] | None) -> None:
+        """Give each replica a log directory: the given one, the one that it had, or one of its broker."""
+        before = self._before
+        if self.replicas == before.replicas and not given:
+            return
+        known = dict(zip(before.replicas, before.directories))
+        if not known:
+            known = dict.fromkeys(before.replicas, UNASSIGNED_DIRECTORY)
+        known.update(given or {})
+        self.directories = tuple(
+            known[broker] if broker in known else self._brokers.directory(broker) for broker in self.replicas
+        )
+
+    def needed_in_sync(self, rules: TopicRules) -> int:
+        layout = PartitionImage(self.replicas, self.isr, NO_LEADER, adding_replicas=self.adding)
+        return layout.needed_in_sync(rules.min_insync_replicas)
+
+    def choose_elr(self, needed: int, ineligible: int | None) -> None:
+        """While the ISR is too small to commit, note the replicas outside it that hold every committed record."""
+        if not self._brokers.uses_elr or len(self.isr) >= needed:
+            return
+        before = self._before
+        complete = dict.fromkeys((*before.eligible_leader_replicas, *before.isr))
+        outside = (broker for broker in complete if broker in self.replicas and broker not in self.isr)
+        self.elr = tuple(broker for broker in outside if broker != ineligible)
+        self.last_known = before.last_known_elr
+
+    def elect(self, election: ElectionType) -> None:
+        directories = self.directories or (UNASSIGNED_DIRECTORY,) * len(self.replicas)
+        candidates = Candidates(self.replicas, directories, self.isr, self.elr, self.last_known)
+        self.leader = _elect(self._before.leader, candidates, self._brokers, election)
+        stays_leaderless = self.leader == self._before.leader == NO_LEADER
+        if stays_leaderless and election is ElectionType.UNCLEAN:
+            emptied = _elect_emptied(candidates, self._brokers)
+            if emptied is not None:
+                self.leader, self.directories = emptied
+
+    def follow_leader(self, needed: int) -> None:
+        """Fit the ISR and the ELR to a leader from outside the ISR, or to the lack of one."""
+        if self.leader in self.isr:
+            return
+        if self.leader != NO_LEADER:
+            # After an unclean election the other replicas may have records that the leader lacks, so none is eligible.
+            complete = (*self.isr, *self.elr) if self.leader in self.elr else ()
+            self.isr = (self.leader,)
+            self.elr = tuple(broker for broker in complete if broker != self.leader)
+            if not self.elr or needed <= 1:
+                self.elr = ()
+                self.last_known = ()
+        elif not self.isr:
+            if self.elr and self._before.leader != NO_LEADER:
+                self.last_known = (self._before.leader,)
+            elif not self._brokers.uses_elr:
+                self.isr = self.replicas  # no replica can lead: the first one that comes back will
+
+    def image(self) -> PartitionImage:
+        """Return the new state, which still has the old partition epoch."""
+        before = self._before
+        # A removed replica deletes its log, and may be added again before its last fetches arrive. The new leader
+        # epoch tells these fetches from new ones.
+        is_new_epoch = self.leader != before.leader or not set(before.replicas) <= set(self.replicas)
+        return PartitionImage(
+            replicas=self.replicas,
+            isr=self.isr,
+            leader=self.leader,
+            leader_epoch=before.leader_epoch + 1 if is_new_epoch else before.leader_epoch,
+            partition_epoch=before.partition_epoch,
+            directories=self.directories,
+            adding_replicas=self.adding,
+            removing_replicas=self.removing,
+            eligible_leader_replicas=self.elr,
+            last_known_elr=self.last_known,
+            opening_epoch=before.opening_epoch,
+        )
 
 
 class Candidates(NamedTuple):
@@ -395,25 +464,6 @@ def _elect_emptied(
         if place == LOST_DIRECTORY and broker not in among.isr and eligible_brokers.is_active(broker):
             return broker, tuple((places | {broker: eligible_brokers.directory(broker)}).values())
     return None
-
-
-def _eligible(before: PartitionImage, replicas: Ids, isr: Ids) -> Ids:
-    """Return the replicas outside the new ISR that hold every committed record."""
-    candidates = dict.fromkeys((*before.eligible_leader_replicas, *before.isr))
-    return tuple(broker for broker in candidates if broker not in isr and broker in replicas)
-
-
-def _directories(
-    before: PartitionImage,
-    eligible_brokers: EligibleBrokers,
-    replicas: Ids,
-    given: Mapping[int, bytes] | None,
-) -> tuple[bytes, ...]:
-    known = dict(zip(before.replicas, before.directories))
-    if not known:
-        known = dict.fromkeys(before.replicas, UNASSIGNED_DIRECTORY)
-    known.update(given or {})
-    return tuple(known[one] if one in known else eligible_brokers.directory(one) for one in replicas)
 
 
 def topics_with_new_rules(records: Sequence[Record]) -> Steps[list[str] | None]:
