@@ -108,33 +108,55 @@ def _section(command: str, parser: argparse.ArgumentParser, summary: str, level:
         return
     yield from _paragraphs(parser.description or summary)
     children = list(_subcommands(parser))
-    visible = [
-        action
-        for action in sorted(parser._actions, key=lambda action: bool(action.option_strings))
-        if action.help != argparse.SUPPRESS
-        and not isinstance(action, argparse._HelpAction | argparse._SubParsersAction)
-    ]
+    visible = _visible_actions(parser)
     connects = _SHARED.keys() <= {(action.dest, action.help) for action in visible}
     own = [action for action in visible if not connects or (action.dest, action.help) not in _SHARED]
     if own or not children:
-        needed = [action for action in own if action.required or not action.option_strings]
-        words = [command, *(_spelling(action, action.option_strings[-1:]) for action in needed)]
-        words += ["[OPTIONS]"] * (needed != own) + ["[CONNECTION OPTIONS]"] * connects
-        yield f"```text\n{' '.join(words)}\n```\n"
-    groups = parser._action_groups[2:]  # after argparse's own two: positionals and options
-    if general := [action for action in own if not any(action in one._group_actions for one in groups)]:
-        yield _arguments(general)
-    for titled in groups:
-        if actions := [action for action in own if action in titled._group_actions]:
-            yield from (f"{_sentence(f'{titled.title}:')}\n", _arguments(actions))
-    for group in parser._mutually_exclusive_groups:
-        names = [f"`{(action.option_strings or [_value(action)])[-1]}`" for action in group._group_actions]
-        yield f"Give {'exactly' if group.required else 'at most'} one of {', '.join(names[:-1])} and {names[-1]}.\n"
+        yield _usage(command, own, connects)
+    yield from _argument_tables(parser, own)
+    yield from map(_choice, parser._mutually_exclusive_groups)
     yield from _paragraphs((parser.epilog or "").replace(exits.EXPLANATION, ""))
     if children:
         yield _overview(command, parser)
     for name, child, text in children:
         yield from _section(f"{command} {name}", child, text, level + 1)
+
+
+def _visible_actions(parser: argparse.ArgumentParser) -> list[argparse.Action]:
+    """The arguments that the help lists, with the positional ones first."""
+    return [
+        action
+        for action in sorted(parser._actions, key=lambda action: bool(action.option_strings))
+        if action.help != argparse.SUPPRESS
+        and not isinstance(action, argparse._HelpAction | argparse._SubParsersAction)
+    ]
+
+
+def _usage(command: str, own: list[argparse.Action], connects: bool) -> str:
+    needed = [action for action in own if action.required or not action.option_strings]
+    words = [command, *(_spelling(action, action.option_strings[-1:]) for action in needed)]
+    if needed != own:
+        words.append("[OPTIONS]")
+    if connects:
+        words.append("[CONNECTION OPTIONS]")
+    return f"```text\n{' '.join(words)}\n```\n"
+
+
+def _argument_tables(parser: argparse.ArgumentParser, own: list[argparse.Action]) -> Iterator[str]:
+    """A table of the arguments that are in no titled group, and one for each such group."""
+    groups = parser._action_groups[2:]  # after argparse's own two: positionals and options
+    if general := [action for action in own if not any(action in one._group_actions for one in groups)]:
+        yield _arguments(general)
+    for titled in groups:
+        if actions := [action for action in own if action in titled._group_actions]:
+            yield _sentence(f"{titled.title}:") + "\n"
+            yield _arguments(actions)
+
+
+def _choice(group: argparse._MutuallyExclusiveGroup) -> str:
+    names = [f"`{(action.option_strings or [_value(action)])[-1]}`" for action in group._group_actions]
+    how_many = "exactly" if group.required else "at most"
+    return f"Give {how_many} one of {', '.join(names[:-1])} and {names[-1]}.\n"
 
 
 def pages() -> dict[Path, str]:

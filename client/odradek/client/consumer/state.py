@@ -322,51 +322,73 @@ class ConsumerState:
         self._events.append(RebalanceEvent("revoked", tuple(named or self._partitions)))
 
     def _on_assigned(self, assigned: pb.Assigned) -> None:
+        """Take an assignment: the first of a stream, or the one that ends a rebalance."""
         starts = {TopicPartition(one.topic, one.partition): one.offset for one in assigned.partitions}
         is_first = not self._is_assigned
-        is_same_generation = assigned.generation == self._generation
-        is_incremental = assigned.group_protocol == pb.GROUP_PROTOCOL_CONSUMER
-        self._generation = assigned.generation
-        self._is_assigned = self.has_been_assigned = True
-        named, self._named = self._named, {}
-        self._is_revoking = self.owes_release = False
+        was_revoking = self._told_revoked is not None
+        self._is_assigned = True
+        self.has_been_assigned = True
         recreated = self._find_recreated(assigned.topic_ids, {tp.topic for tp in starts})
-        lost = [
-            tp
-            for tp, one in self._partitions.items()
-            if tp not in starts or one in self._leaving or tp.topic in recreated
-        ]
-        told, self._told_revoked, self._leaving = self._told_revoked, None, set()
-        if unannounced := tuple(tp for tp in lost if tp not in (told or ())):
-            self._events.append(RebalanceEvent("revoked", unannounced))
-        is_news = bool(lost) or told is not None or any(tp not in self._partitions for tp in starts)
-        for tp in lost:
-            self._lose(self._partitions.pop(tp))
-        fresh: dict[TopicPartition, int] = {}
+        lost = self._end_rebalance(starts.keys(), recreated)
+        gained = {}
         for tp, offset in starts.items():
-            progress = self._partitions.get(tp)
-            if progress is None:
-                self._partitions[tp] = TopicPartitionState(tp, offset)
-                self._partitions[tp].is_paused = tp in named and named[tp].is_paused
-                if offset != UNKNOWN:
-                    fresh[tp] = offset
-                if tp.topic in self._recreated and not self._config.can_commit:
-                    # "latest" would skip records that were written after this consumer began.
-                    self._seek(self._partitions[tp], Position.earliest())
+            if tp not in self._partitions:
+                gained[tp] = offset
+                self._gain(tp, offset)
             elif is_first:
-                # A member epoch also rises while the member keeps its partitions, so it shows no other reader.
-                is_own_commit = is_incremental and offset <= progress.reached
-                self._resume_reading(progress, offset, is_same_generation or is_own_commit)
+                progress = self._partitions[tp]
+                self._resume_reading(progress, offset, self._has_kept(progress, offset, assigned))
+        assert self._partitions.keys() == starts.keys(), (self._partitions.keys(), starts)
+        self._generation = assigned.generation
+        self._named = {}
         paused = [one for one in self._partitions.values() if one.is_paused]
         if paused:
             self._outbox.append(_pause_request(paused))
         if is_first:
             self._repeat_requests(recreated)
-        if fresh and self._config.is_member and self._config.offset_reset == "latest":
-            # Commit the start offsets now, or a reconnect would reset to "latest" again and skip records.
-            self._outbox.append(_commit_request(self._next_id(), fresh))
-        if is_news or not self._partitions:
+        self._commit_starts(gained)
+        if lost or gained or was_revoking or not self._partitions:
             self._events.append(RebalanceEvent("assigned", tuple(starts)))
+
+    def _end_rebalance(self, assigned: Set[TopicPartition], recreated: Set[str]) -> list[TopicPartition]:
+        """Forget and return the partitions that are gone or begin anew, and tell the program if it does not know."""
+        lost = [
+            tp
+            for tp, progress in self._partitions.items()
+            if tp not in assigned or progress in self._leaving or tp.topic in recreated
+        ]
+        told = self._told_revoked or set()
+        unannounced = tuple(tp for tp in lost if tp not in told)
+        if unannounced:
+            self._events.append(RebalanceEvent("revoked", unannounced))
+        self._is_revoking = False
+        self.owes_release = False
+        self._told_revoked = None
+        self._leaving = set()
+        for tp in lost:
+            self._lose(self._partitions.pop(tp))
+        return lost
+
+    def _gain(self, tp: TopicPartition, offset: int) -> None:
+        progress = TopicPartitionState(tp, offset)
+        progress.is_paused = tp in self._named and self._named[tp].is_paused
+        self._partitions[tp] = progress
+        if tp.topic in self._recreated and not self._config.can_commit:
+            # "latest" would skip records that were written after this consumer began.
+            self._seek(progress, Position.earliest())
+
+    def _has_kept(self, progress: TopicPartitionState, offset: int, assigned: pb.Assigned) -> bool:
+        """Whether no other member has read the partition since this consumer's last stream."""
+        if assigned.generation == self._generation:
+            return True
+        # A member epoch also rises while the member keeps its partitions, so it shows no other reader.
+        return assigned.group_protocol == pb.GROUP_PROTOCOL_CONSUMER and offset <= progress.reached
+
+    def _commit_starts(self, gained: Mapping[TopicPartition, int]) -> None:
+        """Commit where new partitions start, or a reconnect would reset to "latest" again and skip records."""
+        known = {tp: offset for tp, offset in gained.items() if offset != UNKNOWN}
+        if known and self._config.is_member and self._config.offset_reset == "latest":
+            self._outbox.append(_commit_request(self._next_id(), known))
 
     def _find_recreated(self, topic_ids: Mapping[str, bytes], topics: Set[str]) -> set[str]:
         """Remember the ids of the assigned `topics`, and return those that had another one."""

@@ -66,37 +66,79 @@ async def import_schemas(
     if not isinstance(subjects, list):
         raise OdradekError("INVALID_ARGUMENT", f"{source.url} does not answer as a schema registry")
     ours = await _listed(target, "true")
-    our_live = {key for key in ours if not ours[key].get("deleted")}
     theirs, their_live = await _read(source, subjects, {subject for subject, _ in ours})
-    order, broken = _references_first(theirs), []
+    order = _references_first(theirs)
+    broken = _drop_broken(theirs, order)
+    lacking, differing = await _check(target, theirs, ours)
+    missing = [key for key in order if key in lacking]
+    assert len(missing) == len(lacking), "each version that is copied has its place after its references"
+    if not drop_rules:
+        _refuse_rules(theirs, missing)
+    deleted = await _find_deleted(source, _live_after_copy(theirs, ours, lacking) - their_live)
+    names = sorted({subject for subject, _ in theirs})
+    report = ImportReport(len(names), len(theirs), len(missing), len(deleted))
+    report.warn("not copied, because the source lacks a reference", _names(broken))
+    report.warn("subjects in contexts are not copied", [one for one in subjects if one.startswith(_CONTEXT)])
+    _warn_of_own_changes(report, theirs, their_live, ours)
+    if not dry_run:
+        differing = await _copy_versions(target, theirs, missing, differing, report)
+        await _delete_versions(target, deleted)
+    report.warn("the cluster keeps its own schema, and has the source's by id", _names(differing))
+    if settings:
+        await _copy_settings(source, target, names, report, dry_run)
+    return report
+
+
+def _drop_broken(theirs: _Versions, order: list[_Key]) -> list[_Key]:
+    """Remove and return the versions that lack a reference, directly or through another version."""
+    broken = []
     for key in order:
         if key in theirs and any(one not in theirs for one in _references(theirs[key])):
             broken.append(key)
             del theirs[key]
-    lacking, differing = await _check(target, theirs, ours)
-    missing = [key for key in order if key in lacking]
-    if not drop_rules and (
-        ruled := [key for key in missing if any((theirs[key].get("ruleSet") or {}).values())]
-    ):
+    return broken
+
+
+def _refuse_rules(theirs: _Versions, missing: list[_Key]) -> None:
+    ruled = [key for key in missing if any((theirs[key].get("ruleSet") or {}).values())]
+    if ruled:
         advice = "Odradek has no rules, and `odradek schema import --drop-rules` copies these without theirs"
         raise _conflict(f"{advice}: {few(_names(ruled))}")
-    # A page of a list that changes may skip a version, so ask for each one that seems deleted.
-    copies = {key for key in our_live if ours[key]["id"] == theirs.get(key, {}).get("id")}
-    doubted = sorted((copies | (lacking - ours.keys())) - their_live)
-    answers = await _each(doubted, lambda key: source.get(_path(key), {}))
-    deleted = [key for key in doubted if not answers[key]]
-    names = {subject for subject, _ in theirs}
-    report = ImportReport(len(names), len(theirs), len(missing), len(deleted))
-    report.warn("not copied, because the source lacks a reference", _names(broken))
-    report.warn("subjects in contexts are not copied", [one for one in subjects if one.startswith(_CONTEXT)])
-    report.warn(
-        "only the cluster has", _names(key for key in our_live if key[0] in names and key not in theirs)
-    )
-    report.warn(
-        "only the cluster has deleted",
-        _names(key for key in their_live if key in ours and key not in our_live),
-    )
-    for key in [] if dry_run else missing:
+
+
+def _live(versions: _Versions) -> set[_Key]:
+    return {key for key, version in versions.items() if not version.get("deleted")}
+
+
+def _live_after_copy(theirs: _Versions, ours: _Versions, lacking: set[_Key]) -> set[_Key]:
+    """Return the source's versions that the target has, or is about to get, without a mark of deletion."""
+    copies = {key for key in _live(ours) if key in theirs and ours[key]["id"] == theirs[key].get("id")}
+    return copies | (lacking - ours.keys())
+
+
+async def _find_deleted(source: RegistryClient, unlisted: set[_Key]) -> list[_Key]:
+    """Ask for each version that seems deleted, because a page of a list that changes may skip one."""
+    answers = await _each(sorted(unlisted), lambda key: source.get(_path(key), {}))
+    return sorted(key for key in unlisted if not answers[key])
+
+
+def _warn_of_own_changes(
+    report: ImportReport, theirs: _Versions, their_live: set[_Key], ours: _Versions
+) -> None:
+    """Warn of the versions that were registered or deleted in the target alone. The import leaves them as they are."""
+    subjects = {subject for subject, _ in theirs}
+    our_live = _live(ours)
+    added = [key for key in our_live if key[0] in subjects and key not in theirs]
+    report.warn("only the cluster has", _names(added))
+    report.warn("only the cluster has deleted", _names(their_live & (ours.keys() - our_live)))
+
+
+async def _copy_versions(
+    target: RegistryClient, theirs: _Versions, missing: list[_Key], differing: set[_Key], report: ImportReport
+) -> set[_Key]:
+    """Send the missing versions in order. Return `differing` with those that an application has taken meanwhile."""
+    differing = set(differing)
+    for key in missing:
         if taken := differing.intersection(_references(theirs[key])):
             why = f"the cluster has just registered another {few(_names(taken))}, which the source references"
             raise OdradekError("SCHEMA_CONFLICT", printable(f"not all schemas were copied: {why}"))
@@ -105,16 +147,16 @@ async def import_schemas(
             differing.add(key)
         if warning := answer.get("warning"):
             report.warn(f"{_names([key])[0]} is copied, but cannot be parsed", [warning])
-    report.warn("the cluster keeps its own schema, and has the source's by id", _names(differing))
-    for key in [] if dry_run else deleted:
+    return differing
+
+
+async def _delete_versions(target: RegistryClient, deleted: list[_Key]) -> None:
+    for key in deleted:
         try:
             await target.call("DELETE", f"{_path(key)}?import=true")
         except OdradekError as error:
             if error.reason != "NOT_FOUND":  # as after a lost answer
                 raise
-    if settings:
-        await _copy_settings(source, target, sorted(names), report, dry_run)
-    return report
 
 
 async def _each(items: Iterable[Any], ask: Callable[[Any], Awaitable[Any]]) -> dict[Any, Any]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, release, run
@@ -48,15 +48,7 @@ async def list_groups(call: GrpcCall, request: pb.ListGroupsRequest) -> pb.ListG
 
     A coordinator that moves during the call may answer at its old node, at its new node, at both or at neither. So the
     result depends on the shards that have answered, and not on the nodes that were expected to lead them."""
-    for state in request.states:
-        one_of(state, {name: number for name, number in pb.GroupState.items() if number}, "states")
-    for kind in request.types:
-        one_of(kind, {name: number for name, number in pb.GroupType.items() if number}, "types")
-    asked = ListGroupsRequest(
-        states_filter=[name for name, number in STATES.items() if number in request.states],
-        types_filter=[name for name, number in TYPES.items() if number in request.types],
-        include_shards=True,
-    )
+    asked = _list_request(request)
     filters: list[int | str] = [*sorted(set(request.states)), *asked.types_filter]
     paging = Paging("groups", filters, request.page_size, request.page_token)
     if call.is_forwarded:  # the calling node merges the pages itself, and needs `coordinators` for that
@@ -65,18 +57,42 @@ async def list_groups(call: GrpcCall, request: pb.ListGroupsRequest) -> pb.ListG
     alive = [broker.broker_id for broker in call.node.image.live_brokers]
     nodes = sorted({one for one in (call.node.node_id, *alive, *leaders) if one is not None})
     parts = await asyncio.gather(*(_groups_at(call, node, asked, paging) for node in nodes))
-    groups = {group.group_id: group for part in parts for group in part.groups}
-    errors = [error for part in parts for error in part.errors]
-    answered = {shard for part in parts for shard in part.coordinators}
-    failed = {node for node, part in zip(nodes, parts, strict=True) if part.errors}
-    moving = sum(shard not in answered and leader not in failed for shard, leader in enumerate(leaders))
+    answer = await _merged_page(parts, paging)
+    moving = _count_moving(leaders, dict(zip(nodes, parts, strict=True)))
     if moving:
         message = f"{moving} of {len(leaders)} coordinators are being elected"
-        errors.insert(0, error_message(ErrorCode.COORDINATOR_NOT_AVAILABLE, message))
+        answer.errors.insert(0, error_message(ErrorCode.COORDINATOR_NOT_AVAILABLE, message))
+    return answer
+
+
+def _list_request(request: pb.ListGroupsRequest) -> ListGroupsRequest:
+    """Check the filters, and translate them to Kafka's ListGroups."""
+    for state in request.states:
+        one_of(state, {name: number for name, number in pb.GroupState.items() if number}, "states")
+    for kind in request.types:
+        one_of(kind, {name: number for name, number in pb.GroupType.items() if number}, "types")
+    return ListGroupsRequest(
+        states_filter=[name for name, number in STATES.items() if number in request.states],
+        types_filter=[name for name, number in TYPES.items() if number in request.types],
+        include_shards=True,
+    )
+
+
+async def _merged_page(parts: Sequence[pb.ListGroupsResponse], paging: Paging) -> pb.ListGroupsResponse:
+    """Join the pages of the nodes into one, in which a group that two of them have listed appears once."""
+    groups = {group.group_id: group for part in parts for group in part.groups}
     page, token = await run(paging.take(groups, lambda name: (name,)))
     if page and any(part.next_page_token for part in parts):
         token = paging.token((page[-1],))
+    errors = [error for part in parts for error in part.errors]
     return pb.ListGroupsResponse(groups=[groups[one] for one in page], next_page_token=token, errors=errors)
+
+
+def _count_moving(leaders: Sequence[int | None], parts: Mapping[int, pb.ListGroupsResponse]) -> int:
+    """Count the shards for which no node has answered, unless the error of their leader already explains that."""
+    answered = {shard for part in parts.values() for shard in part.coordinators}
+    failed = {node for node, part in parts.items() if part.errors}
+    return sum(shard not in answered and leader not in failed for shard, leader in enumerate(leaders))
 
 
 async def _groups_at(

@@ -7,7 +7,7 @@ be used. Version 0 has no offline replicas: it leaves them out, with REPLICA_NOT
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain
 from typing import Any, Final
@@ -30,6 +30,7 @@ from odradek.proto.kafka.messages.metadata import (
 from odradek.proto.kafka.schema import ZERO_UUID
 
 _UNFENCING_S: Final = 3.0
+_Broker = MetadataResponse.MetadataResponseBroker
 _Topic = MetadataResponse.MetadataResponseTopic
 _Partition = MetadataResponse.MetadataResponsePartition
 
@@ -69,72 +70,105 @@ def _describe(
     node: Node, context: RequestContext, request: MetadataRequest, version: int
 ) -> Steps[MetadataResponse]:
     """Build the whole response from the present metadata image."""
-    image, view = node.image, _ListenerView(node.image.brokers, context.listener)
-    internal = node.internal_topics
+    image = node.image
     # Admin clients ask for no topics or for all, and then send requests to every broker in the list.
     lost = node.lost_brokers.still_listed(context) if request.topics else ()
     brokers = [
-        one
+        _Broker(node_id=one.broker_id, host=one.host, port=one.port, rack=one.rack)
         for one in node.cluster.brokers(context, include_fenced=True)
         if not one.fenced or one.broker_id in lost
     ]
     controller_id = node.cluster.controller_id
-    operations = Resource.TOPIC.authorized_operations(request.include_topic_authorized_operations)
-
-    def described(name: str | None, topic_id: bytes) -> Steps[_Topic]:
-        if topic_id != ZERO_UUID:
-            if (topic := image.topics_by_id.get(topic_id) or internal.topic(None, topic_id)) is None:
-                return _Topic(error_code=ErrorCode.UNKNOWN_TOPIC_ID, name=None, topic_id=topic_id)
-            name = topic.name
-        elif name is None:
-            return _Topic(error_code=ErrorCode.INVALID_REQUEST, name=None)
-        answer = _Topic(
-            name=name, is_internal=name in INTERNAL_TOPICS, topic_authorized_operations=operations
-        )
-        is_hidden = _is_hidden(image, context, name)
-        if is_hidden or (topic := image.topic(name) or internal.topic(name)) is None:
-            answer.error_code = _being_restored(node, context, request) if is_hidden else _missing(name)
-            return answer
-        known = node.described_partitions.get(topic.topic_id, {}).get(context.listener)
-        if known is None or known[0] is not topic or known[1] is not image.brokers:
-            known = topic, image.brokers, (yield from collect(_partitions(topic, view)))
-            if node.image.topic(name) is topic:
-                node.described_partitions.setdefault(topic.topic_id, {})[context.listener] = known
-        answer.topic_id, answer.partitions = topic.topic_id, known[2]
-        if version == 0:
-            answer.partitions = yield from collect(map(view.only_alive, answer.partitions))
-        return answer
-
-    asked = yield from collect((topic.name, topic.topic_id) for topic in request.topics or ())
-    if request.topics is None or (version == 0 and not asked):
-        names = yield from in_order(chain(image.topics_by_name, internal.listed()))
-        asked += yield from collect((one, ZERO_UUID) for one in names if not _is_hidden(image, context, one))
-    if version < 12 and any(name is None or topic_id != ZERO_UUID for name, topic_id in asked):
-        invalid = ErrorCode.INVALID_REQUEST
-        topics = yield from collect(
-            _Topic(error_code=invalid, name=name or "", topic_id=topic_id) for name, topic_id in asked
-        )
-    else:
-        topics = []
-        for key in dict.fromkeys(asked):
-            topics.append((yield from described(*key)))
-            yield
-        if request.allow_auto_topic_creation:
-            unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            node.auto_topics.create(
-                context, (one.name for one in topics if one.name and one.error_code == unknown)
-            )
-    broker = MetadataResponse.MetadataResponseBroker
+    topics = yield from _TopicDescriber(node, context, request, version).describe_asked()
     asks_operations = request.include_cluster_authorized_operations
     return MetadataResponse(
-        brokers=[
-            broker(node_id=one.broker_id, host=one.host, port=one.port, rack=one.rack) for one in brokers
-        ],
+        brokers=brokers,
         cluster_id=image.cluster_id,
         controller_id=controller_id,
         topics=topics,
         cluster_authorized_operations=Resource.CLUSTER.authorized_operations(asks_operations),
     )
+
+
+class _TopicDescriber:
+    """Describes the topics of one Metadata request. It keeps one image, although the work pauses between topics."""
+
+    def __init__(self, node: Node, context: RequestContext, request: MetadataRequest, version: int) -> None:
+        self._node = node
+        self._context = context
+        self._request = request
+        self._version = version
+        self._image = node.image
+        self._view = _ListenerView(node.image.brokers, context.listener)
+        self._operations = Resource.TOPIC.authorized_operations(request.include_topic_authorized_operations)
+
+    def describe_asked(self) -> Steps[list[_Topic]]:
+        """Describe each topic once, and begin to create the unknown ones if the request allows that."""
+        asked = yield from self._asked()
+        if self._version < 12 and any(name is None or topic_id != ZERO_UUID for name, topic_id in asked):
+            invalid = ErrorCode.INVALID_REQUEST
+            refusals = (_Topic(error_code=invalid, name=name or "", topic_id=one) for name, one in asked)
+            return (yield from collect(refusals))
+        topics = []
+        for name, topic_id in dict.fromkeys(asked):
+            topics.append((yield from self._topic(name, topic_id)))
+            yield
+        if self._request.allow_auto_topic_creation:
+            unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            names = (one.name for one in topics if one.name and one.error_code == unknown)
+            self._node.auto_topics.create(self._context, names)
+        return topics
+
+    def _asked(self) -> Steps[Sequence[tuple[str | None, bytes]]]:
+        """Return the name and id of each topic that the request asks for."""
+        wanted = self._request.topics
+        if wanted is not None and (wanted or self._version > 0):
+            return (yield from collect((topic.name, topic.topic_id) for topic in wanted))
+        names = yield from in_order(chain(self._image.topics_by_name, self._node.internal_topics.listed()))
+        visible = (name for name in names if not _is_hidden(self._image, self._context, name))
+        return (yield from collect((name, ZERO_UUID) for name in visible))
+
+    def _topic(self, name: str | None, topic_id: bytes) -> Steps[_Topic]:
+        image = self._image
+        internal = self._node.internal_topics
+        if topic_id != ZERO_UUID:
+            topic = image.topics_by_id.get(topic_id) or internal.topic(None, topic_id)
+            if topic is None:
+                return _Topic(error_code=ErrorCode.UNKNOWN_TOPIC_ID, name=None, topic_id=topic_id)
+            name = topic.name
+        elif name is None:
+            return _Topic(error_code=ErrorCode.INVALID_REQUEST, name=None)
+        answer = _Topic(
+            name=name, is_internal=name in INTERNAL_TOPICS, topic_authorized_operations=self._operations
+        )
+        if _is_hidden(image, self._context, name):
+            answer.error_code = _being_restored(self._node, self._context, self._request)
+            return answer
+        topic = image.topic(name) or internal.topic(name)
+        if topic is None:
+            answer.error_code = _missing(name)
+            return answer
+        answer.topic_id = topic.topic_id
+        answer.partitions = yield from self._partitions(topic)
+        if self._version == 0:
+            answer.partitions = yield from collect(map(self._view.only_alive, answer.partitions))
+        return answer
+
+    def _partitions(self, topic: TopicImage) -> Steps[list[_Partition]]:
+        """Describe a topic's partitions. The node keeps the result until the topic or the brokers change."""
+        cache = self._node.described_partitions
+        listener = self._context.listener
+        brokers = self._image.brokers
+        partitions: list[_Partition]
+        cached = cache.get(topic.topic_id, {}).get(listener)
+        if cached is not None:
+            cached_topic, cached_brokers, partitions = cached
+            if cached_topic is topic and cached_brokers is brokers:
+                return partitions
+        partitions = yield from collect(_partitions(topic, self._view))
+        if self._node.image.topic(topic.name) is topic:
+            cache.setdefault(topic.topic_id, {})[listener] = topic, brokers, partitions
+        return partitions
 
 
 def describe_topic_partitions(
