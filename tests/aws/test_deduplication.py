@@ -2,10 +2,7 @@
 
 from contextlib import closing
 
-import pytest
 from tests.support.clients.aws import aws_client
-
-pytestmark = pytest.mark.ci
 
 
 def test_an_id_is_free_again_when_the_clock_has_advanced_by_five_minutes(own_broker):

@@ -18,8 +18,6 @@ from odradek.node.api.aws import throttle
 from odradek.node.quotas.rules import QuotaType
 from odradek.node.security.findings import SETTING
 
-pytestmark = pytest.mark.ci
-
 ALL = ("all topic sqs.*", "all group sqs.*")
 
 
@@ -41,6 +39,7 @@ def test_a_key_acts_as_its_user(secured, name):
     assert (message["Body"], message["Attributes"]) == (body, {"SenderId": user.name})
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("service", "action"), [("sqs", "list_queues"), ("sts", "get_caller_identity")])
 def test_a_wrong_key_is_refused_and_audited(secured, service, action):
     user = secured.user()
@@ -55,6 +54,7 @@ def test_a_wrong_key_is_refused_and_audited(secured, service, action):
     assert user.secret not in str(secured.audited("login_failed", ""))
 
 
+@pytest.mark.ci
 def test_one_connection_is_checked_at_each_request(secured):
     user = secured.user()
     sqs = user.client()
@@ -65,6 +65,7 @@ def test_one_connection_is_checked_at_each_request(secured):
     assert code_of(sqs.list_queues) == "MissingAuthenticationToken"
 
 
+@pytest.mark.ci
 def test_a_key_ends_with_its_user(secured):
     user = secured.user()
     kept = secured.user()
@@ -77,6 +78,7 @@ def test_a_key_ends_with_its_user(secured):
     assert code_of(kept.client().list_queues) is None
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("loss", ["key", "user", "topic", "group", "connection"])
 def test_a_long_poll_ends_with_its_access(secured, name, loss):
     owner = secured.user(*ALL).client()
@@ -103,6 +105,7 @@ def test_a_long_poll_ends_with_its_access(secured, name, loss):
     assert len(owner.receive_message(QueueUrl=url)["Messages"]) == 1
 
 
+@pytest.mark.ci
 def test_a_wrong_clock_learns_the_real_time_and_a_skipped_one_does_not_count(tmp_path, monkeypatch):
     with secured_broker(tmp_path) as secured:
         sqs = secured.user().client()
@@ -117,6 +120,7 @@ def test_a_wrong_clock_learns_the_real_time_and_a_skipped_one_does_not_count(tmp
     assert abs(told - datetime.now(UTC)) < timedelta(minutes=10)
 
 
+@pytest.mark.ci
 def test_a_large_body_without_a_key_takes_no_memory(secured, monkeypatch):
     reserved = []
     monkeypatch.setattr(
@@ -132,6 +136,7 @@ def test_a_large_body_without_a_key_takes_no_memory(secured, monkeypatch):
     assert reserved == []
 
 
+@pytest.mark.ci
 def test_a_node_without_the_secret_says_what_to_set(tmp_path):
     with secured_broker(tmp_path, {"delegation.token.secret.key": ""}) as secured:
         sqs = secured.client("sqs", "test", "test")
@@ -139,6 +144,7 @@ def test_a_node_without_the_secret_says_what_to_set(tmp_path):
             sqs.list_queues()
 
 
+@pytest.mark.ci
 def test_a_certificate_names_the_user_of_a_listener_without_keys(tmp_path):
     settings = {
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,AWS:SSL",
@@ -149,6 +155,7 @@ def test_a_certificate_names_the_user_of_a_listener_without_keys(tmp_path):
         assert sts.get_caller_identity()["UserId"] == "CN=ann"
 
 
+@pytest.mark.ci
 def test_changes_and_denials_are_audited(secured, name):
     user = secured.user(f"create topic sqs.{name}", f"write topic sqs.{name}")
     sqs = user.client()
@@ -170,6 +177,7 @@ def test_changes_and_denials_are_audited(secured, name):
     )
 
 
+@pytest.mark.ci
 def test_each_quota_throttles_only_its_own_actions_and_user(secured, name, monkeypatch):
     monkeypatch.setattr(throttle, "DELAY_MS_MAX", 1)
     free = secured.user(*ALL).client()
@@ -200,6 +208,7 @@ def test_each_quota_throttles_only_its_own_actions_and_user(secured, name, monke
     assert secured.node.quotas.throttled_ms[QuotaType.PRODUCE]
 
 
+@pytest.mark.ci
 def test_doctor_notes_attributes_without_effect(secured, name):
     sqs = secured.user(*ALL).client()
     policy = json.dumps({"Version": "2012-10-17", "Statement": []})

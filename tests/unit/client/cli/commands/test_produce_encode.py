@@ -22,8 +22,6 @@ from odradek.proto.schemas.protobuf.parsing import load
 from odradek.proto.schemas.schema import Schema
 from odradek.testing import BrokerThread
 
-pytestmark = pytest.mark.ci
-
 PRICE = {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}
 
 
@@ -108,6 +106,7 @@ def test_a_decoded_topic_is_copied_with_the_same_bytes(broker, shell):
     assert twice[27:] == twice[:26]
 
 
+@pytest.mark.ci
 def test_confluents_deserializers_read_it(broker, shell):
     proto = (
         'syntax = "proto3"; message A {} message B { message In { sint64 n = 1; } map<string, int32> m = 1; }'
@@ -142,6 +141,7 @@ def bytes_of(line):
     return line["value"].encode() if "value" in line else b64decode(line["value_base64"])
 
 
+@pytest.mark.ci
 def test_a_copy_loses_the_header_that_names_its_schema(broker, shell):
     context = SerializationContext("guid", "value", [])
     with SchemaRegistryClient({"url": broker.schema_registry_url}) as registry:
@@ -154,6 +154,7 @@ def test_a_copy_loses_the_header_that_names_its_schema(broker, shell):
     assert shell.stored("guid")[1]["headers"] == []
 
 
+@pytest.mark.ci
 def test_a_line_that_does_not_fit_ends_the_input_or_is_skipped(shell):
     shell.register("bad-value", record(price=PRICE))
     lines = '{"price":1}\n\n{"prize":2}\n{"price":3}\n'
@@ -167,6 +168,7 @@ def test_a_line_that_does_not_fit_ends_the_input_or_is_skipped(shell):
     assert shell.decoded("bad") == [f'{{"price":{n}.00}}' for n in (1, 1, 3, 5)]
 
 
+@pytest.mark.ci
 def test_keys_are_encoded_wherever_they_come_from(shell):
     shell.register("keyed-key", '"string"')
     shell.register("keyed-value", record(id="int"))
@@ -179,6 +181,7 @@ def test_keys_are_encoded_wherever_they_come_from(shell):
     assert [line["value"] for line in shell.stored("keyed")[1::4]] == [None, None]
 
 
+@pytest.mark.ci
 def test_the_schema_can_be_chosen(shell):
     first = shell.register("chosen-value", record(a="int"))
     shell.register("chosen-value", record(b="int"))
@@ -200,6 +203,7 @@ def test_the_schema_can_be_chosen(shell):
         shell.produce(f"chosen {options}", "", exits.USAGE)
 
 
+@pytest.mark.ci
 def test_a_line_from_another_cluster_does_not_get_the_schema_that_has_its_id_here(shell):
     own = shell.register("near-value", record(far="int"))
     other = shell.register("near-value", record(far="double"))
