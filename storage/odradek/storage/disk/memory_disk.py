@@ -514,8 +514,10 @@ class MemoryDisk:
 
     def _apply_to_tree(self, root: str, paths: Sequence[str], change: _Change) -> None:
         """Move or remove a directory with its unsynced changes, which must not reach a later directory of that name."""
-        if self._names[root] is None:
-            self._moved.add(root)
+        if self._names[root] is not None:  # a file
+            self._apply(paths, change)
+            return
+        self._moved.add(root)
         inner = [entry for entry in self._pending if _is_below(root, entry[0])]
         if inner:
             self._pending = [entry for entry in self._pending if not _is_below(root, entry[0])]
