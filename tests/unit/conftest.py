@@ -1,8 +1,16 @@
+import gc
 from itertools import count
 
 import pytest
 
 from odradek.common import slices
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _quick_collections():
+    """Exempts what earlier modules have kept from garbage collection, which otherwise takes a second to visit it."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(autouse=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import uuid
 from dataclasses import dataclass
 from functools import cache
 
@@ -40,12 +41,14 @@ def no_names(monkeypatch):
 
 
 @pytest.fixture(autouse=True)
-def _own_profiles(tmp_path, monkeypatch):
-    monkeypatch.setenv("ODRADEK_CONFIG", str(tmp_path / "profiles.toml"))
+def profiles_file(tmp_path_factory, monkeypatch):
+    """The test's own file of profiles, which does not exist yet. A `tmp_path` would cost more than most tests."""
+    path = tmp_path_factory.getbasetemp() / f"profiles-{uuid.uuid4()}.toml"
+    monkeypatch.setenv("ODRADEK_CONFIG", str(path))
     monkeypatch.delenv("ODRADEK_SERVER", raising=False)
-    monkeypatch.setattr(
-        defaults, "current", defaults.Defaults()
-    )  # `odradek worker` sets them for its process
+    # `odradek worker` sets the defaults for its process.
+    monkeypatch.setattr(defaults, "current", defaults.Defaults())
+    return path
 
 
 @pytest.fixture

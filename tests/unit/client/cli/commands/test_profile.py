@@ -3,6 +3,8 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from odradek.client.cli import exits
 
 
@@ -26,6 +28,7 @@ def test_profiles_are_made_used_and_deleted(alone, server):
     assert alone("profile", "create", "a b").code == exits.USAGE
 
 
+@pytest.mark.ci
 def test_json_is_utf_8_in_every_locale(alone):
     alone("profile", "create", "here", "--client-id", "Zoë")
     child = subprocess.run(
@@ -35,10 +38,10 @@ def test_json_is_utf_8_in_every_locale(alone):
     assert json.loads(child.stdout.decode())[0]["client_id"] == "Zoë"
 
 
-def test_edit_takes_only_what_can_be_read(alone, tmp_path, monkeypatch):
+def test_edit_takes_only_what_can_be_read(alone, profiles_file, tmp_path, monkeypatch):
     editor = tmp_path / "editor.py"
     monkeypatch.setenv("VISUAL", f"'{sys.executable}' {editor}")
-    (tmp_path / "profiles.toml").write_text("[")  # a broken file can be mended
+    profiles_file.write_text("[")  # a broken file can be mended
     editor.write_text("import sys; open(sys.argv[1], 'w').write('[profiles.x]\\nservers = [\"h:1\"]\\n')")
     assert alone("profile", "edit").code == exits.OK
     assert "h:1" in alone("profile", "list").out

@@ -62,8 +62,10 @@ def chosen(cluster):
         ("--username dan", CAY | {"CONFIG": "absent"}, "localhost:4", None, "dan"),
     ],
 )
-def test_a_login_goes_only_to_its_own_addresses(install, tmp_path, flags, variables, named, servers, user):
-    (tmp_path / "profiles.toml").write_text(PROFILES)
+def test_a_login_goes_only_to_its_own_addresses(
+    install, profiles_file, flags, variables, named, servers, user
+):
+    profiles_file.write_text(PROFILES)
     install(flags, **variables)
     assert chosen(Cluster(named)) == (named or servers, user)
     assert chosen(Cluster(named, security=Security(tls=False))) == (named or servers, None)
