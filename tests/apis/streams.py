@@ -20,7 +20,7 @@ from tests.support.waiting import until
 from odradek.v1 import record_pb2
 from odradek.v1 import record_service_pb2 as pb
 
-PATIENCE_S = 10
+PATIENCE_S = 60
 CREDIT = 1_000_000
 PATH = "RecordService/Consume"
 

@@ -6,6 +6,7 @@ import asyncio
 import os
 from collections.abc import Callable
 
+import pytest
 from tests.apis.api import batch_of, values
 from tests.apis.inside import Api, NewTopic, NodeInside
 from tests.apis.streams import GrpcWire, StreamReader, assign, at_offset
@@ -20,6 +21,7 @@ def batch() -> bytes:
     return batch_of(values(os.urandom(SIZE)))
 
 
+@pytest.mark.ci
 async def test_a_reader_at_the_end_of_a_log(
     node: NodeInside, api: Api, apis: dict[str, Api], new_topic: NewTopic
 ) -> None:

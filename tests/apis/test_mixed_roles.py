@@ -214,6 +214,7 @@ async def test_groups_are_described_through_a_broker_without_hidden_topics():
         await check_moves_of_hidden_topics(cluster, cluster.key_at(2))
 
 
+@pytest.mark.ci
 async def test_a_broker_passes_on_what_its_client_may_do_and_no_more(tmp_path, monkeypatch):
     audit = tmp_path / "audit.log"
     async with running(SECURED | {"odradek.audit.log": str(audit)}) as cluster:

@@ -62,6 +62,7 @@ async def test_a_reader_goes_on_at_the_next_coordinator():
         assert [one[::2] for one in paused.records] == [one[::2] for one in done.records]
 
 
+@pytest.mark.ci
 async def test_readers_miss_nothing_where_one_coordinator_has_a_snapshot_of_an_earlier_release(monkeypatch):
     monkeypatch.setattr(shard_view.ShardView, "snapshot", lambda view: view.shard.snapshot())
     async with Cluster(BOTH, BOTH, BOTH) as cluster:
@@ -94,6 +95,7 @@ async def test_readers_miss_nothing_where_one_coordinator_has_a_snapshot_of_an_e
         assert [one[::2] for one in paused.records] == [one[::2] for one in done.records]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("reader", ["broker", BOTH])
 async def test_a_broker_reads_from_a_controller_for_those_who_may_read_the_topic(reader):
     async with Cluster("controller", reader) as cluster:
@@ -153,6 +155,7 @@ async def test_a_log_without_a_stored_number_has_eight_partitions(monkeypatch):
         assert await partition_counts(cluster, 1) == (8, 8)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("role", ["controller", BOTH])
 async def test_founders_with_different_numbers_are_refused_before_the_cluster_exists(role):
     async with Cluster(role, role, role) as cluster:
@@ -172,6 +175,7 @@ async def test_founders_with_different_numbers_are_refused_before_the_cluster_ex
         assert {one.node.coordinators.shard_count for one in cluster.members.values()} == {count}
 
 
+@pytest.mark.ci
 async def test_a_founder_whose_peers_never_stored_the_number_does_not_run_beside_them(monkeypatch):
     async with Cluster("controller", "controller", "controller") as cluster:
         with monkeypatch.context() as patch:
@@ -186,6 +190,7 @@ async def test_a_founder_whose_peers_never_stored_the_number_does_not_run_beside
             await cluster.start([1], {PARTITIONS: "2"})
 
 
+@pytest.mark.ci
 async def test_two_emptied_voters_that_have_guessed_the_number_do_not_stop_the_third():
     async with Cluster("controller", "controller", "controller") as cluster:
         await cluster.start([1, 2, 3], {PARTITIONS: "2"})
@@ -214,6 +219,7 @@ async def test_guessed_numbers_count_only_if_no_voter_has_stored_one(monkeypatch
         assert cluster.members[1].node.coordinators.shard_count == chosen
 
 
+@pytest.mark.ci
 async def test_the_third_voter_keeps_the_offsets_if_two_emptied_ones_could_not_ask_it(monkeypatch):
     async with Cluster("controller", "controller", "controller", "broker") as cluster:
         await with_topic(cluster, {PARTITIONS: "2"})
@@ -235,6 +241,7 @@ async def test_the_third_voter_keeps_the_offsets_if_two_emptied_ones_could_not_a
         await until(lambda: all(one.machine(GroupShard).committed_offsets("g") for one in shards))
 
 
+@pytest.mark.ci
 async def test_a_voter_with_a_new_disk_takes_the_number_of_its_cluster(monkeypatch):
     async with Cluster("controller", "controller", "controller") as cluster:
         await cluster.start([1, 2, 3], {PARTITIONS: "2"})

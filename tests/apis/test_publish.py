@@ -160,6 +160,7 @@ async def test_a_number_that_was_passed_long_ago_is_refused(
     assert (found.status, found.reason) == ("ABORTED", "OUT_OF_ORDER_SEQUENCE_NUMBER")
 
 
+@pytest.mark.ci
 async def test_more_than_is_remembered_is_not_idempotent(
     carrier: GrpcCarrier, new_topic: NewTopic, new_name: Callable[[], str]
 ) -> None:

@@ -43,6 +43,7 @@ async def queue_on(cluster, name, *replicas):
     return await queue.create()
 
 
+@pytest.mark.ci
 async def test_a_credit_of_1_gets_each_leaders_messages_at_once_and_in_turn(cluster):
     queue = await queue_on(cluster, "turns", [4], [5], [6])
     worker = await queue.worker(credit=1)
@@ -75,6 +76,7 @@ async def test_the_controller_keeps_a_config_from_a_default_and_drops_it_with_it
     await until(lambda: not member.node.image.config(ResourceType.GROUP, "brief"))
 
 
+@pytest.mark.ci
 async def test_streams_when_a_broker_and_then_the_coordinator_stop(cluster):
     moves, stays = await queue_on(cluster, "moves", [5, 6]), await queue_on(cluster, "stays", [6])
     await moves.publish(b"done", b"held")

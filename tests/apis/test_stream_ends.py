@@ -88,6 +88,7 @@ async def test_a_node_that_stops_says_so(tmp_path: Path) -> None:
     await api.close()
 
 
+@pytest.mark.ci
 async def test_a_node_that_is_killed_leaves_no_stream_hanging(tmp_path: Path) -> None:
     node = await NodeOutside.start(tmp_path)
     carrier, api = GrpcCarrier(node.grpc_address), KafkaApi(node.kafka_address)

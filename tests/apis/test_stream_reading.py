@@ -90,6 +90,7 @@ async def test_credit_for_all_that_can_be_counted(
     await reader.records(1)
 
 
+@pytest.mark.ci
 async def test_records_of_more_than_a_message(kafka: Api, new_topic: NewTopic, open_wire: OpenWire) -> None:
     """A client of gRPC takes 4 MiB a message, however large the records are that may come together."""
     topic = await new_topic(2, max_message_bytes="4000000")

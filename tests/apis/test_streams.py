@@ -104,6 +104,7 @@ asyncio.run(main(*sys.argv[1:]))
 """
 
 
+@pytest.mark.ci
 async def test_a_client_process_that_is_killed(
     node: NodeInside, kafka: Api, new_topic: NewTopic, new_name: NewName, nothing_stays: None
 ) -> None:
@@ -232,6 +233,7 @@ def grace(monkeypatch: pytest.MonkeyPatch) -> Iterator[Grace]:
     grace.over.set()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("way", ["cancel", "close the channel"])
 async def test_a_cut_stream_of_an_instance_comes_back_without_a_rebalance(
     way: str,

@@ -19,6 +19,7 @@ def stage(tmp_path_factory):
         yield Stage(cluster, 0.02)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("load", "partitions"),
     [

@@ -110,11 +110,15 @@ async def test_what_a_node_said_is_told_rather_than_that_the_last_attempt_took_t
 
     async with FakeNode() as node, ClusterConnection(node.address) as connection:
         node.unary["LogService/Metadata"] = refuse_then_hang
-        with pytest.raises(told):
-            await connection.call(
-                METADATA, pb.MetadataRequest(), timeout_ms=1_500, is_repeatable=is_repeatable
-            )
-    assert calls == 2
+        for timeout_ms in (300, 3_000, 30_000):  # until the machine has had time for both attempts
+            calls = 0
+            with pytest.raises(OdradekError) as raised:
+                await connection.call(
+                    METADATA, pb.MetadataRequest(), timeout_ms=timeout_ms, is_repeatable=is_repeatable
+                )
+            if calls > 1:
+                break
+    assert calls == 2 and isinstance(raised.value, told)
 
 
 async def test_a_refusal_is_not_argued_with():

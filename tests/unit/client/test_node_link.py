@@ -82,6 +82,7 @@ async def test_the_client_follows_its_given_address_only_when_its_cluster_is_gon
         assert client.addresses == (given.address,)
 
 
+@pytest.mark.ci
 async def test_one_of_three_given_addresses_does_not_move_the_client():
     async with (
         OldNode("a") as one,
@@ -139,6 +140,7 @@ async def test_the_present_cause_is_logged_and_repeated(monkeypatch, caplog):
     assert ["refused" in text for text in later] == [True, True]
 
 
+@pytest.mark.ci
 async def test_renewed_files_are_read_at_the_next_connection(tmp_path, caplog):
     old, new = Authority(tmp_path / "old"), Authority(tmp_path / "new")
     files = {name: tmp_path / name for name in ("tls_ca", "tls_cert", "tls_key")}

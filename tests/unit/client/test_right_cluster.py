@@ -39,6 +39,7 @@ QUICK = {"group.initial.rebalance.delay.ms": 0}
 pytestmark = pytest.mark.timeout(90)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("method", ["LogService/Metadata", "QueueService/Receive"])
 async def test_a_node_refuses_a_call_for_another_cluster_before_the_login(tmp_path, method):
     async with (
@@ -98,6 +99,7 @@ async def test_one_address_is_enough(deaf, caplog):
     assert "no answer" not in caplog.text
 
 
+@pytest.mark.ci
 async def test_the_leader_applies_the_clients_acls_to_forwarded_calls(deaf):
     acls = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": True}
     async with behind_one_address([deaf] * 2, acls) as (address, cluster), Admin(address) as admin:
@@ -118,6 +120,7 @@ async def test_the_leader_applies_the_clients_acls_to_forwarded_calls(deaf):
                 await Calls(connection, print).send_to_leader("closed", 0, request)
 
 
+@pytest.mark.ci
 async def test_a_backup_is_made_and_restored_through_one_address(deaf, tmp_path):
     async def backup(verb):
         assert await asyncio.to_thread(main, ["backup", verb, str(tmp_path), "-s", address]) == 0
@@ -172,6 +175,7 @@ async def test_a_producer_does_not_use_its_old_id_in_the_new_cluster(node):
     assert await node.values("t") == [b"other 0", b"other 1", b"new"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("writes_again", [True, False])
 async def test_a_transaction_does_not_span_two_clusters(node, writes_again):
     async def interrupted():
@@ -189,6 +193,7 @@ async def test_a_transaction_does_not_span_two_clusters(node, writes_again):
     assert await node.values("t", committed=True) == [b"whole"]
 
 
+@pytest.mark.ci
 async def test_a_message_of_the_old_cluster_settles_none_of_the_new(node):
     async def fill(value):
         await node.broker.create_queue("q")
@@ -206,6 +211,7 @@ async def test_a_message_of_the_old_cluster_settles_none_of_the_new(node):
         assert (new.value, new.offset) == (b"new", old.offset)
 
 
+@pytest.mark.ci
 async def test_a_worker_creates_its_queue_again_in_the_new_cluster(node):
     handled = asyncio.Queue()
 
@@ -221,6 +227,7 @@ async def test_a_worker_creates_its_queue_again_in_the_new_cluster(node):
         assert await handled.get() == b"new"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("group_id", ["g", None])
 async def test_a_consumer_reads_the_new_cluster_from_its_start(node, group_id):
     async def fill(*values):

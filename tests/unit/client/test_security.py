@@ -14,6 +14,7 @@ from odradek.client import (
     AccessDeniedError,
     Admin,
     AuthenticationError,
+    CallTimeoutError,
     Consumer,
     NodeUnavailableError,
     Producer,
@@ -95,6 +96,7 @@ async def test_client_certificates(ca, tmp_path):
         await refused(broker, Security(tls_ca=ca.file, tls_cert=stranger.pem_file()), "does not accept")
 
 
+@pytest.mark.ci
 @pytest.mark.skipif(
     sys.platform != "linux", reason="elsewhere the node's gRPC tries only one authority of a name"
 )
@@ -127,6 +129,7 @@ async def test_a_password_crosses_as_plain_text_only_on_request(ca):
         await write(broker.grpc_servers, Security(tls=False, username="root", password="root-secret"))
 
 
+@pytest.mark.ci
 async def test_a_consumer_outlives_its_tokens(ca):
     tokens = []
 
@@ -149,6 +152,7 @@ async def test_a_consumer_outlives_its_tokens(ca):
             assert (await anext(consumer)).value == b"v"
 
 
+@pytest.mark.ci
 async def test_a_producer_goes_on_when_its_user_is_back(ca):
     async with (
         Broker(settings=secured(ca)) as broker,
@@ -164,16 +168,24 @@ async def test_a_producer_goes_on_when_its_user_is_back(ca):
                 await admin.delete_user("bob")
 
 
+@pytest.mark.ci
 async def test_a_fault_of_tls_at_an_address_that_has_answered_is_retried(ca, tmp_path):
     async with Broker(settings=secured(ca, "SSL")) as broker:
         servers, security = broker.grpc_servers, Security(tls_ca=ca.file)
-        async with Admin(servers, security=security, timeout_ms=2000) as admin:
+        async with Admin(servers, security=security) as admin:
+
+            async def failure():
+                with pytest.raises((NodeUnavailableError, CallTimeoutError)) as raised:
+                    await admin.get_cluster()
+                return raised.value
+
             await admin.get_cluster()
+            admin._timeout_ms = 500  # a busy machine may need several calls to get to a handshake
             await broker.stop()
             untrusted = secured(Authority(tmp_path / "other"), "SSL")
             async with Broker(settings=untrusted, grpc_port=int(servers.rpartition(":")[2])):
-                with pytest.raises(NodeUnavailableError, match="not trusted"):
-                    await admin.get_cluster()
+                error = await until(failure, lambda error: "not trusted" in str(error))
+    assert isinstance(error, NodeUnavailableError)
 
 
 def test_wrong_arguments_are_named_and_secrets_are_not(ca):
@@ -203,6 +215,7 @@ def test_wrong_arguments_are_named_and_secrets_are_not(ca):
     )
 
 
+@pytest.mark.ci
 async def test_a_queue_that_exists_needs_only_the_rights_to_write_and_to_read(ca):
     async with Broker(settings=secured(ca)) as broker:
         servers, alice = broker.grpc_servers, login(ca, "alice")

@@ -138,6 +138,7 @@ class TestThreeNodes:
         disk.capacity = None
         await cluster.same(items)
 
+    @pytest.mark.ci
     @in_virtual_time
     async def test_a_large_snapshot_is_sent_all_the_same_and_told(self, caplog):
         cluster, leader = await three_nodes(replace(SMALL, raft=replace(SMALL.raft, snapshot_bytes_max=300)))

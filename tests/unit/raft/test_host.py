@@ -101,6 +101,7 @@ class TestOneNode:
         await asyncio.gather(*(group.propose(b"x") for group in groups for _ in range(20)))
         assert disk.syncs - before == 1
 
+    @pytest.mark.ci
     @in_virtual_time
     async def test_a_proposal_of_eight_mebibytes(self):
         disk = new_disk()
@@ -297,6 +298,7 @@ class TestFailures:
         group, machine = await open_one(host)
         assert not group.damaged and machine.items == [b"first", b"second"]
 
+    @pytest.mark.ci
     @pytest.mark.parametrize("sticky", [False, True])
     @in_virtual_time
     async def test_every_single_failing_disk_call(self, sticky):

@@ -3,7 +3,6 @@
 import socket
 import subprocess
 import sys
-import time
 import weakref
 from datetime import UTC, datetime, timedelta
 
@@ -64,6 +63,7 @@ def by_countdown(channel, time_left=timedelta(hours=1)):
     channel.basic_publish("", "work", b"due", pika.BasicProperties(headers=headers))
 
 
+@pytest.mark.ci
 def test_nothing_of_amqp_is_loaded_until_a_client_connects():
     done = subprocess.run([sys.executable, "-c", UNUSED], capture_output=True, text=True)
     assert done.stdout == "amqp:// []\n", done.stderr
@@ -102,6 +102,14 @@ def test_a_broker_without_the_listener_says_why():
         _ = broker.amqp_url
 
 
+@pytest.fixture
+def no_rounds(monkeypatch):
+    """Puts off the rounds of a queue's upkeep, so that a due message cannot come only because of the next round."""
+    for module in "declared", "declared_log":
+        monkeypatch.setattr(f"odradek.node.queues.upkeep.{module}.ROUND_MS", 600_000)
+
+
+@pytest.mark.usefixtures("no_rounds")
 @pytest.mark.parametrize("publish", [by_exchange, by_ttl, by_countdown])
 def test_a_delay_follows_the_clock_also_when_that_is_ahead_already(odradek_broker, channel, publish):
     odradek_broker.advance_clock(timedelta(days=1))
@@ -109,10 +117,8 @@ def test_a_delay_follows_the_clock_also_when_that_is_ahead_already(odradek_broke
     odradek_broker.advance_clock(timedelta(minutes=59))
     assert receive(channel, 0.3) == (None, None)
     odradek_broker.advance_clock(61)
-    began = time.monotonic()
-    properties, body = receive(channel, 10)
+    properties, body = receive(channel, 30)
     assert body == b"due" and properties.headers.get("eta") is None
-    assert time.monotonic() - began < 3  # the upkeep of a queue looks every 5 s by itself
 
 
 def test_a_task_keeps_an_eta_that_is_beyond_the_longest_delay(odradek_broker, channel):
@@ -129,6 +135,7 @@ def test_a_message_expires_by_the_clock(odradek_broker, channel):
     assert receive(channel, 10)[1] == b"alive"
 
 
+@pytest.mark.ci
 async def test_nothing_is_left_of_a_broker_that_had_a_consumer():
     async def use():
         async with Broker(grpc=False) as broker:

@@ -147,7 +147,7 @@ async def use(broker):
         await asyncio.wait_for(anext(aiter(consumer)), WAIT_S)
 
 
-@pytest.mark.parametrize("on_disk", [False, True])
+@pytest.mark.parametrize("on_disk", [False, pytest.param(True, marks=pytest.mark.ci)])
 async def test_nothing_is_left_when_it_ends(tmp_path, on_disk):
     async with Broker() as broker:  # what is made once for the process
         await use(broker)
@@ -218,6 +218,7 @@ async def test_a_request_that_waits_for_a_fault_leaves_no_task():
         writer.close()
 
 
+@pytest.mark.ci
 async def test_a_peer_that_does_not_read_does_not_hold_up_the_end():
     async with Broker() as broker:
         await broker.create_topic("orders", configs={"segment.bytes": 1 << 30})  # a Fetch reads one segment

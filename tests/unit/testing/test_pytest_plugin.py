@@ -1,5 +1,6 @@
 """The fixtures, in pytest runs of their own: with and without pytest-asyncio, and how lightly the plugin loads."""
 
+import pytest
 from tests.support.processes.pytest_runs import run_pytest
 
 TESTS = """
@@ -92,6 +93,7 @@ def test_tests_that_block_need_no_other_plugin_and_wrong_marks_are_explained(tmp
     assert "did you mean num.partitions" in done.stdout
 
 
+@pytest.mark.ci
 def test_ini_options_are_for_every_broker_of_tests_that_await_or_block(tmp_path):
     source = """
     def partitions(broker):
@@ -109,6 +111,7 @@ def test_ini_options_are_for_every_broker_of_tests_that_await_or_block(tmp_path)
     assert "3 passed" in done.stdout, done.stdout + done.stderr
 
 
+@pytest.mark.ci
 def test_what_is_wrong_with_an_option_is_said(tmp_path):
     source = """
     def test_it(odradek_broker): ...
@@ -143,6 +146,7 @@ def test_contradicting(BROKER):
 """
 
 
+@pytest.mark.ci
 def test_shared_brokers_follow_the_markers_of_their_tests(tmp_path):
     for count, scope in (("2", "module"), ("3", "session"), ("4", "module")):
         source = SHARED.replace("BROKER", f"odradek_{scope}_broker").replace("COUNT", count)

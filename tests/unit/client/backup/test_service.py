@@ -149,6 +149,7 @@ def test_records_that_were_taken_back_begin_a_new_copy(site):
     run(scenario)
 
 
+@pytest.mark.ci
 def test_the_last_hour_stays_and_one_backup_of_each_hour_and_day_also_after_an_outage(site):
     async def scenario():
         site.cluster.create("t")
@@ -180,6 +181,7 @@ def test_a_reader_finds_the_chunks_of_a_backup_that_was_thinned_out(site):
     run(scenario)
 
 
+@pytest.mark.ci
 def test_the_records_of_a_deleted_topic_leave_the_pack_that_they_share(site):
     async def scenario():
         site.cluster.create("idle")[0].append(bytes(1000))
@@ -207,6 +209,7 @@ def filled_table(site):
     return log
 
 
+@pytest.mark.ci
 def test_a_compacted_topic_is_copied_again_only_when_it_has_doubled(site):
     async def scenario():
         log = filled_table(site)
@@ -285,6 +288,7 @@ def test_keys_that_may_not_delete_make_backups(site):
     run(scenario)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("harm", ["pruned", "emptied", "lost", "changed", "unreadable"])
 def test_the_service_notices_what_has_happened_to_its_files(site, harm):
     async def scenario():
@@ -312,6 +316,7 @@ def test_the_service_notices_what_has_happened_to_its_files(site, harm):
     run(scenario)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("state", ["empty", "new topics", "half restored"])
 def test_a_successor_is_backed_up_only_when_it_is_restored_and_the_old_backups_stay(site, state):
     async def scenario():

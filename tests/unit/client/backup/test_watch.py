@@ -59,6 +59,7 @@ async def test_only_a_complete_backup_counts(calls):
     assert (note.reached_ms, note.is_failing) == (3000, False)
 
 
+@pytest.mark.ci
 async def test_many_locations_do_not_push_out_a_service(calls):
     await back_up(calls, "/service", 30_000, time_ms=1)
     for number in range(NOTES_MAX + 2):
@@ -87,6 +88,7 @@ async def test_a_note_that_cannot_be_written_fails_nothing(error, monkeypatch):
     await end_watch(None, Task.COPY)
 
 
+@pytest.mark.ci
 async def test_doctor_tells_running_commands_from_ended_ones(broker, calls):
     async def found():
         facts = await find_facts(admin, await admin.get_cluster())

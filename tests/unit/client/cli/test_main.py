@@ -131,6 +131,7 @@ def test_a_fault_of_ours_is_one_line_too(capsys):
     )
 
 
+@pytest.mark.ci
 def test_closed_standard_streams(server):
     command = f'exec "$0" -c "{_CHILD}" topic delete nothing -s {server}'
     codes = {}
@@ -161,6 +162,7 @@ def test_ctrl_c_is_clean(server):
         assert child.stderr.read() == b""
 
 
+@pytest.mark.ci
 def test_a_reader_that_goes_is_no_error(server, monkeypatch):
     monkeypatch.setenv("PYTHONUNBUFFERED", "1")
     line = b"x" * 1000 + b"\n"
@@ -174,6 +176,7 @@ def test_a_reader_that_goes_is_no_error(server, monkeypatch):
         assert child.stderr.read() == b""
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "arguments", [["--help"], ["topic", "list", "--help"], ["topic", "list", "-o", "json"]]
 )
@@ -189,6 +192,7 @@ def test_a_reader_that_was_never_there_is_no_error(server, arguments):
     assert (child.returncode, child.stderr) == (exits.OK, b"")
 
 
+@pytest.mark.ci
 def test_a_closed_pipe_does_not_hide_that_records_were_refused(server):
     with _child(server, "produce", "unread", "-v", "-f", "%k:%s\\n") as child:
         child.stdout.close()

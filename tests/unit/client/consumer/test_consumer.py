@@ -212,6 +212,7 @@ async def test_a_callback_that_fails_is_heard_of():
         assert (await anext(consumer)).offset == 0
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("status", "reason", "cls"),
     [

@@ -31,6 +31,7 @@ async def test_a_message_that_is_held_at_a_restart_stays_with_its_consumer():
         assert await waiting == "ended"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("verb", ["accept", "release"])
 async def test_a_settlement_whose_answer_is_lost_is_confirmed_by_the_next_stream(verb):
     async with Broker() as broker, broker.producer() as producer:
@@ -71,6 +72,7 @@ async def test_a_settlement_does_not_wait_for_a_node_for_ever(monkeypatch):
         assert (counts.ready, counts.in_progress) == (0, 0), "it is still sent"
 
 
+@pytest.mark.ci
 async def test_a_release_with_too_long_a_delay_raises_and_harms_no_other_settlement():
     async with Broker() as broker, broker.producer() as producer:
         await (await producer.send_many(await broker.create_queue("mails"), [b"a", b"b"], partition=0))
@@ -107,6 +109,7 @@ def test_the_synchronous_consumer_settles_passes_what_it_cannot_decode_and_stops
         assert b"JSONDecodeError" in letters[b"{"] and letters[b"2"] == rb"even \udc80"
 
 
+@pytest.mark.ci
 async def test_a_blocked_event_loop_gets_one_warning_with_the_remedy(monkeypatch, caplog):
     monkeypatch.setattr(queue_consumer, "_LOOP_CHECK_S", 0.001)
     async with Broker() as broker, broker.producer() as producer:
@@ -121,31 +124,40 @@ async def test_a_blocked_event_loop_gets_one_warning_with_the_remedy(monkeypatch
     assert caplog.text.count("odradek queue create mails --lock") == 1
 
 
+@pytest.fixture
+def long_locks(monkeypatch):
+    """Settings of a broker at which a message comes again during a test only if its consumer gives it back."""
+    monkeypatch.setattr("odradek.node.queues.consuming.worker.RESUME_GRACE_S", 3600)
+    return {f"group.share.{limit}record.lock.duration.ms": 3_600_000 for limit in ("", "max.")}
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize("releases", [False, True])
-def test_the_end_of_asyncio_run_gives_messages_back_at_once(releases):
+def test_the_end_of_asyncio_run_gives_messages_back_at_once(long_locks, releases):
     confirmed = []
 
     async def hold(has_message):
         async with queue_consumer.QueueConsumer(broker.grpc_servers, "mails") as consumer:
-            has_message.set_result(await consumer.receive(3_000))
+            has_message.set_result(await consumer.receive(30_000))
             try:
                 await asyncio.Future()
             finally:
                 if releases:
-                    confirmed.append(await asyncio.wait_for(consumer.release(has_message.result()), 3))
+                    confirmed.append(await asyncio.wait_for(consumer.release(has_message.result()), 30))
 
     async def main():
         task = asyncio.create_task(hold(has_message := asyncio.Future()))
         return (await has_message).delivery_count, task
 
-    with BrokerThread(grpc=True) as broker, broker.producer() as producer:
+    with BrokerThread(grpc=True, settings=long_locks) as broker, broker.producer() as producer:
         producer.publish(broker.create_queue("mails"), b"a")
         assert [asyncio.run(main())[0] for _ in range(2)] == [1, 2]
     assert confirmed == [True, True] * releases
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_idempotent", [False, True])
-async def test_a_message_comes_again_if_its_handler_swallows_the_cancellation(is_idempotent):
+async def test_a_message_comes_again_if_its_handler_swallows_the_cancellation(long_locks, is_idempotent):
     begun = asyncio.Queue()
 
     async def handle(record):
@@ -154,12 +166,12 @@ async def test_a_message_comes_again_if_its_handler_swallows_the_cancellation(is
             await asyncio.Future()
 
     handler = IdempotentHandler(handle, MemorySeenStore()) if is_idempotent else handle
-    async with Broker(grpc=True) as broker, broker.producer() as producer:
+    async with Broker(settings=long_locks) as broker, broker.producer() as producer:
         await producer.publish(await broker.create_queue("mails"), b"a")
         for _ in range(2):
             async with asyncio.TaskGroup() as group:
                 worker = group.create_task(
                     WorkQueue(broker.grpc_servers, queue="mails", handler=handler).run()
                 )
-                assert await asyncio.wait_for(begun.get(), 5) == b"a"
+                assert await asyncio.wait_for(begun.get(), 30) == b"a"
                 worker.cancel()

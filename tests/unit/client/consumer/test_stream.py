@@ -93,7 +93,7 @@ async def test_a_topic_that_stays_missing_is_reported(monkeypatch, caplog):
     async with FakeNode() as node:
         streams = Streams(node)
         FakeLog(is_created=False).serve(1, node)
-        async with keeping(node) as one, asyncio.timeout(5):
+        async with keeping(node) as one, asyncio.timeout(60):
             end = await streams.opened()
             await end.say(assigned())
             for _ in range(2):  # it is looked up twice

@@ -274,6 +274,7 @@ def _random_event(random, name):
     return made(**{key: _SAMPLES[kind] for key, kind, _ in fields})
 
 
+@pytest.mark.ci
 def test_random_unions_are_read_as_written_and_refused_only_where_pydantic_guesses():
     random = Random(81)
     outcomes = Counter()

@@ -41,6 +41,7 @@ async def test_an_existing_topic_that_would_lose_state_gets_a_warning(caplog):
     assert advice == ["topic:by-hand retention.bytes=-1", "topic:by-hand retention.ms=-1"]
 
 
+@pytest.mark.ci
 def test_the_client_does_not_import_the_patterns():
     code = (
         "import sys, odradek.client, odradek.client.patterns as p; "

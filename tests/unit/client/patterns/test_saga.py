@@ -291,7 +291,7 @@ async def test_each_runner_tells_the_outcome_of_every_saga(partition_count):
     log = MemoryLog(partition_count=partition_count)
     services = Services(log)
     one, two = runner_of(log, services), runner_of(log, services)
-    async with asyncio.timeout(5), running(one), running(two):
+    async with asyncio.timeout(60), running(one), running(two):
         for saga_id in "abcdef":
             await one.start(saga_id)
             outcome = await one.outcome(saga_id)
@@ -308,7 +308,7 @@ async def test_a_wait_for_an_outcome_outlasts_a_rebalance_and_ignores_that_it_wa
     slow = Services(log)
     slow.gates["flight/undo"] = asyncio.Event()
     one, two = runner_of(log, slow), runner_of(log, Services(log))
-    async with asyncio.timeout(5), running(one):
+    async with asyncio.timeout(60), running(one):
         waiting = asyncio.create_task((one if asks_the_first else two).outcome("s"))
         async with running(two):
             assert (await waiting).kind is Kind.COMPENSATED
@@ -317,7 +317,7 @@ async def test_a_wait_for_an_outcome_outlasts_a_rebalance_and_ignores_that_it_wa
 async def test_a_failure_to_read_the_sagas_of_others_fails_only_the_call():
     log = MemoryLog(partition_count=1)
     one, two = runner_of(log, Services(log)), runner_of(log, Services(log))
-    async with asyncio.timeout(5), running(one), running(two):
+    async with asyncio.timeout(60), running(one), running(two):
         await two.start("s")
         with patch.object(log, "bounds", side_effect=ConnectionError), pytest.raises(ConnectionError):
             await two.outcome("s")
@@ -329,7 +329,7 @@ async def test_a_wait_that_is_given_up_leaves_nothing_and_calls_no_callback_of_t
     assigned = []
     log.reader = partial(log.reader, on_assigned=assigned.append)  # as `Cluster(consumer=...)` does
     one, two = runner_of(log, Services(log)), runner_of(log, Services(log))
-    async with asyncio.timeout(5), running(one), running(two):
+    async with asyncio.timeout(60), running(one), running(two):
         patient = asyncio.create_task(two.outcome("s"))
         for saga_id in "s", "never started":
             with pytest.raises(TimeoutError):

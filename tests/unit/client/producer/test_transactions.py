@@ -133,22 +133,25 @@ async def test_misuse_is_named(broker):
             )
 
 
-@pytest.mark.parametrize("writes_again", [False, True])
+@pytest.mark.parametrize("writes_again", [False, pytest.param(True, marks=pytest.mark.ci)])
 @pytest.mark.parametrize("is_fenced", [False, True])
 async def test_a_timeout_is_told_from_fencing(broker, is_fenced, writes_again):
-    settings = {"transactional_id": "t", "transaction_timeout_ms": 60_000 if is_fenced else 200}
+    settings = {"transactional_id": "t", "transaction_timeout_ms": 600_000}
     async with broker.producer(**settings) as producer, broker.admin() as admin:
 
         async def is_open():
             return (await admin.get_transaction("t")).state in ("ongoing", "prepare_abort")
 
         with pytest.raises(
-            FencedError if is_fenced else TransactionAbortedError, match=r"fenced|timeout_ms \(200"
+            FencedError if is_fenced else TransactionAbortedError, match=r"fenced|timeout_ms \(600000"
         ):
             async with producer.transaction():
                 await producer.publish("out", b"lost")
                 if is_fenced:
                     await admin.terminate_transaction("t")
+                else:
+                    await broker.advance_clock(601)
+                    await broker.restart()  # the coordinator sets its timers by the clock when it loads
                 await until(is_open, lambda found: not found)
                 if writes_again:
                     await producer.publish("out", b"late")
@@ -160,7 +163,14 @@ async def test_a_timeout_is_told_from_fencing(broker, is_fenced, writes_again):
     assert await committed(broker) == ([] if is_fenced else [b"next"])
 
 
-@pytest.mark.parametrize("api", ["LogService/Produce", COMMIT, ABORT])
+@pytest.mark.parametrize(
+    "api",
+    [
+        "LogService/Produce",
+        pytest.param(COMMIT, marks=pytest.mark.ci),
+        pytest.param(ABORT, marks=pytest.mark.ci),
+    ],
+)
 async def test_a_call_without_an_answer_is_repeated(broker, api):
     async with broker.producer(transactional_id="t") as producer:
         broker.faults.drop_connection(api, when="after", times=2)
@@ -176,8 +186,15 @@ async def test_a_commit_whose_outcome_is_unknown_is_never_aborted(broker, ending
     broker.faults.drop_connection(COMMIT, when="after", times=1 if ending == "fenced" else 1000)
     if ending == "fenced":
         broker.faults.fail(COMMIT, error="PRODUCER_FENCED", times=1)
-    async with broker.producer(transactional_id="t", delivery_timeout_ms=1000) as producer:
-        committing = asyncio.create_task(commit(producer, b"a"))
+
+    async def write(producer):
+        async with producer.transaction():
+            await producer.publish("out", b"a")
+            if ending == "timeout":
+                producer._transactions._patience_ms = 300  # the calls before the commit had all their time
+
+    async with broker.producer(transactional_id="t") as producer:
+        committing = asyncio.create_task(write(producer))
         if ending == "cancelled":
             await until(lambda: COMMIT in broker.faults.fired)
             committing.cancel()
@@ -201,7 +218,7 @@ async def test_after_an_abort_the_consumer_reads_the_same_records_again(broker):
     await lag_ends(broker)
 
 
-@pytest.mark.parametrize("by_node", [False, True])
+@pytest.mark.parametrize("by_node", [False, pytest.param(True, marks=pytest.mark.ci)])
 async def test_records_from_before_a_rebalance_are_not_committed_after_it(broker, by_node):
     await fill(broker)
     slow = reader(broker, rebalance_timeout_ms=100, instance_id="z")
@@ -219,6 +236,7 @@ async def test_records_from_before_a_rebalance_are_not_committed_after_it(broker
     assert await committed(broker) == [b"a", b"b"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_replaced", [False, True])
 async def test_a_consumer_that_joins_again_is_fenced_by_a_successor_but_not_by_itself(
     broker, monkeypatch, is_replaced
@@ -248,7 +266,7 @@ async def test_a_consumer_that_joins_again_is_fenced_by_a_successor_but_not_by_i
     assert await committed(broker) == [b"a", b"b"]
 
 
-@pytest.mark.parametrize("when", ["before", "after"])
+@pytest.mark.parametrize("when", ["before", pytest.param("after", marks=pytest.mark.ci)])
 async def test_transact_goes_on_where_the_committed_offsets_say(broker, when):
     await fill(broker)
     async with reader(broker) as consumer:
@@ -266,7 +284,14 @@ async def test_transact_goes_on_where_the_committed_offsets_say(broker, when):
     assert await committed(broker) == [b"a", b"b"]
 
 
-@pytest.mark.parametrize("way", ["auto_commit", "acknowledge", "commit"])
+@pytest.mark.parametrize(
+    "way",
+    [
+        "auto_commit",
+        pytest.param("acknowledge", marks=pytest.mark.ci),
+        pytest.param("commit", marks=pytest.mark.ci),
+    ],
+)
 async def test_every_way_to_commit_reaches_the_end_behind_markers(broker, way):
     await fill(broker)
     settings = {"group_id": "g", "isolation_level": "read_committed", "auto_commit": way == "auto_commit"}
@@ -286,6 +311,7 @@ async def test_every_way_to_commit_reaches_the_end_behind_markers(broker, way):
     await lag_ends(broker)
 
 
+@pytest.mark.ci
 async def test_a_pattern_reads_to_an_end_that_has_no_record(broker):
     await fill(broker)
     assert await redrive(broker.grpc_servers, "in", to="out") == 2

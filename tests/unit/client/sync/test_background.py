@@ -44,11 +44,16 @@ def test_the_clients_have_the_methods_and_arguments_of_their_namesakes(name):
     "program",
     [
         "send()",
-        "send(); del producer",
-        "in_child(send)",
-        "try:\n with Admin(sys.argv[1]) as a: a.create_topic('t')\nexcept Exception: in_child(send)",
-        "producer.start(); in_child(send)",
-        "with Admin(sys.argv[1]) as admin: admin.list_topics()\nin_child(send)",
+        pytest.param("send(); del producer", marks=pytest.mark.ci),
+        pytest.param("in_child(send)", marks=pytest.mark.ci),
+        pytest.param(
+            "try:\n with Admin(sys.argv[1]) as a: a.create_topic('t')\nexcept Exception: in_child(send)",
+            marks=pytest.mark.ci,
+        ),
+        pytest.param("producer.start(); in_child(send)", marks=pytest.mark.ci),
+        pytest.param(
+            "with Admin(sys.argv[1]) as admin: admin.list_topics()\nin_child(send)", marks=pytest.mark.ci
+        ),
     ],
 )
 def test_records_arrive_without_close_and_after_a_fork(broker, program):
@@ -56,6 +61,7 @@ def test_records_arrive_without_close_and_after_a_fork(broker, program):
     assert len(broker.records("t")) == 1
 
 
+@pytest.mark.ci
 def test_a_child_of_a_connected_process_is_told_what_to_do_and_the_parent_continues(broker):
     assert "close all clients before the fork" in run(
         broker, "send(); producer.flush(); send(); in_child(send)"
@@ -63,11 +69,13 @@ def test_a_child_of_a_connected_process_is_told_what_to_do_and_the_parent_contin
     assert len(broker.records("t")) == 2
 
 
+@pytest.mark.ci
 def test_the_exit_does_not_wait_for_ever_and_tells_what_is_lost(broker):
     broker.faults.fail("LogService/Produce", error="NOT_ENOUGH_REPLICAS")
     assert "records were not delivered" in run(broker, "background.EXIT_TIMEOUT_S = 0.2; send()")
 
 
+@pytest.mark.ci
 def test_a_closed_consumer_with_a_cancelled_call_does_not_prevent_a_fork(broker):
     broker.faults.delay("LogService/Metadata", seconds=30, times=1)
     run(broker, "with Consumer(sys.argv[1], topics=['t']) as kept: kept.poll()\nin_child(send)")

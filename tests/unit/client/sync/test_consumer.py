@@ -60,6 +60,7 @@ def test_callbacks_run_in_the_polling_thread_and_can_call_the_consumer(broker):
     assert set(threads) == {threading.current_thread()}
 
 
+@pytest.mark.ci
 def test_records_of_an_interrupted_call_are_neither_skipped_nor_committed(broker, monkeypatch):
     def interrupted(background, function):
         monkeypatch.undo()

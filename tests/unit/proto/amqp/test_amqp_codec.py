@@ -27,6 +27,7 @@ values = st.recursive(
 )
 
 
+@pytest.mark.ci
 @given(st.dictionaries(names, values, max_size=4))
 def test_a_table_is_read_as_pamqp_wrote_it_and_written_back_unchanged(table):
     data = encode.field_table(table)[4:]

@@ -278,6 +278,7 @@ def test_decoding_starts_at_the_offset():
         decode(Everything, 0, encoded, len(encoded) + 1)
 
 
+@pytest.mark.ci
 def test_a_fetch_response_of_50_000_empty_partitions_is_within_the_memory_budget():
     partitions = [FetchResponse.PartitionData(records=b"")] * 50_000
     data = encode_to_bytes(

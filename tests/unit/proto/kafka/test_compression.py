@@ -96,6 +96,7 @@ def _bombs():
     ]
 
 
+@pytest.mark.ci
 def test_a_bomb_takes_no_more_memory_than_the_limit():
     for name, codec, bomb in _bombs():
         tracemalloc.start()

@@ -88,6 +88,7 @@ def test_a_compact_string_of_a_request_is_no_longer_than_a_classic_one():
         decode(OffsetFetchRequest, 6, body(32_768))
 
 
+@pytest.mark.ci
 def test_responses_and_stored_records_may_have_longer_arrays():
     class Stored(Message, versions="0"):
         numbers: list[int] = array(int32, "0+")
@@ -122,6 +123,7 @@ def test_cve_2026_111108_small_elements_do_not_become_a_hundredfold_of_objects()
         decode(ProduceRequest, 9, body)
 
 
+@pytest.mark.ci
 def test_many_partitions_of_a_large_cluster_are_within_the_budget():
     topic = OffsetDeleteRequest.OffsetDeleteRequestTopic(
         name="t", partitions=[OffsetDeleteRequest.OffsetDeleteRequestPartition(partition_index=9)] * 200_000

@@ -29,6 +29,7 @@ def test_tags_are_in_ascending_order():
     assert [tag for tag, _ in layout_of(Swapped, 0, True).tagged] == [2, 5]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("key", sorted(api.APIS))
 def test_the_least_size_is_the_size_of_the_smallest_message(key):
     """Nothing but empty strings, empty arrays and nulls."""
@@ -59,6 +60,7 @@ class Small(Message, versions="0", flexible="0+"):
         id: bytes = uuid("0+")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("message", "version", "element"),
     [

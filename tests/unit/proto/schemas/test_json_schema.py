@@ -127,6 +127,7 @@ def test_an_event_type_can_be_added_unless_old_records_match_it(kind):
     assert "[1, 2]. Tell them apart" in problems(first, kind("id", id=STRING, reason=STRING))[0]
 
 
+@pytest.mark.ci
 def test_unchanged_choices_are_not_multiplied():
     choices = {"allOf": [{"anyOf": [{"required": [f"{c}{n}"]} for c in "ab"]} for n in range(40)]}
     properties = {f"{c}{n}": STRING for c in "ab" for n in range(40)}

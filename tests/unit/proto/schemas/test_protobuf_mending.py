@@ -121,6 +121,7 @@ def test_what_no_parser_accepts_is_still_refused(text, cause):
         identity(proto(text))
 
 
+@pytest.mark.ci
 def test_the_full_identity_has_what_is_dropped_but_not_its_formatting():
     text = """message M { option (x) = { a: [1, 2], b { c: "d" } };
         int32 a = 1 [(v.rules).gt = 0, default = 3]; int32 b = 2; }"""

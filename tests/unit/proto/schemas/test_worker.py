@@ -33,6 +33,7 @@ def arrays(format_, depth):
     )
 
 
+@pytest.mark.ci
 async def test_schemas_are_accepted_up_to_the_limits(worker):
     for schema, cause in (
         (Schema("JSON", "{}".ljust(MAX_SIZE + 1)), "too large"),

@@ -74,7 +74,14 @@ class Voters:
 
 
 @pytest.mark.parametrize(
-    ("message_ms", "sync_ms"), [(600, 1), (1, 700), (1, 2_500), (1_200, 1_200), (1_500, 1)]
+    ("message_ms", "sync_ms"),
+    [
+        (600, 1),
+        pytest.param(1, 700, marks=pytest.mark.ci),
+        pytest.param(1, 2_500, marks=pytest.mark.ci),
+        pytest.param(1_200, 1_200, marks=pytest.mark.ci),
+        pytest.param(1_500, 1, marks=pytest.mark.ci),
+    ],
 )
 def test_slow_voters_elect_a_leader_that_stays(message_ms, sync_ms):
     for seed in SEEDS:
@@ -107,6 +114,7 @@ def test_the_timeout_returns_when_a_leader_holds():
         assert old.role != Role.LEADER, seed
 
 
+@pytest.mark.ci
 def test_a_leader_is_found_soon_after_many_failed_elections():
     for seed in range(20):
         voters = Voters(seed, {3}, sync_ms=1_000_000)

@@ -171,6 +171,7 @@ async def test_requests_beyond_the_limit_are_not_carried_out():
         assert callee.events.count("asked") == 2
 
 
+@pytest.mark.ci
 async def test_a_peer_that_does_not_read_its_responses_is_not_read_either():
     async with listening(queue_bytes_max=16 << 20) as callee:
         reader, writer = await callee.connected()

@@ -62,6 +62,7 @@ def test_every_class_survives(kind):
     check()
 
 
+@pytest.mark.ci
 @settings(max_examples=30)
 @given(BATCHES.filter(bool), BATCHES.filter(bool))
 def test_two_encodings_after_each_other_are_one(first, second):

@@ -105,6 +105,7 @@ async def test_a_peer_that_comes_late_is_dialled_when_it_calls(peers):
         await one.record.heard("found 2")
 
 
+@pytest.mark.ci
 @pytest.mark.timeout(30)
 @pytest.mark.parametrize("end", [signal.SIGKILL, signal.SIGSTOP])
 async def test_a_process_that_is_killed_or_frozen_is_lost(end, peers):

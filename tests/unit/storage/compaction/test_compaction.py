@@ -57,7 +57,7 @@ def _files(storage):
 # what is kept
 
 
-@pytest.mark.parametrize("codec", range(5))
+@pytest.mark.parametrize("codec", [0, *(pytest.param(codec, marks=pytest.mark.ci) for codec in (1, 2, 3)), 4])
 @pytest.mark.parametrize("time_type", ["CreateTime", "LogAppendTime"])
 def test_the_latest_record_of_each_key_stays_as_it_was(storage, codec, time_type):
     log = storage.open(replace(ROOMY, message_timestamp_type=time_type))

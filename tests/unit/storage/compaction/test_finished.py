@@ -124,7 +124,7 @@ def test_unfinished_offsets_are_counted_in_any_range():
             assert unfinished.count(first, end) == len(expected & set(range(first, end)))
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", [*(pytest.param(seed, marks=pytest.mark.ci) for seed in range(3)), 3])
 def test_the_log_and_its_index_keep_the_unfinished_records_as_they_were(storage, seed):
     random, log = Random(seed), storage.open(QUEUE)
     choices = [{}, {}, {"priority": 7}, {"delay.ms": 500}, {"ttl.ms": 900}, {"route": "a"}][: 1 + 2 * seed]
@@ -175,6 +175,7 @@ def test_a_segment_is_rewritten_when_half_of_its_bytes_are_finished_and_not_read
     assert not compact(log, range(1, 4)).read_bytes
 
 
+@pytest.mark.ci
 def test_long_traffic_behind_one_message_leaves_few_segments_and_a_small_index(storage):
     log, sizes = storage.open(QUEUE), []
     add(log, {"delay.ms": 10**6})
@@ -307,6 +308,7 @@ def test_a_compacted_log_does_not_count_as_purged_after_a_restart(storage):
     assert reopened(storage).purge_point.offset == 0
 
 
+@pytest.mark.ci
 def test_a_power_cut_at_any_step_keeps_the_unfinished_records_and_a_true_index():
     kept = [0, 13, 14, 33]
     for steps in count():

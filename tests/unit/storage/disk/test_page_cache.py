@@ -41,7 +41,7 @@ def evict(disk, path):
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-@pytest.mark.parametrize("kind", [MemoryDisk, OsDisk])
+@pytest.mark.parametrize("kind", [MemoryDisk, pytest.param(OsDisk, marks=pytest.mark.ci)])
 def test_an_evicted_range_is_a_miss_until_it_is_warmed(kind, tmp_path):
     disk, posted, done = kind(), SimpleQueue(), Mock()
     file = written(disk, tmp_path)
@@ -83,7 +83,7 @@ def failing(number):
     return Mock(side_effect=call)
 
 
-@pytest.mark.parametrize("refuses_flag", [False, True])
+@pytest.mark.parametrize("refuses_flag", [False, pytest.param(True, marks=pytest.mark.ci)])
 def test_an_evicted_part_is_a_miss_whatever_python_and_the_file_system_offer(
     refuses_flag, libc, tmp_path, monkeypatch
 ):

@@ -89,6 +89,7 @@ def test_records_leave_room_in_which_replicas_letters_and_transactions_are_compl
     end_txn(log, 7, commit=True)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("has_headroom", [True, False])
 def test_retention_frees_a_full_disk_within_seconds(storage, has_headroom):
     storage.memory.capacity = 1 << 15

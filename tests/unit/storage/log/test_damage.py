@@ -150,6 +150,7 @@ def test_a_log_keeps_what_is_left_and_fetches_the_rest_again(loss, how):
     assert log.latest_epoch == 0
 
 
+@pytest.mark.ci
 def test_what_retention_deletes_is_no_loss_however_the_process_ends():
     is_through = False
     call = 0

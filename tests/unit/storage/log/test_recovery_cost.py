@@ -47,6 +47,7 @@ def state_of(log):
     return list(state.active_producers()), batches, aborts, active.next_offset, active.max_timestamp
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_idle", [False, True], ids=["at once", "after a checkpoint"])
 @pytest.mark.parametrize("kind", ["plain", "idempotent", "transactional"])
 def test_recovery_reads_each_batch_once_and_calls_no_function_for_it(storage, kind, is_idle):

@@ -351,7 +351,10 @@ class TestChangingPlaces:
         assert not others, "the other one is gone for good"
         return log_dir
 
-    @pytest.mark.parametrize("end", ["kill", "only what is durable", "any part"])
+    @pytest.mark.parametrize(
+        "end",
+        [*(pytest.param(one, marks=pytest.mark.ci) for one in ("kill", "only what is durable")), "any part"],
+    )
     def test_kill_or_power_cut(self, end):
         paths = set()
         for call in range(1, self.calls() + 2):
@@ -367,6 +370,7 @@ class TestChangingPlaces:
             paths.add(self.check(storage))
         assert paths == {"a", "b"}
 
+    @pytest.mark.ci
     def test_a_call_that_fails_loses_nothing(self):
         for call in range(1, self.calls() + 1):
             storage, future = self.ready()
@@ -378,6 +382,7 @@ class TestChangingPlaces:
             storage.crash(Random(call))
             assert storage.open().log_end_offset == 25, call
 
+    @pytest.mark.ci
     def test_a_full_disk_loses_nothing_and_stops_nothing(self):
         given_up = 0
         for call in range(1, self.calls() + 1):
@@ -431,6 +436,7 @@ def test_a_directory_notes_a_log_durably_before_it_is_there():
     assert storage.disk.read("notes") == b"a t-0 True\nb t-0 True\n"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "change", [append, lambda log: truncate(log, 20), lambda log: log.advance_log_start_offset(4)]
 )

@@ -14,6 +14,7 @@ from odradek.storage.manager.log_dirs import LogDirs
 OTHER_ID = bytes(reversed(range(16)))
 
 
+@pytest.mark.ci
 def test_ten_thousand_partitions_cost_no_disk_call_each(storage):
     for partition in range(10_000):
         storage.open(partition=partition)

@@ -25,7 +25,9 @@ def filled(storage, batches, config=TWO_BATCHES, partition=0):
     return log
 
 
-@pytest.mark.parametrize("then", ["crash", "lead", "maintenance"])
+@pytest.mark.parametrize(
+    "then", ["crash", *(pytest.param(one, marks=pytest.mark.ci) for one in ("lead", "maintenance"))]
+)
 @pytest.mark.parametrize(
     ("action", "offset"), [(truncate, 3), (truncate, 0), (start_over, 99), (start_over, 0)]
 )
@@ -81,6 +83,7 @@ async def run_all(storage, works):
     return set(ended.result()), rounds
 
 
+@pytest.mark.ci
 async def test_many_logs_share_the_syncs_of_journal_and_checkpoint_in_short_rounds():
     storage = Storage(journal_bytes=1 << 20)
     logs = [filled(storage, 2, LogConfig(), partition) for partition in range(100)]

@@ -130,6 +130,7 @@ def test_a_rebuild_is_given_up_when_the_log_is_cut(storage):
     _check(log, [txn for txn in aborted if txn[2] < 40])
 
 
+@pytest.mark.ci
 @pytest.mark.usefixtures("one_batch_a_step")
 def test_a_rebuild_goes_on_when_readers_of_other_segments_have_closed_its_file(storage):
     config = LogConfig(segment_bytes=12_000)
@@ -208,6 +209,7 @@ def test_an_abort_counts_although_its_entry_finds_no_room(storage, log):
     assert aborted_transactions(log, 0, 1) == [(1, 0)] and not storage.failures
 
 
+@pytest.mark.ci
 def test_a_fetch_reads_only_the_entries_near_its_range(storage):
     log = storage.open(LogConfig())
     produce(log, [(b"k", b"v")], 2, in_txn=True)

@@ -34,6 +34,9 @@ CHANGES = {
     "last offset delta - 1": (23, 4, -1),
 }
 """Position and size of the field, and what is added to it."""
+QUICK = ["base offset + 1", "length - 1"]
+#: For the tests that try the damage in several places.
+SLOW_CHANGES = [*QUICK, *(pytest.param(one, marks=pytest.mark.ci) for one in CHANGES if one not in QUICK)]
 
 
 def _damaged(number, change, how):
@@ -87,7 +90,7 @@ def _consume(log, offset, max_bytes, copied_max, take=lambda region: region.take
     return found
 
 
-@pytest.mark.parametrize("change", CHANGES)
+@pytest.mark.parametrize("change", SLOW_CHANGES)
 def test_a_reader_gets_the_batches_before_the_damage_and_then_an_error(change):
     restarts = cycle(["run", "stop", "kill"])  # three against four kinds of read, so each meets each
     for number in (0, 3, 4, 7, 8, 12, 14):  # at the ends of both segments, at an index entry and between
@@ -102,7 +105,7 @@ def test_a_reader_gets_the_batches_before_the_damage_and_then_an_error(change):
 
 
 @pytest.mark.parametrize("large_bytes", [SIZE - 1, 1 << 20])
-@pytest.mark.parametrize("change", CHANGES)
+@pytest.mark.parametrize("change", SLOW_CHANGES)
 def test_batches_that_are_sent_without_a_copy_are_checked_too(change, large_bytes, monkeypatch):
     monkeypatch.setattr("odradek.storage.segment.batch_order._LARGE_BYTES", large_bytes)
     for number in (0, 3, 7, 14):
@@ -112,7 +115,7 @@ def test_batches_that_are_sent_without_a_copy_are_checked_too(change, large_byte
             assert _consume(log, 0, max_bytes, 0, _send) == whole[: number * SIZE], (number, max_bytes)
 
 
-@pytest.mark.parametrize("change", CHANGES)
+@pytest.mark.parametrize("change", SLOW_CHANGES)
 def test_no_read_and_no_search_from_any_offset_gives_a_wrong_answer(change):
     for number in (0, 3, 4, 7, 8, 12, 14):
         log, whole = _damaged(number, CHANGES[change], "stop")

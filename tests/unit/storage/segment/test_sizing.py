@@ -221,6 +221,7 @@ def test_young_records_are_not_compacted_in_small_segments_either(storage):
     assert compact(log, NOW_MS + HOUR_MS)
 
 
+@pytest.mark.ci
 def test_compaction_frees_a_full_disk_although_the_latest_values_exceed_the_headroom(storage):
     log = storage.open(LogConfig(cleanup_policy=COMPACT))
     for key in range(400):

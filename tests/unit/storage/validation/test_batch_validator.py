@@ -26,6 +26,8 @@ DEFAULT = LogConfig()
 COMPACTED = LogConfig(cleanup_policy=frozenset({"compact"}))
 APPEND_TIME = LogConfig(message_timestamp_type="LogAppendTime")
 CODECS = range(5)
+#: For large batches, which are slow to check: `make test` tries them uncompressed and with zstd.
+CODECS_OF_LARGE = [0, *(pytest.param(codec, marks=pytest.mark.ci) for codec in (1, 2, 3)), 4]
 
 
 def records(count, time=TIME, key=b"k"):
@@ -374,7 +376,7 @@ BIG = 2000
 BIG_AREA = bytes(encode_records([Record(i, TIME, b"key", bytes(100)) for i in range(BIG)], 0, TIME))
 
 
-@pytest.mark.parametrize("codec", CODECS)
+@pytest.mark.parametrize("codec", CODECS_OF_LARGE)
 def test_every_field_of_every_record_of_a_large_batch_is_checked(codec):
     accept(with_area(BIG, codec, compress(codec, BIG_AREA)))
     key_length = BIG_AREA.rindex(b"\x06key")
@@ -398,6 +400,7 @@ def test_a_count_that_cannot_fit_is_always_found():
     assert reject(batch).error == ErrorCode.INVALID_RECORD
 
 
+@pytest.mark.ci
 def test_bombs():
     zeros = compress(4, bytes(65 * 1024 * 1024))
     assert reject(with_area(3, 4, zeros), COMPACTED).error == ErrorCode.MESSAGE_TOO_LARGE
@@ -452,7 +455,7 @@ def test_follower_refuses_damage():
         assert result.error == ErrorCode.CORRUPT_MESSAGE
 
 
-@pytest.mark.parametrize("codec", range(5))
+@pytest.mark.parametrize("codec", CODECS_OF_LARGE)
 def test_a_long_scan_has_steps_and_sees_the_last_record(codec):
     entries = [(TIME, b"k", bytes(30), ())] * 19_999 + [(TIME, None, b"", ())]
     batch, config = build_new_batch(entries, codec=codec), LogConfig(cleanup_policy=frozenset({"compact"}))

@@ -1,5 +1,7 @@
 from random import Random
 
+import pytest
+
 from odradek.proto.kafka.record_batch import Record, build_batch, compute_crc
 from odradek.storage.log_config import LogConfig
 from odradek.storage.validation.batch_validator import validate
@@ -38,9 +40,10 @@ def draw_batch(random, *, is_damaged):
     return data
 
 
-def test_what_the_fast_path_accepts_the_validator_accepts_with_the_same_result():
+@pytest.mark.parametrize("tries", [500, pytest.param(5000, marks=pytest.mark.ci)])
+def test_what_the_fast_path_accepts_the_validator_accepts_with_the_same_result(tries):
     random, accepted = Random(0), 0
-    for _ in range(5000):
+    for _ in range(tries):
         config = random.choice(CONFIGS)
         batches = [draw_batch(random, is_damaged=number == 0) for number in range(random.choice([1, 1, 3]))]
         random.shuffle(batches)
@@ -58,7 +61,7 @@ def test_what_the_fast_path_accepts_the_validator_accepts_with_the_same_result()
             end = headers[-1].last_offset + 1
             assert joined[:5] == (b"".join(batches), kept, end, newest.max_timestamp, newest.last_offset)
             accepted += 1
-    assert accepted > 1000
+    assert accepted > tries // 5
 
 
 def test_the_halves_of_a_batch_from_two_requests_are_no_batch():

@@ -141,6 +141,7 @@ def test_usual_names_cause_no_word(run):
         assert (done.code, done.err) == (exits.OK, ""), line
 
 
+@pytest.mark.ci
 def test_what_another_tool_has_stored_is_pointed_out_and_can_be_removed(run, server):
     async def store():
         async with Admin(server) as admin:

@@ -134,6 +134,7 @@ def test_records_settings_and_offsets_come_back(source, target, backups, alone):
     assert {path.stat().st_mode & 0o077 for path in backups.folder.rglob("*.*")} == {0}
 
 
+@pytest.mark.ci
 def test_a_topic_keeps_the_retention_that_it_had_from_its_cluster(target, backups):
     with BrokerThread(grpc=True, settings={"log.retention.ms": 10**14}) as source:
         put(source, source.create_topic("t"), b"a", timestamp_ms=1000)
@@ -144,6 +145,7 @@ def test_a_topic_keeps_the_retention_that_it_had_from_its_cluster(target, backup
         assert admin.get_topic("t").configs == {"retention.ms": str(10**14)}
 
 
+@pytest.mark.ci
 def test_records_that_retention_will_delete_are_announced(source, target, backups):
     put(source, source.create_topic("t", 1, {"retention.ms": 10**9}), b"a", timestamp_ms=1000)
     backups.create(source)
@@ -151,6 +153,7 @@ def test_records_that_retention_will_delete_are_announced(source, target, backup
     assert backups.restore(target, "-c", "retention.ms=-1").err == ""
 
 
+@pytest.mark.ci
 def test_a_log_may_begin_far_from_zero(source, target, backups, alone):
     source.create_topic("t", 1, {"internal.restore.id": "x"})
     batch = build_new_batch([(round(time.time() * 1000), None, b"far", ())])
@@ -238,6 +241,7 @@ def test_transactions_are_whole_or_aborted(source, target, backups, monkeypatch)
     wait_until(lambda: values(target, "t") == [b"yes", b"new", b"yes"], 5, lambda: str(values(target, "t")))
 
 
+@pytest.mark.ci
 def test_a_transaction_that_ends_during_the_snapshot_counts_if_its_offsets_do(
     source, target, backups, monkeypatch
 ):
@@ -282,6 +286,7 @@ def test_a_transaction_leaves_no_marker_in_a_topic_that_is_being_restored(target
     assert call(target, pb.RestoreRecordsRequest(topic="t", restore_id="x")).log_end_offset == 0
 
 
+@pytest.mark.ci
 def test_new_producers_are_no_duplicates_of_restored_ones(source, target, backups):
     source.create_topic("t")
     for _ in range(2):
@@ -332,7 +337,9 @@ def moment():
     return str(found)
 
 
-@pytest.mark.parametrize("order", [1, -1], ids=["early letter first", "early letter last"])
+@pytest.mark.parametrize(
+    "order", [1, pytest.param(-1, marks=pytest.mark.ci)], ids=["early letter first", "early letter last"]
+)
 def test_a_restore_stops_at_a_time(source, target, backups, order):
     source.create_topic("t", 2)
     source.create_topic("batch")
@@ -371,6 +378,7 @@ def test_a_restore_stops_at_a_time(source, target, backups, order):
         assert {worker.receive(5000).value for _ in range(2)} == {b"early", b"new"}
 
 
+@pytest.mark.ci
 def test_a_transaction_that_the_time_cuts_in_one_partition_is_aborted_in_all(source, target, backups):
     source.create_topic("t", 2)
     by = producer(source, transactional_id="x")
@@ -389,6 +397,7 @@ def test_a_transaction_that_the_time_cuts_in_one_partition_is_aborted_in_all(sou
     assert (len(records(target, "t")), values(target, "t")) == (2, [b"next"])
 
 
+@pytest.mark.ci
 def test_the_time_chooses_the_backup_and_spares_records_of_earlier_ones(source, target, backups):
     source.create_topic("gone")
     source.create_topic("table", 1, COMPACTED)
@@ -432,6 +441,7 @@ def test_a_backup_adds_only_what_is_new(source, target, backups, monkeypatch):
     assert records(target, "t") == records(source, "t") and len(records(target, "table")) == 3
 
 
+@pytest.mark.ci
 def test_backups_of_an_empty_successor_replace_none(target, backups):
     settings = {"odradek.cluster.id": "MkU3OEVBNTcwNTJENDM2Qg"}
     with BrokerThread(grpc=True, settings=settings) as lost:
@@ -449,6 +459,7 @@ def test_backups_of_an_empty_successor_replace_none(target, backups):
     assert values(target, "t") == [b"a"]
 
 
+@pytest.mark.ci
 def test_a_whole_backup_is_not_pruned_in_favour_of_a_damaged_one(source, backups):
     put(source, source.create_topic("t"), b"a")
     backups.create(source)
@@ -460,6 +471,7 @@ def test_a_whole_backup_is_not_pruned_in_favour_of_a_damaged_one(source, backups
     assert backups.states() == ["complete", "damaged"]
 
 
+@pytest.mark.ci
 def test_a_key_whose_tombstone_came_and_went_between_two_backups_stays_deleted(source, target, backups):
     source.create_topic("t", 1, COMPACTED | {"delete.retention.ms": 0})
     put(source, "t", b"old", key=b"k")
@@ -476,6 +488,7 @@ def test_a_key_whose_tombstone_came_and_went_between_two_backups_stays_deleted(s
     assert {one.key for one in target.records("t")} == {b"other"}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("keys", [[b"k"], [b"k", b"stays"]])
 def test_a_key_that_compaction_removes_during_the_backup_is_not_lost(
     source, target, backups, monkeypatch, keys
@@ -495,6 +508,7 @@ def test_a_key_that_compaction_removes_during_the_backup_is_not_lost(
     assert b"new" in values(target, "t")
 
 
+@pytest.mark.ci
 def test_records_that_are_deleted_during_the_backup_move_the_snapshot(
     source, target, backups, monkeypatch, alone
 ):
@@ -525,10 +539,17 @@ def flip(path):
     ("pattern", "damage", "said"),
     [
         ("records/*/*", flip, "(t/0, offsets 0 to 0) is damaged: its checksum is wrong"),
-        ("records/*/*", lambda path: path.write_bytes(b""), "is damaged: it has 0 of"),
-        ("records/*/*", lambda path: path.unlink(), "is missing"),
-        ("backups/*", flip, ".backup is damaged"),
-        ("backups/*", lambda path: path.write_bytes(path.read_bytes()[:200]), ".backup is damaged"),
+        pytest.param(
+            "records/*/*", lambda path: path.write_bytes(b""), "is damaged: it has 0 of", marks=pytest.mark.ci
+        ),
+        pytest.param("records/*/*", lambda path: path.unlink(), "is missing", marks=pytest.mark.ci),
+        pytest.param("backups/*", flip, ".backup is damaged", marks=pytest.mark.ci),
+        pytest.param(
+            "backups/*",
+            lambda path: path.write_bytes(path.read_bytes()[:200]),
+            ".backup is damaged",
+            marks=pytest.mark.ci,
+        ),
     ],
 )
 def test_a_damaged_backup_is_reported_and_changes_nothing(source, target, backups, pattern, damage, said):
@@ -544,6 +565,7 @@ def test_a_damaged_backup_is_reported_and_changes_nothing(source, target, backup
     assert backups.run("verify", None, "--backup", mended).code == 0
 
 
+@pytest.mark.ci
 def test_a_backup_that_was_cut_off_is_reported(source, target, backups, monkeypatch):
     put(source, source.create_topic("t"), b"a")
     whole = backups.create(source)["id"]
@@ -561,6 +583,7 @@ def test_a_backup_that_was_cut_off_is_reported(source, target, backups, monkeypa
     assert backups.states() == ["complete", "complete"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "step", [("CreateTopicRequest", 3), ("RestoreRecordsRequest", 3), ("RestoreGroupRequest", 1)], ids=str
 )
@@ -595,6 +618,7 @@ def test_a_topic_in_use_cannot_be_marked_as_being_restored(target, alone):
     assert done.code == exits.FAILED and "only to a new topic" in done.err
 
 
+@pytest.mark.ci
 def test_a_queue_gets_nothing_from_a_topic_that_is_being_restored(target):
     target.create_topic("t", 1, {"internal.restore.id": "x"})
     target.create_queue("q", topic="t")
@@ -608,6 +632,7 @@ def test_a_queue_gets_nothing_from_a_topic_that_is_being_restored(target):
         assert worker.receive(20_000).value == b"a"
 
 
+@pytest.mark.ci
 def test_only_a_producer_name_with_a_recent_record_is_remembered(source, target, backups):
     def publish(broker, name, days_ago):
         record = {"value": name.encode(), "timestamp_ms": round(time.time() * 1000) - days_ago * 86_400_000}
@@ -623,6 +648,7 @@ def test_only_a_producer_name_with_a_recent_record_is_remembered(source, target,
     assert values(target, "t") == [b"weekly", b"retried", b"weekly"]
 
 
+@pytest.mark.ci
 def test_retention_deletes_the_old_records_of_a_quiet_topic(source, backups):
     source.create_topic("t", 1, {"segment.ms": 3_600_000})
     for hours in 100, 0:
@@ -633,6 +659,7 @@ def test_retention_deletes_the_old_records_of_a_quiet_topic(source, backups):
         wait_until(lambda: values(target, "t") == [b"0"], 5, "retention")
 
 
+@pytest.mark.ci
 def test_a_group_with_any_id_is_restored(source, target, backups):
     put(source, source.create_topic("t"), b"a")
     commit(source, "g" * 2000, TopicPartition("t", 0, 1))
@@ -640,6 +667,7 @@ def test_a_group_with_any_id_is_restored(source, target, backups):
     assert "1 group" in backups.restore(target).out
 
 
+@pytest.mark.ci
 def test_a_group_in_use_is_not_overwritten(source, target, backups):
     source.create_queue("q")
     backups.create(source)

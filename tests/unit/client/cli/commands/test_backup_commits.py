@@ -75,6 +75,7 @@ def test_only_commits_of_the_backup_are_done_also_after_a_second_move(source, ta
         assert answers(third, *saved, *later, own) == [DONE, DONE, LOST, LOST, LOST, DONE]
 
 
+@pytest.mark.ci
 def test_a_restore_to_an_earlier_time_takes_commits_back(source, target, backup):
     early = write(source, "early")
     time.sleep(0.005)
@@ -90,6 +91,7 @@ def test_a_restore_to_an_earlier_time_takes_commits_back(source, target, backup)
     assert answers(target, early, late) == [DONE, LOST]
 
 
+@pytest.mark.ci
 def test_no_commit_is_done_if_records_are_left_out(source, target, backup):
     source.create_topic("other")
     old = write(source, "sink")
@@ -104,6 +106,7 @@ def test_no_commit_is_done_if_records_are_left_out(source, target, backup):
     assert answers(target, both) == [LOST]
 
 
+@pytest.mark.ci
 def test_no_commit_of_a_partial_backup_is_done(source, target, backup, alone, tmp_path, monkeypatch):
     async def with_offline_topic(calls, snapshot, *_):
         snapshot.offline_topics.add(name="other", topic_id=bytes(16))
@@ -116,6 +119,7 @@ def test_no_commit_of_a_partial_backup_is_done(source, target, backup, alone, tm
     assert answers(target, old) == [LOST]
 
 
+@pytest.mark.ci
 def test_a_topic_comes_back_to_its_own_cluster_without_commits(source, backup):
     source.create_topic("other")
     old = write(source, "sink")
@@ -126,6 +130,7 @@ def test_a_topic_comes_back_to_its_own_cluster_without_commits(source, backup):
     assert answers(source, old, old._replace(transactional_id="unknown")) == [DONE, UNKNOWN]
 
 
+@pytest.mark.ci
 def test_a_restore_says_that_an_old_node_keeps_the_commits_out(source, target, backup, monkeypatch):
     require_level = DataFormatUpgrade.require_level
 

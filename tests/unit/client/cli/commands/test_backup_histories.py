@@ -113,6 +113,7 @@ def site(alone, tmp_path, monkeypatch):
         yield made
 
 
+@pytest.mark.ci
 def test_an_equal_last_batch_hides_no_rollback(site):
     site.copy()
     for value in "undone", "paid-1":
@@ -211,6 +212,7 @@ def test_a_time_spares_only_the_records_that_an_earlier_backup_has(site, is_roll
     assert ("rolled back" in site.said and first in site.said) == is_rolled_back
 
 
+@pytest.mark.ci
 def test_a_partial_backup_says_so_and_spares_the_last_copy(site):
     site.write("a1", topic=site.node.create_topic("scratch"))
     site.save()

@@ -147,6 +147,7 @@ def test_a_wrong_variable_is_named(s3, alone, monkeypatch, name, value):
     assert done.code == exits.USAGE and name in done.err and "cret" not in done.err
 
 
+@pytest.mark.ci
 def test_a_private_authority_is_trusted_only_with_its_bundle(s3, alone, monkeypatch, tmp_path):
     authority, context = Authority(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(authority.issue().pem_file())

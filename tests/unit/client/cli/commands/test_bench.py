@@ -1,5 +1,7 @@
 import json
 
+import pytest
+
 from odradek.client.cli import exits
 
 
@@ -23,6 +25,7 @@ def test_no_list_is_sent_after_the_duration(odradek):
     assert json.loads(odradek("bench", "produce", *arguments).out)["records"] == 100
 
 
+@pytest.mark.ci
 def test_a_given_rate_for_a_given_time(odradek):
     arguments = (
         "b-rate",

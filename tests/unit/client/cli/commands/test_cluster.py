@@ -94,6 +94,7 @@ def test_health_says_why_a_node_refuses_writes(odradek, monkeypatch):
     assert json.loads(health.out)["nodes_refusing_writes"] == [1]
 
 
+@pytest.mark.ci
 def test_health_finds_a_full_disk_for_a_user_who_may_only_describe_the_cluster(alone, monkeypatch):
     settings = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": True}
     with BrokerThread(settings=settings, grpc=True) as broker:
@@ -109,6 +110,7 @@ def test_health_finds_a_full_disk_for_a_user_who_may_only_describe_the_cluster(a
     assert "cannot tell whether a certificate has expired" in health.err
 
 
+@pytest.mark.ci
 def test_health_without_permissions_promises_nothing(alone, monkeypatch):
     settings = {"authorizer.class.name": STANDARD_AUTHORIZER}
     with BrokerThread(settings=settings, grpc=True) as broker:

@@ -74,6 +74,7 @@ def test_scripts_are_understood_by_their_shells(alone, shell, tmp_path):
     assert (checked.returncode, checked.stderr) == (0, "")
 
 
+@pytest.mark.ci
 def test_bash_completes(alone, tmp_path):
     if shutil.which("bash") is None:
         pytest.skip("there is no bash here")

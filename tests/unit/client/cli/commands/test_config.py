@@ -130,6 +130,7 @@ def test_a_setting_in_the_wrong_place_is_refused_with_the_right_name(odradek, re
     assert odradek("config", "list", "cluster").out == before
 
 
+@pytest.mark.ci
 def test_a_name_that_may_be_a_tools_is_stored_with_a_warning_each_time(odradek):
     for _ in range(2):
         done = odradek("config", "set", "cluster", "zzz.ms=1d")

@@ -60,6 +60,7 @@ def test_a_group_goes_on_where_it_was(ten):
     assert json.loads(ten("group", "describe", "c-group", "-o", "json").out)[0]["lag"] == 0
 
 
+@pytest.mark.ci
 def test_a_group_goes_on_behind_what_a_closed_pipe_took(ten):
     command = "import sys; from odradek.node.cli import main; sys.exit(main())"
     arguments = [sys.executable, "-c", command, "consume", "c-ten", "-g", "c-pipe"]
@@ -126,6 +127,7 @@ async def test_a_node_that_sends_nothing_is_no_end(monkeypatch):
         await module._print_records(options, consumer, {TopicPartition("t", 0): 8}, None)
 
 
+@pytest.mark.ci
 def test_an_offset_whose_record_is_deleted(odradek, tmp_path):
     (tmp_path / "in").write_bytes(b"a\nb\nc\n")
     odradek("produce", "c-trimmed", "-p", "0", str(tmp_path / "in"))

@@ -44,6 +44,7 @@ def test_a_cluster_of_one_is_well(odradek, tmp_path):
     assert re.search(r", fsyncs \d+ \(median [\d.]+ ms\)\.$", text.strip())
 
 
+@pytest.mark.ci
 def test_it_says_whether_the_node_has_the_compiled_core(odradek, monkeypatch):
     monkeypatch.setattr(native, "WHY_NOT_COMPILED", "")
     text = odradek("doctor", "--watch", "0").out
@@ -54,6 +55,7 @@ def test_it_says_whether_the_node_has_the_compiled_core(odradek, monkeypatch):
     assert "compiled cores" not in text
 
 
+@pytest.mark.ci
 def test_what_it_is_told_to_look_at_is_not_there(odradek, tmp_path):
     outcome = odradek("doctor", "--watch", "0", "-g", "d-ghost", "-o", "json")
     assert "Could not look at the groups" in outcome.out
@@ -79,6 +81,7 @@ def secured(ca, identity):
     return ca.node_properties(identity) | {"listener.security.protocol.map": "PLAINTEXT:SSL"}
 
 
+@pytest.mark.ci
 def test_what_a_node_finds_unsafe_is_a_warning(alone, tmp_path):
     ca = Authority(tmp_path)
     with BrokerThread(settings=secured(ca, ca.issue("CN=node", days=3)), grpc=True) as broker:
@@ -87,6 +90,7 @@ def test_what_a_node_finds_unsafe_is_a_warning(alone, tmp_path):
     assert re.search(r"WARNING  node 1 .*GRPC.*\n  The certificate CN=node expires on", outcome.out)
 
 
+@pytest.mark.ci
 def test_a_certificate_that_has_expired_keeps_doctor_out_and_is_its_finding(alone, tmp_path):
     ca = Authority(tmp_path)
     with BrokerThread(settings=secured(ca, ca.issue(days=-1)), grpc=True) as broker:
@@ -136,6 +140,7 @@ def test_it_finds_what_the_alerts_about_consumers_and_logs_find(alone, monkeypat
     assert "\n     See docs/operate/alerts.md#odradekdisktakesnowrites\n" in text
 
 
+@pytest.mark.ci
 def test_a_node_whose_crc_library_lacks_its_extension(alone, tmp_path, monkeypatch):
     (tmp_path / "sitecustomize.py").write_text("import sys; sys.modules['google_crc32c._crc32c'] = None")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))

@@ -55,6 +55,7 @@ def test_who_is_not_there(orders):
     assert orders("group", "remove-member", "g-none", "--member", "m").code == exits.NOT_FOUND
 
 
+@pytest.mark.ci
 def test_a_group_of_the_consumer_protocol(orders, server):
     with Admin(server) as admin:
         (node,) = admin.get_cluster().nodes
@@ -84,6 +85,7 @@ def test_a_group_of_the_consumer_protocol(orders, server):
     assert orders("group", "delete", "g-new").code == exits.OK
 
 
+@pytest.mark.ci
 def test_seek_leaves_out_the_partitions_without_a_committed_offset_and_says_so(odradek):
     def seek(*flags):
         rows = json.loads(odradek("group", "seek", "g-half", "-o", "json", "--to", *flags).out)

@@ -1,3 +1,5 @@
+import pytest
+
 from odradek.client.cli import exits
 from odradek.testing import BrokerThread
 
@@ -14,6 +16,7 @@ def test_lines_keys_headers_compression(odradek, tmp_path):
     assert _all(odradek, "p-lines", "%k=%s %h;") == "a=1 h=1;b=2 h=1;=no key h=1;"
 
 
+@pytest.mark.ci
 def test_an_equals_sign_between_key_and_value(odradek, tmp_path):
     (tmp_path / "in").write_bytes(b"a=1\n")
     for arguments in (["-K="], ["-K", "="], ["--key-delimiter", "="]):
@@ -22,6 +25,7 @@ def test_an_equals_sign_between_key_and_value(odradek, tmp_path):
     assert odradek("produce", "p-equals", "-K", "", str(tmp_path / "in")).code == exits.USAGE
 
 
+@pytest.mark.ci
 def test_whole_files_and_a_key_behind_them(odradek, tmp_path):
     odradek("topic", "create", "p-whole", "-p", "1")
     (tmp_path / "in").write_bytes(b"1\n2\n")
@@ -30,6 +34,7 @@ def test_whole_files_and_a_key_behind_them(odradek, tmp_path):
     assert _all(odradek, "p-whole") == "K=1\n2\n;L=1\n2\n;"
 
 
+@pytest.mark.ci
 def test_a_template_names_topics_and_partitions(odradek, tmp_path):
     for topic in ("p-one", "p-two"):
         odradek("topic", "create", topic, "-p", "2")
@@ -57,6 +62,7 @@ def test_times_of_records(odradek, tmp_path):
     assert wrong.code == exits.USAGE and "'noon' is not a time" in wrong.err
 
 
+@pytest.mark.ci
 def test_a_topic_is_copied_as_json(odradek, tmp_path):
     odradek("topic", "create", "p-json", "-p", "3")
     (tmp_path / "in").write_bytes(b"2|17|a=1|x\xff\n0|18||\n1|19||z\n")
@@ -125,6 +131,7 @@ def test_what_was_wrong_is_said(odradek, tmp_path):
     assert large.code in (exits.PARTLY, exits.FAILED) and "MESSAGE_TOO_LARGE" in large.err
 
 
+@pytest.mark.ci
 def test_a_bad_row_ends_the_input_behind_the_rows_before_it(odradek, tmp_path):
     odradek("topic", "create", "p-rows", "-p", "1")
     (tmp_path / "in").write_bytes(b"a\t1\nb 2\nc\t3\n")
@@ -138,6 +145,7 @@ def test_a_bad_row_ends_the_input_behind_the_rows_before_it(odradek, tmp_path):
     assert odradek("produce", "p-rows", "--skip-bad", str(tmp_path / "in")).code == exits.USAGE
 
 
+@pytest.mark.ci
 def test_a_compacted_topic_says_that_it_needs_keys(odradek, tmp_path):
     odradek("topic", "create", "p-keys", "-p", "1", "-c", "cleanup.policy=compact")
     (tmp_path / "in").write_bytes(b"a:1\n\nb:2\n")

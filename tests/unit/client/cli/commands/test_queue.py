@@ -85,6 +85,7 @@ def test_create_sets_changes_and_removes_limits(odradek, described):
     assert described("bounded")["overflow"] is None
 
 
+@pytest.mark.ci
 def test_a_full_queue_and_a_blocking_key_are_shown(odradek, server, described):
     look_ahead = "odradek.share.max.open.records=100"
     odradek("queue", "create", "keyed", "--ordered", "--max-length", "110", "-c", look_ahead)
@@ -108,6 +109,7 @@ def test_an_ordered_queue_with_several_partitions_gets_a_warning(odradek):
     assert "hash keys alike" in odradek("queue", "create", "hashed", "--ordered", "-p", "2").err
 
 
+@pytest.mark.ci
 def test_a_long_backoff_raises_the_longest_one(odradek, described):
     assert "every pause is 30 min" in odradek("queue", "create", "slow", "--backoff", "30m").err
     assert described("slow")["backoff_ms"] == 1_800_000
@@ -153,6 +155,7 @@ def test_a_refusal_names_a_topic_that_the_user_did_not(capsys, key):
     assert "lacks READ on topic 'dlq.q'" in capsys.readouterr().err
 
 
+@pytest.mark.ci
 def test_a_new_queue_begins_at_the_end_or_at_the_start(odradek, server, described):
     odradek("topic", "create", "older")
     publish(server, "older", b"before")
@@ -196,6 +199,7 @@ def test_messages_are_counted_and_shown_in_each_state(odradek, server, described
     assert re.search(r"\nshown +1 +0 +1 +1 +1  [\d.]+ m?s +0  shown\s", odradek("queue", "list").out)
 
 
+@pytest.mark.ci
 def test_a_message_for_a_past_time_is_no_older_than_its_record(odradek, server, described):
     odradek("queue", "create", "past")
     publish(server, "past", b"v", deliver_at=datetime(2020, 1, 1, tzinfo=UTC))
@@ -222,6 +226,7 @@ def test_redrive_is_for_one_queue_and_tells_what_the_topic_has_lost(odradek, ser
     assert (described("failing")["dead"], described("bystander")["ready"]) == (0, 1)
 
 
+@pytest.mark.ci
 def test_describe_says_why_dead_letters_are_stuck(odradek, server, described):
     odradek("queue", "create", "stuck")
     odradek("topic", "delete", "dlq.stuck")
@@ -239,6 +244,7 @@ def test_describe_says_why_dead_letters_are_stuck(odradek, server, described):
     assert described("stuck", dead=1)["dead_pending"] == 0
 
 
+@pytest.mark.ci
 def test_purge_asks_and_drops_either_waiting_or_dead_messages(odradek, server, described):
     odradek("queue", "create", "purged", "-p", "1")
     publish(server, "purged", b"dead")
@@ -267,6 +273,7 @@ def test_a_deleted_queue_leaves_its_topics_and_a_new_one_starts_afresh(odradek, 
     described("gone", max_deliveries=5, topics=[{"topic": "gone", "bindings": []}])
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("verb", ["describe", "peek", "purge", "redrive", "delete"])
 def test_a_consumer_group_is_no_queue_and_stays(odradek, verb):
     odradek("topic", "create", "read", "--if-not-exists")
@@ -294,12 +301,14 @@ def test_wrong_usage(alone, deaf, arguments, said):
     assert refused.code == exits.USAGE and said in refused.err
 
 
+@pytest.mark.ci
 def test_a_new_queue_says_that_its_options_do_not_change_an_old_topic(odradek):
     options = ("--topic", "parcels", "--topic-config", "retention.ms=-1")
     assert not odradek("queue", "create", "packing", "labels", *options).err
     assert "topic parcels exists" in odradek("queue", "create", "customs", *options).err
 
 
+@pytest.mark.ci
 def test_topic_redrive_points_to_queue_redrive(odradek, server, described):
     odradek("queue", "create", "faxes")
     publish(server, "faxes", b"a")
@@ -314,6 +323,7 @@ def test_a_new_queue_says_how_many_earlier_messages_it_gets(odradek, server):
     assert "gets up to 1 earlier message" in odradek("queue", "create", "waiting").err
 
 
+@pytest.mark.ci
 def test_a_second_topic_is_reported_as_added(odradek):
     create = "queue", "create", "q-both", "--topic"
     assert "q-both: created (topic q-left," in odradek(*create, "q-left").out

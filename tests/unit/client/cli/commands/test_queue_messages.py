@@ -56,6 +56,7 @@ def test_a_damaged_batch_that_stops_a_queue_is_reported(odradek, tmp_path):
         assert "damaged" not in odradek("queue", "describe", "q", "-s", broker.grpc_servers).out
 
 
+@pytest.mark.ci
 def test_peek_says_which_dead_message_lost_its_worker(odradek, server):
     odradek("queue", "create", "m-hint", "--max-deliveries", "1")
     for key in "ab":

@@ -1,3 +1,5 @@
+import pytest
+
 from odradek.client.cli import exits
 from odradek.client.patterns.worker.dead_letters import TOPIC
 
@@ -13,6 +15,7 @@ def test_dead_letters_are_sent_back(odradek, tmp_path):
     assert odradek("topic", "consume", "mails", "-e").out == "first\nsecond\n"
 
 
+@pytest.mark.ci
 def test_a_letter_without_an_origin_needs_an_address(odradek, tmp_path):
     odradek("topic", "create", "strays", "elsewhere")
     (tmp_path / "letter").write_text("lost\n")

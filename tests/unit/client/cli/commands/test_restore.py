@@ -316,6 +316,7 @@ def test_a_new_cluster_remembers_deleted_queues_awaited_topics_and_inherited_lim
         wait_until(lambda: retention(other) == 30, 10, "the inherited limit")
 
 
+@ci
 def test_unread_records_that_would_expire_are_named_and_can_be_kept(broker, admin, run, monkeypatch):
     for topic in "t", "read":
         put(broker, broker.create_topic(topic, 1, {"retention.ms": -1}), b"a", b"b", days_ago=8)
@@ -376,6 +377,7 @@ def test_a_restore_of_a_topic_continues_after_each_step(broker, admin, run, monk
     assert counts(admin) == (1, 1)
 
 
+@ci
 def test_wrong_names_change_nothing(admin, run):
     run("topic create t u", "save")
     run("restore --as x", "restore --topic t --topic u --as x", "restore --topic t --as=", code=exits.USAGE)

@@ -141,15 +141,15 @@ def test_schemas_are_registered_checked_and_read(broker, schema, alone, tmp_path
         schema(command, exits.USAGE)
 
 
+@pytest.mark.ci
 def test_the_registry_of_another_cluster_is_not_taken(broker, schema):
     port = broker.schema_registry_url.rpartition(":")[2]
     with BrokerThread(settings=HTTP | {"odradek.http.advertised.port": port}, grpc=True) as other:
         assert "another cluster" in schema(f"list -s {other.grpc_servers}", exits.UNREACHABLE)
 
 
-@pytest.mark.parametrize(
-    "listing", ["pages", *(pytest.param(one, marks=pytest.mark.ci) for one in ("karapace", "none"))]
-)
+@pytest.mark.ci
+@pytest.mark.parametrize("listing", ["pages", "karapace", "none"])
 def test_an_import_follows_its_source(broker, schema, source, listing):
     source.listing = listing
     assert "3 to copy, 1 to mark as deleted, 3 settings" in schema(f"import {source.url} --dry-run")
@@ -312,6 +312,7 @@ def test_consume_reads_a_guid_in_a_header_and_leaves_number_keys_alone(broker, a
     assert paths.count("/v1/metadata/id") == 3
 
 
+@pytest.mark.ci
 def test_an_import_from_another_cluster_brings_every_id_of_a_version(broker, schema):
     with BrokerThread() as other:
         with_guids = {"confluent-accept-unknown-properties": "true"}
@@ -344,6 +345,7 @@ def test_an_import_from_another_cluster_brings_every_id_of_a_version(broker, sch
         ]
 
 
+@pytest.mark.ci
 def test_an_import_stops_if_the_cluster_takes_a_referenced_version_meanwhile(broker, schema, monkeypatch):
     target, check = Rest(broker.schema_registry_url), importing._check
 

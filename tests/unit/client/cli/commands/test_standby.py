@@ -158,6 +158,7 @@ def test_a_standby_follows_changes_and_is_promoted_like_a_restore(sites):
         assert sorted(worker.receive(20_000).value for _ in range(2)) == [b"b", b"c"]
 
 
+@ci
 def test_after_a_promotion_no_command_changes_the_cluster_and_the_source_makes_no_backup(sites):
     put(sites.source, sites.source.create_topic("t"), b"a")
     sites.save()
@@ -178,6 +179,7 @@ def test_after_a_promotion_no_command_changes_the_cluster_and_the_source_makes_n
     assert after == before
 
 
+@ci
 def test_a_standby_begins_empty_and_takes_no_topics_from_clients(sites):
     assert "no complete backup" in sites.follow(exits.NOT_FOUND).err
     sites.source.create_topic("t")
@@ -578,6 +580,7 @@ def test_the_service_outlives_an_outage_and_a_pruned_backup_and_ends_at_the_prom
     assert values(sites.standby, "t") == [b"b"]
 
 
+@ci
 def test_a_standby_names_its_other_settings_and_its_topics_keep_the_inherited_ones(sites):
     sites.source = sites.node({"transaction.max.timeout.ms": "3600000", "log.roll.hours": "2"})
     sites.source.create_topic("orders")

@@ -1,5 +1,7 @@
 import json
 
+import pytest
+
 from odradek.client.cli import exits
 from odradek.testing import BrokerThread
 
@@ -62,6 +64,7 @@ def test_the_options_of_kafkas_tool(odradek):
     assert odradek("topic", "delete").code == exits.USAGE
 
 
+@pytest.mark.ci
 def test_settings_that_the_user_may_not_read_are_called_hidden(alone, monkeypatch):
     settings = {
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

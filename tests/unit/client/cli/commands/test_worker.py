@@ -26,7 +26,9 @@ async def make():
 """
 
 
-@pytest.mark.parametrize(("signals", "code", "out"), [(1, 0, "done 1\n"), (2, 130, "")])
+@pytest.mark.parametrize(
+    ("signals", "code", "out"), [(1, 0, "done 1\n"), pytest.param(2, 130, "", marks=pytest.mark.ci)]
+)
 def test_the_first_signal_waits_for_the_handlers_and_the_second_exits(
     odradek, server, tmp_path, signals, code, out
 ):
@@ -47,6 +49,7 @@ def test_the_first_signal_waits_for_the_handlers_and_the_second_exits(
             worker.kill()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("unbuffered", ["", "1"])
 def test_printed_lines_come_whole_and_at_once(tmp_path, monkeypatch, unbuffered):
     monkeypatch.setenv("PYTHONUNBUFFERED", unbuffered)
@@ -92,6 +95,7 @@ worker = WorkQueue("{server}", queue="{queue}", handler=handle)
 """
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("kind", ["def", "async def"])
 def test_a_handler_that_exits_gives_its_exit_code(odradek, server, tmp_path, kind):
     queue = f"w-exits-{len(kind)}"
@@ -102,6 +106,7 @@ def test_a_handler_that_exits_gives_its_exit_code(odradek, server, tmp_path, kin
     assert done.returncode == 7 and "Traceback" not in done.stderr
 
 
+@pytest.mark.ci
 def test_a_worker_that_cannot_join_is_not_called_running(odradek, server, tmp_path):
     odradek("topic", "create", "w-compacted", "-c", "cleanup.policy=compact")
     (tmp_path / "tasks.py").write_text(EXITING.format(kind="def", server=server, queue="w-compacted"))

@@ -128,6 +128,7 @@ def test_quotas(root):
     assert root("quota", "set", "--user", "", "producer_byte_rate=1").code == exits.USAGE
 
 
+@pytest.mark.ci
 def test_the_last_super_user_is_not_deleted_without_a_question(alone, monkeypatch):
     users = ",".join(f"SCRAM-SHA-512=[name={name},password=secret]" for name in ("admin", "second", "bob"))
     users += ",SCRAM-SHA-256=[name=unusable,password=secret]"

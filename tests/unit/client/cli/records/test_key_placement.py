@@ -33,7 +33,11 @@ def places(odradek, topic, length):
 
 @pytest.mark.parametrize(
     ("name", "settings"),
-    [("crc32", {}), ("fnv1a", {"partitioner": "fnv1a"}), ("murmur2", {"partitioner": "murmur2_random"})],
+    [
+        ("crc32", {}),
+        pytest.param("fnv1a", {"partitioner": "fnv1a"}, marks=pytest.mark.ci),
+        pytest.param("murmur2", {"partitioner": "murmur2_random"}, marks=pytest.mark.ci),
+    ],
 )
 def test_the_partitioner_of_librdkafka_is_followed(odradek, broker, tmp_path, name, settings):
     odradek("topic", "create", name, "-p", "6")
@@ -47,6 +51,7 @@ def test_the_partitioner_of_librdkafka_is_followed(odradek, broker, tmp_path, na
     assert places(odradek, name, 2) == places(odradek, name, 1)
 
 
+@pytest.mark.ci
 def test_a_tombstone_goes_to_each_partition_with_the_key_or_warns(odradek, tmp_path, monkeypatch):
     odradek("topic", "create", "spread", "-p", "4")
     by_hash = partition_for(b"k", 4)
@@ -61,6 +66,7 @@ def test_a_tombstone_goes_to_each_partition_with_the_key_or_warns(odradek, tmp_p
     assert f"only in partition {by_hash}" in late.err and late.out.startswith(f"spread/{by_hash}@")
 
 
+@pytest.mark.ci
 def test_in_a_large_topic_the_tombstone_finds_the_partition_of_librdkafka(odradek, monkeypatch):
     def slow(connection, topic, key, partitions):
         if len(partitions) > 3:

@@ -35,6 +35,7 @@ def replicas(cluster, topic):
     return cluster.clients[1].node.image.partition(topic, 0).replicas
 
 
+@pytest.mark.ci
 async def test_a_stale_plan_changes_nothing(cluster, monkeypatch):
     admin = cluster.admin
     topic, task = await planned(cluster, 2)
@@ -87,6 +88,7 @@ async def test_the_result_is_looked_at(cluster, monkeypatch):
         await decommission._stop(admin, 1, {1})
 
 
+@pytest.mark.ci
 async def test_the_throttle_of_the_operator_outlasts_tasks(cluster, caplog):
     admin, resource = cluster.admin, ConfigResource.cluster()
 
@@ -112,6 +114,7 @@ async def test_the_throttle_of_the_operator_outlasts_tasks(cluster, caplog):
     assert "not a known setting" not in caplog.text
 
 
+@pytest.mark.ci
 async def test_a_plan_that_does_not_fit_is_refused(cluster, monkeypatch, capsys):
     _, task = await planned(cluster, 2)
     large = next(iter(task.plan))._replace(size_bytes=500)

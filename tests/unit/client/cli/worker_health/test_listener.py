@@ -37,8 +37,12 @@ def address():
     ("service_of", "name"),
     [
         (lambda servers: WorkQueue(servers, queue="mails", handler=print), "queue mails"),
-        (lambda servers: WorkQueue(servers, "mails", "senders", print), "mails"),
-        (lambda servers: Subscriber(servers, print, topics=["mails"]), "mails"),
+        pytest.param(
+            lambda servers: WorkQueue(servers, "mails", "senders", print), "mails", marks=pytest.mark.ci
+        ),
+        pytest.param(
+            lambda servers: Subscriber(servers, print, topics=["mails"]), "mails", marks=pytest.mark.ci
+        ),
     ],
 )
 async def test_a_service_is_healthy_only_while_it_has_a_node(address, service_of, name):
@@ -55,6 +59,7 @@ async def test_a_service_is_healthy_only_while_it_has_a_node(address, service_of
     assert "no worker answers" in await complaint_at(address)
 
 
+@pytest.mark.ci
 async def test_a_queue_needs_its_topic_and_a_subscriber_may_wait_for_one(address):
     health = WorkerHealth()
     health.stage = Stage.RUNNING
@@ -68,6 +73,7 @@ async def test_a_queue_needs_its_topic_and_a_subscriber_may_wait_for_one(address
             assert await health.problem() is None
 
 
+@pytest.mark.ci
 async def test_a_consumer_of_a_handler_does_not_count(address):
     health = WorkerHealth()
     health.stage = Stage.RUNNING

@@ -33,7 +33,7 @@ def computes():
     return codes | {ThreadPoolExecutor().submit(exit_code, int).result()}
 
 def terminates():
-    return {exit_code(time.sleep, 2, then=FORK.Process.terminate) for _ in range(10)}
+    return {exit_code(time.sleep, 60, then=FORK.Process.terminate) for _ in range(10)}
 
 def handles_a_signal():
     def child():
@@ -127,16 +127,15 @@ def worker_of(server, folder, arguments, handler, tasks):
                 os.killpg(worker.pid, signal.SIGKILL)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("arguments", "handler", "results"),
     [
         (PROGRAM, "plain", RESULTS),
-        pytest.param(PROGRAM, "on_loop", RESULTS | {"spawns": None}, marks=pytest.mark.ci),
-        pytest.param(COMMAND, "plain", RESULTS | {"spawns": None}, marks=pytest.mark.ci),
-        pytest.param(
-            [*COMMAND, "--processes", "1"], "plain", RESULTS | {"connects": False}, marks=pytest.mark.ci
-        ),
-        pytest.param(COMMAND, "on_loop", RESULTS, marks=pytest.mark.ci),
+        (PROGRAM, "on_loop", RESULTS | {"spawns": None}),
+        (COMMAND, "plain", RESULTS | {"spawns": None}),
+        ([*COMMAND, "--processes", "1"], "plain", RESULTS | {"connects": False}),
+        (COMMAND, "on_loop", RESULTS),
     ],
 )
 def test_the_children_of_a_handler_behave_as_in_any_program(broker, tmp_path, arguments, handler, results):

@@ -143,6 +143,7 @@ async def test_only_a_function_that_always_needs_the_loop_begins_there(kinds, pl
     assert seen == places.split()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("start", [asyncio.gather, asyncio.create_task, asyncio.ensure_future])
 @pytest.mark.filterwarnings("ignore:coroutine 'sleep' was never awaited")
 async def test_the_first_part_of_a_function_for_the_loop_is_repeated_only_at_first(start):

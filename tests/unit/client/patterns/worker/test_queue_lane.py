@@ -102,6 +102,7 @@ async def test_a_handler_that_exceeds_its_time_fails_its_attempt(broker):
     assert worker.counts.retried == 1 and (await reasons(broker, 1))[b"a"].startswith("TimeoutError")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("backoff_ms", "retry"), [(600_000, None), (1, RetryPolicy(9, 600_000, max_delay_ms=600_000))]
 )
@@ -121,6 +122,7 @@ async def test_the_back_off_is_the_policys_or_else_the_queues_and_its_limit_hold
     assert (await reasons(broker, 1))[b"a"].startswith("ZeroDivisionError")
 
 
+@pytest.mark.ci
 async def test_workers_share_a_partition_take_only_what_they_can_start_and_keep_their_locks_until_a_stop(
     broker,
 ):
@@ -171,6 +173,7 @@ async def test_a_worker_of_an_existing_queue_refuses_another_topic(broker):
         await worker_of(broker, len, topic="events").run()
 
 
+@pytest.mark.ci
 async def test_a_queue_takes_over_from_a_consumer_group_with_its_backlog_and_its_retries(
     broker, monkeypatch, caplog
 ):
@@ -209,6 +212,7 @@ async def test_a_queue_takes_over_from_a_consumer_group_with_its_backlog_and_its
     assert dict(seen)[b"retried"] == 1 and caplog.text.count("is drained") == 1
 
 
+@pytest.mark.ci
 async def test_a_move_refuses_a_queue_that_was_created_at_the_end_of_its_topic(broker):
     seen = []
     await broker.create_topic("jobs")
@@ -223,6 +227,7 @@ async def test_a_move_refuses_a_queue_that_was_created_at_the_end_of_its_topic(b
     assert [record.value for record in seen] == [b"backlog"]
 
 
+@pytest.mark.ci
 async def test_a_worker_beyond_the_nodes_sessions_fails_with_the_name_of_the_setting():
     async with Broker(settings={"group.share.max.share.sessions": 1}) as broker:
         await publish(broker, b"a")
@@ -238,6 +243,7 @@ def test_a_handler_that_takes_no_record_is_refused_at_once():
         WorkQueue("localhost:1", queue="jobs", handler=lambda: None)
 
 
+@pytest.mark.ci
 async def test_a_running_worker_follows_a_higher_delivery_limit():
     settings = {"group.share.heartbeat.interval.ms": 50, "group.share.min.heartbeat.interval.ms": 50}
     async with Broker(settings=settings) as broker, broker.admin() as admin:

@@ -9,6 +9,7 @@ from odradek.client.patterns import WorkQueue, running
 from odradek.testing import Broker
 
 
+@pytest.mark.ci
 async def test_a_worker_gets_the_backlog_but_not_what_a_deleted_queue_had(caplog):
     seen = []
     async with Broker() as broker, broker.producer() as producer, broker.admin() as admin:
@@ -22,6 +23,7 @@ async def test_a_worker_gets_the_backlog_but_not_what_a_deleted_queue_had(caplog
     assert len(seen) == 2 and "leaves out up to 1 earlier message" in caplog.text
 
 
+@pytest.mark.ci
 async def test_a_worker_logs_a_long_back_off_of_its_queue(caplog):
     async with Broker() as broker, broker.producer() as producer, broker.admin() as admin:
         await admin.create_queue("q", backoff_ms=1_800_000)

@@ -214,6 +214,7 @@ async def test_a_handler_gets_objects_and_what_cannot_be_decoded_is_a_dead_lette
     )
 
 
+@pytest.mark.ci
 async def test_too_many_threads_that_hang_end_the_worker(monkeypatch):
     monkeypatch.setattr("odradek.client.patterns.worker.handlers.GRACE_S", 0)
     log, gate = MemoryLog(), threading.Event()
