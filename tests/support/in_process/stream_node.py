@@ -25,7 +25,12 @@ from odradek.testing.memory import ROOT, VolatileDisk, memory_ports
 from odradek.v1 import record_service_pb2 as pb
 from odradek.v1.record_pb2 import Record
 
-SETTINGS = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1"]
+SETTINGS = [
+    "group.initial.rebalance.delay.ms=0",
+    "offsets.topic.num.partitions=1",
+    # Tests call the services directly, and these listeners would be a third of the node's start.
+    *(f"odradek.{protocol}.listener=" for protocol in ("grpc", "http", "amqp", "aws")),
+]
 
 
 def on_node(test):

@@ -81,7 +81,14 @@ def _read_until(child, text):
     raise AssertionError(f"{text!r} never came: {lines} {child.stderr.read() if child.stderr else ''}")
 
 
-@pytest.mark.parametrize("numbers", [[signal.SIGTERM], [signal.SIGINT], [signal.SIGHUP] * 2])
+@pytest.mark.parametrize(
+    "numbers",
+    [
+        [signal.SIGTERM],
+        pytest.param([signal.SIGINT], marks=pytest.mark.ci),
+        pytest.param([signal.SIGHUP] * 2, marks=pytest.mark.ci),
+    ],
+)
 def test_a_signal_stops_cleanly(numbers):
     """A terminal that closes may send SIGHUP twice."""
     with _child("Quiet") as child:
@@ -101,6 +108,7 @@ def test_a_node_that_waits_for_others_can_be_stopped():
         assert child.wait(timeout=20) == EXIT_CLEAN
 
 
+@pytest.mark.ci
 def test_a_second_signal_ends_the_process_at_once():
     with _child("Hanging") as child:
         _read_until(child, "p.flush()")
@@ -114,9 +122,9 @@ def test_a_second_signal_ends_the_process_at_once():
     ("kind", "code", "said"),
     [
         ("Failing", EXIT_FAILED, "the disk is gone"),
-        ("Doomed", EXIT_FAILED, "the disk is gone"),
-        ("Broken", EXIT_FAILED, "no such luck"),
-        ("ReadOnly", EXIT_FAILED, "data/raft: Read-only file system"),
+        pytest.param("Doomed", EXIT_FAILED, "the disk is gone", marks=pytest.mark.ci),
+        pytest.param("Broken", EXIT_FAILED, "no such luck", marks=pytest.mark.ci),
+        pytest.param("ReadOnly", EXIT_FAILED, "data/raft: Read-only file system", marks=pytest.mark.ci),
         ("Misconfigured", EXIT_USAGE, "odradek: the directory data is in use by another process"),
     ],
 )
@@ -277,6 +285,7 @@ cli._open_broker = lambda config, **options: Opening()
 sys.exit(cli.main(["start"])) """
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("streams", ["<&- >&-", "2>&-", "<&- >&- 2>&-", ">/dev/full 2>&1"])
 def test_output_that_is_closed_or_full_neither_ends_a_node_nor_gets_into_its_files(streams, tmp_path):
     command = shlex.join([sys.executable, "-c", _FIRST_FILE, "first"])

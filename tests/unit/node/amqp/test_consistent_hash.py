@@ -33,6 +33,7 @@ def test_each_destination_gets_the_share_of_its_weight():
     assert counts == pytest.approx({"a": 300, "b": 600, "c": 2100}, abs=70)
 
 
+@pytest.mark.ci
 def test_a_hundred_equal_destinations_all_get_a_similar_share():
     counts = Counter(destinations({f"queue.{number}": 10 for number in range(100)}))
     assert len(counts) == 100

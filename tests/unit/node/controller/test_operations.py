@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from odradek.node.controller.operations import ENTRY_BYTES_MAX, WAITING_OPERATIONS_MAX, ControllerError
+from odradek.node.controller.operations import ENTRY_BYTES_MAX, ControllerError
 from odradek.node.controller.topics import NewTopic
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.records import ConfigRecord, ControllerResult
@@ -92,12 +92,10 @@ async def test_a_change_that_takes_too_long_is_answered(controller):
     assert not log.waiting
 
 
-async def test_the_queue_has_an_end(controller):
+async def test_the_queue_has_an_end(controller, monkeypatch):
+    monkeypatch.setattr("odradek.node.controller.operations.WAITING_OPERATIONS_MAX", 10)
     await hold(controller)
-    tasks = [
-        asyncio.ensure_future(controller.create_topics([NewTopic("a")]))
-        for _ in range(WAITING_OPERATIONS_MAX + 1)
-    ]
+    tasks = [asyncio.ensure_future(controller.create_topics([NewTopic("a")])) for _ in range(11)]
     await turn()
     with pytest.raises(ControllerError) as caught:
         await controller.create_topics([NewTopic("b")])

@@ -36,6 +36,7 @@ def life(world, names, partitions):
     assert not world.image.layouts
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("count", "partitions"), [(1, 2_500), (600, 1)])
 def test_steps_are_short(count, partitions):
     lines = [0]

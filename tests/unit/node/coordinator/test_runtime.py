@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 from tests.support.in_process.coordinator_config import coordinator_config
+from tests.support.waiting import until
 from tests.unit.raft.raft_cluster import in_virtual_time
 
 from odradek.common.slices import finish
@@ -300,8 +301,8 @@ async def test_the_next_leader_takes_over_the_deadlines_of_each_machine(start):
     shard.on_leadership(True, 2)
     parked = write(other, GroupShard.join, join())
     assert locked(other) == ["long", "t"]
-    await asyncio.sleep(0.02)
-    assert locked(other) == ["long"] and not parked.done
+    await until(lambda: locked(other) == ["long"])
+    assert not parked.done
 
 
 @in_virtual_time

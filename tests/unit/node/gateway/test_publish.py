@@ -119,7 +119,7 @@ async def test_the_limits_of_a_request(node):
         await node.publish(ONE, producer_name="me", sequence=NUMBER_MAX)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.ci) for seed in (1, 2))])
 @on_node
 async def test_a_named_producer_writes_every_record_once(node, seed):
     """Requests need several batches, their deadline passes at the faults, and the sequence wraps around."""

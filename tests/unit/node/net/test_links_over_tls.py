@@ -3,6 +3,7 @@
 import asyncio
 from contextlib import closing
 
+import pytest
 from tests.support.clients.kafka_messages import build
 from tests.support.security.pki import Authority
 from tests.support.waiting import until
@@ -18,6 +19,7 @@ from odradek.testing import Broker
 VALUE = bytes(range(256)) * 3500
 
 
+@pytest.mark.ci
 async def test_large_and_many_messages_arrive_whole(tmp_path):
     settings = Authority(tmp_path).node_properties() | {"listener.security.protocol.map": "PLAINTEXT:SSL"}
     async with Broker(settings=settings, grpc=False) as broker:

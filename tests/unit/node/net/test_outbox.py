@@ -67,7 +67,9 @@ async def world(connected):
 
 
 @pytest.mark.parametrize("version", [4, 12])
-@pytest.mark.parametrize("offsets", [[6], [0], [7, 6, 2]])
+@pytest.mark.parametrize(
+    "offsets", [pytest.param([6], marks=pytest.mark.ci), pytest.param([0], marks=pytest.mark.ci), [7, 6, 2]]
+)
 @pytest.mark.parametrize("buffer_bytes", [20_000, 2_000_000])
 async def test_long_and_short_responses_keep_their_order(connected, version, offsets, buffer_bytes):
     (connection,) = connected.listener._connections

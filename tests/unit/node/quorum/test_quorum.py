@@ -123,6 +123,7 @@ async def test_alone_everything_is_led_here_at_once():
     await quorum.stop()
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_who_is_waited_for_is_told_at_once_and_again(caplog):
     network = Network()
@@ -342,6 +343,7 @@ async def first_start(disk):
         await quorum.stop()
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_new_node_starts_again_whenever_the_power_was_cut():
     """What it leaves is never taken for a cluster that lost its metadata."""

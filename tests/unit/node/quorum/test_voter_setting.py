@@ -194,6 +194,7 @@ async def test_a_cluster_serves_while_a_new_voter_does_not_come(cluster):
     await cluster.await_voters({1, 2, 3})
 
 
+@pytest.mark.ci
 @story
 async def test_growing_goes_on_after_a_restart_at_any_step(cluster):
     await founded(cluster, {1})
@@ -236,6 +237,7 @@ async def test_a_cluster_shrinks_to_the_node_that_its_setting_names(cluster, lea
     await until(lambda: not again.metadata.membership.learners)
 
 
+@pytest.mark.ci
 @story
 async def test_nodes_that_all_leave_voters_out_do_not_take_the_lead_from_each_other(cluster):
     await founded(cluster, {1, 2, 3, 4, 5})
@@ -248,6 +250,7 @@ async def test_nodes_that_all_leave_voters_out_do_not_take_the_lead_from_each_ot
     await cluster.await_voters({1, 2, 5})
 
 
+@pytest.mark.ci
 @story
 async def test_settings_that_exclude_each_other_are_told(cluster, caplog):
     await founded(cluster, {1, 2, 3})
@@ -269,6 +272,7 @@ async def test_a_voter_is_replaced_while_it_is_gone(cluster):
     await cluster.await_voters({1, 2, 4})
 
 
+@pytest.mark.ci
 @story
 async def test_a_voter_is_not_removed_while_the_others_need_it(cluster):
     await founded(cluster, {1, 2, 3})
@@ -281,6 +285,7 @@ async def test_a_voter_is_not_removed_while_the_others_need_it(cluster):
     await cluster.await_voters({1, 3})
 
 
+@pytest.mark.ci
 @story
 async def test_nodes_do_not_take_the_lead_for_a_removal_that_has_to_wait(cluster):
     await founded(cluster, {1, 2, 3, 4, 5, 6, 7})

@@ -15,6 +15,7 @@ def led_by_others(cluster, node_id):
     return sum(len(source) for source in cluster.nodes[node_id].replication.fetchers._sources.values())
 
 
+@pytest.mark.ci
 async def test_hundreds_of_new_partitions_touch_no_disk_and_leave_the_loop_free(cluster):
     calls = {one: disk.calls for one, disk in cluster.disks.items()}
     cluster.create(partitions=600)

@@ -168,6 +168,7 @@ async def test_a_commit_that_waits_in_a_closed_connection_is_carried_out_unless_
         assert await committed(node.router) == expected
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("deletes", [False, True])
 @on_node
 async def test_a_large_request_that_is_overtaken_between_its_steps_changes_nothing(node, deletes):
@@ -183,6 +184,7 @@ async def test_a_large_request_that_is_overtaken_between_its_steps_changes_nothi
     assert await committed(router) == 20
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("deletes", [False, True])
 async def test_a_large_request_that_is_cancelled_does_not_follow_a_later_one(monkeypatch, deletes):
     monkeypatch.setattr("odradek.node.groups.offsets.STEP_ITEMS", 1)

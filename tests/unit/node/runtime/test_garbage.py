@@ -35,7 +35,6 @@ def loop():
     with garbage.GarbageCollector(loop := Loop()) as collector:
         collector.on_started()
         yield loop
-    gc.unfreeze()
 
 
 def test_young_cycles_are_collected_and_survivors_leave_the_passes(loop):
@@ -69,6 +68,7 @@ def test_objects_that_python_counts_but_does_not_track_lead_to_one_pass(loop):
     assert gc.get_count()[0] < garbage.UNFROZEN_MAX, "or each tick would count the young objects"
 
 
+@pytest.mark.ci
 def test_a_frozen_cycle_is_collected_after_an_hour_if_the_heap_has_grown(loop, monkeypatch):
     dead = weakref.ref(Cycle())
     gc.freeze()

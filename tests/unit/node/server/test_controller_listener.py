@@ -82,7 +82,14 @@ def secured(authority, protocol, name):
     }
 
 
-@pytest.mark.parametrize("protocol", ["SSL", "SASL_PLAINTEXT", "SASL_SSL"])
+@pytest.mark.parametrize(
+    "protocol",
+    [
+        pytest.param("SSL", marks=pytest.mark.ci),
+        pytest.param("SASL_PLAINTEXT", marks=pytest.mark.ci),
+        "SASL_SSL",
+    ],
+)
 async def test_secured_controllers_found_a_cluster(controllers, tmp_path, protocol):
     settings = secured(Authority(tmp_path), protocol, "node") | controllers.bootstrap(1, 2)
     await asyncio.gather(*(controllers.launch(number, settings, protocol) for number in (1, 2)))

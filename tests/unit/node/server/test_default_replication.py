@@ -42,6 +42,7 @@ def declare(address, name):
         amqp_admin.declare(client, name)
 
 
+@pytest.mark.ci
 async def test_each_kind_of_queue_gets_three_replicas_while_a_broker_is_down(cluster):
     await cluster.launch(2, {})
     await cluster.launch(3, {"controlled.shutdown.enable": "true"})
@@ -70,6 +71,7 @@ async def test_a_number_in_the_file_of_another_broker_is_obeyed(cluster):
     assert (replicas(cluster, "mails"), replicas(cluster, "dlq.mails")) == (1, 1)
 
 
+@pytest.mark.ci
 async def test_the_schemas_are_copied_to_brokers_that_join(cluster):
     registry = Rest(cluster.servers[1].http_address)
     assert await registry.ask("POST /subjects/orders/versions", record("a")) == {"id": 1}

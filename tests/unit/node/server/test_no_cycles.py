@@ -49,7 +49,7 @@ async def test_connections_requests_and_partitions_die_by_reference_count(tmp_pa
     await broker.start()
     host, port = broker.addresses[0].split(":")
     server = SimpleNamespace(connect=lambda seconds=20: wire.Connection(host, int(port), seconds))
-    gc.freeze()  # what other tests left
+    gc.freeze()  # what other tests left; it stays frozen, or each later collection would visit all tests
     gc.set_debug(gc.DEBUG_SAVEALL)
     try:
         for _ in range(2):
@@ -60,6 +60,5 @@ async def test_connections_requests_and_partitions_die_by_reference_count(tmp_pa
     finally:
         gc.set_debug(0)
         gc.garbage.clear()
-        gc.unfreeze()
         await broker.stop()
     assert {kind: count for kind, count in found.items() if kind.__module__.startswith("odradek")} == {}

@@ -68,6 +68,7 @@ def test_a_killed_process_comes_back_and_ctrl_c_stops_the_first_last():
         assert process.wait() == 0
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("kind", "restarts"), [("refuses", 0), ("refuses again", 6)])
 def test_a_process_that_cannot_start_ends_all(kind, restarts):
     with supervisor(kind) as process:
@@ -81,6 +82,7 @@ def test_a_process_that_cannot_start_ends_all(kind, restarts):
         assert process.wait() == 2
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("second", "status"), [(signal.SIGTERM, 1), (signal.SIGKILL, -signal.SIGKILL)])
 def test_no_process_outlives_the_supervisor(second, status):
     with supervisor("hangs") as process:

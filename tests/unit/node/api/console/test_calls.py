@@ -75,6 +75,7 @@ async def test_bodies_wait_for_memory_and_a_stalled_sender_loses_it(api):
     writer.close()
 
 
+@pytest.mark.ci
 async def test_a_response_counts_as_memory_until_its_stalled_reader_is_cut_off(api):
     await create(api)
     await api.ok("Publish", publishing(b"v" * 12_000_000))
@@ -139,6 +140,7 @@ async def test_a_call_waits_until_its_deadline_or_until_its_client_leaves(api, m
     staying.close()
 
 
+@pytest.mark.ci
 async def test_fifty_tabs_are_served_and_no_number_of_them_locks_out_the_health_checks(api, monkeypatch):
     shared = await create(api)
     polls = [await api.begin("Fetch", WAIT) for _ in range(50)]

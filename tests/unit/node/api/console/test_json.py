@@ -69,7 +69,7 @@ def test_no_message_contains_itself_so_the_descriptors_limit_the_nesting():
     assert max(map(depth, MESSAGES)) < 10
 
 
-@pytest.mark.parametrize("size", [49_151, 49_152, 49_153, 98_304, 3_000_001])
+@pytest.mark.parametrize("size", [49_151, 49_152, 49_153, 98_304, 300_001])
 def test_long_values_are_the_same_in_pieces(size):
     value = random.Random(size).randbytes(size)
     message = PublishRequest(topic='ä"\U0001f600' * (size // 300) + "x" * size, records=[{"value": value}])

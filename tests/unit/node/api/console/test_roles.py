@@ -1,5 +1,6 @@
 """A node that is only a controller gives a client no more than the brokers do."""
 
+import pytest
 from tests.support.clients.http_api import UNARY
 from tests.support.in_process.cluster import http_cluster
 from tests.support.security.grpc_permissions import DENIED, ROWS, START, G, Q
@@ -20,6 +21,7 @@ async def test_an_open_controller_is_no_way_around_the_logins_of_the_brokers():
         assert (await broker.post("ListTopics")).status == 401
 
 
+@pytest.mark.ci
 async def test_permissions_hold_for_calls_that_a_controller_passes_on(ca):
     async with http_cluster({}, settings=secured(ca, "SASL_PLAINTEXT")) as (controller, broker):
         root, alice = (controller.with_headers(authorization=basic(user)) for user in ("root", "alice"))

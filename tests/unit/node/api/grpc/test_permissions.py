@@ -116,6 +116,7 @@ async def test_a_pattern_follows_the_acls_and_a_stream_ends_when_it_loses_one(no
         assert (await ended).reason == "TOPIC_AUTHORIZATION_FAILED"
 
 
+@pytest.mark.ci
 async def test_dead_letters_in_an_earlier_topic_need_read_on_it(node):
     queue = Queue(node)
     await queue.publish(b"secret")

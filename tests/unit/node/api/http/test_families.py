@@ -322,6 +322,7 @@ async def test_scrapers_share_a_scrape_even_if_one_leaves(server):
     assert await scrapes.scrape("", BOTH) is not first
 
 
+@pytest.mark.ci
 async def test_the_loop_runs_and_groups_change_during_a_scrape(broker, server, node, monkeypatch):
     monkeypatch.setattr("odradek.common.slices.SLICE_S", 0)
     monkeypatch.setattr("odradek.common.slices._FREE_TURNS", 0)

@@ -84,6 +84,7 @@ async def test_each_state_and_each_loss_has_its_series(broker, scrape):
     }
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("broker", [{}, SUMS], indirect=True)
 async def test_a_partition_without_an_answer_is_left_out_and_so_is_its_sum(scrape, node, monkeypatch):
     def ready(found):
@@ -104,6 +105,7 @@ async def test_a_partition_without_an_answer_is_left_out_and_so_is_its_sum(scrap
         assert (ready(whole), ready(partial)) == ({"messages q q ready": 3}, {})
 
 
+@pytest.mark.ci
 async def test_a_slow_leader_holds_up_no_scrape_and_is_asked_once(broker, scrape, node, monkeypatch):
     async def send(context, request, deadline, **options):
         if isinstance(request, ManageSharePartitionRequest):

@@ -157,6 +157,7 @@ async def test_a_route_gets_the_body_of_its_request(server, connect):
     assert await peer.answer() == (200, "ab")
 
 
+@pytest.mark.ci
 async def test_a_large_answer_waits_for_a_slow_reader_but_not_for_ever(
     server, connect, large_page, monkeypatch, caplog
 ):
@@ -248,6 +249,7 @@ async def test_a_closed_connection_is_freed_without_the_garbage_collector(server
         gc.enable()
 
 
+@pytest.mark.ci
 def test_the_libraries_are_not_loaded_before_a_client_connects():
     program = """if True:
         import asyncio, sys

@@ -63,11 +63,11 @@ def draw_frame(random, world):
 
 @pytest.mark.parametrize(
     ("seed", "config"),
-    list(
-        enumerate(
-            [LogConfig(), LogConfig(flush_messages=9), LogConfig(message_timestamp_type="LogAppendTime")]
-        )
-    ),
+    [
+        (0, LogConfig()),
+        pytest.param(1, LogConfig(flush_messages=9), marks=pytest.mark.ci),
+        pytest.param(2, LogConfig(message_timestamp_type="LogAppendTime"), marks=pytest.mark.ci),
+    ],
 )
 async def test_fast_paths_and_handlers_give_the_same_bytes(seed, config):
     asyncio.get_running_loop().slice_clock = int  # long work never pauses

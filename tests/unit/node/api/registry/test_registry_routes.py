@@ -282,6 +282,7 @@ def test_a_normalized_schema_has_the_identity_of_its_stored_text(rest):
     assert (rest("POST /subjects/s", body), rest("POST /subjects/s?normalize=true", body)["id"]) == (40403, 1)
 
 
+@CI
 def test_a_look_up_does_not_name_a_version_that_references_take_for_another_schema(rest):
     ours, theirs = record("refund", name="Money"), record("tax", name="Money")
     rest.add("coins", ours)
@@ -294,6 +295,7 @@ def test_a_look_up_does_not_name_a_version_that_references_take_for_another_sche
     assert rest("POST /subjects/coins", theirs)["version"] == 2
 
 
+@CI
 @pytest.mark.parametrize("padding", ["", " "])
 def test_a_schema_with_a_version_of_its_own_is_found_there_after_an_import(rest, padding):
     subject, first = f"swapped{len(padding)}", record("g", name="Swapped")

@@ -2,6 +2,7 @@
 
 from types import SimpleNamespace
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from kafka.coordinator.assignors.range import RangePartitionAssignor
@@ -52,6 +53,7 @@ def test_range_is_kafka_pythons(wanted, partitions, names):
     assert ours == theirs(RangePartitionAssignor, order, wanted, partitions)
 
 
+@pytest.mark.ci
 @given(subscriptions, st.sets(st.sampled_from(TOPICS)), counts, instances)
 @settings(deadline=None)
 def test_round_robin_of_equal_subscriptions_is_kafka_pythons(members, topics, partitions, names):

@@ -58,6 +58,7 @@ def test_each_member_gets_and_keeps_a_part_of_each_subtopology():
             assert sorted(name for name, _ in active) == ["s", "s", "t", "t"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("processes", [2, 2000])
 def test_steps_are_short_and_the_work_is_linear(processes):
     tasks = [("s", partition) for partition in range(3000)]

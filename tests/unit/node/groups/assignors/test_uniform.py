@@ -81,6 +81,7 @@ ALL = [(topic, 0) for topic in WIDE]
 ONE = {b"a": 6000}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "members",
     [

@@ -197,6 +197,7 @@ def test_a_member_that_just_misses_an_assignment_gets_half_the_interval(monkeypa
     assert keep_alive(world, "a") == (6, 5000)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("restarts", [False, True])
 def test_large_targets_take_several_entries_and_a_new_leader_completes_them(restarts):
     world = ModernWorld({"group.consumer.assignment.interval.ms": "1000"}, partitions=6)

@@ -197,6 +197,7 @@ def test_any_topology_is_configured_or_refused():
     assert outcomes == {"invalid", None, 1, 2, 3}
 
 
+@pytest.mark.ci
 def test_a_long_chain_in_any_order_takes_linear_work_in_short_steps():
     parts = [part(str(at), reads=[f"r{at}"], writes=[f"r{at + 1}"], logs=[f"l{at}"]) for at in range(1500)]
     result, lines = counted(steps([*parts[::-1], part("first", "a", writes=["r0"])], {"a": 2}))

@@ -117,6 +117,7 @@ async def test_a_long_lock_outlasts_the_node_of_its_stream_once_that_has_mention
     assert await queue.counts() == {"ready": 1}
 
 
+@pytest.mark.ci
 @on_node
 async def test_short_streams_renew_a_lock_but_not_beyond_their_limit(node):
     queue, stream = await holding(node)
@@ -151,6 +152,7 @@ async def test_a_message_that_was_acquired_and_not_sent_was_not_delivered(node):
     assert await queue.counts() == {"ready": 1}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("held_s", [0, 6])  # after 7.5 s it renews
 @on_node
 async def test_a_broken_stream_counts_no_delivery_for_what_its_successor_gave_back(node, held_s):
@@ -166,6 +168,7 @@ async def test_a_broken_stream_counts_no_delivery_for_what_its_successor_gave_ba
     assert await queue.counts() == {"ready": 1}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("held_s", "grace_s"), [(0, 5), (60, 15), (120, 25)])
 @on_node
 async def test_a_long_task_waits_longer_for_its_worker(node, held_s, grace_s):
@@ -195,6 +198,7 @@ async def test_a_repeated_accept_is_confirmed_whether_or_not_the_first_came(node
     assert await accept_again(queue, first) == [""] * 3 and await queue.counts() == {}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("has_new_leader", [False, True])
 @pytest.mark.parametrize("held_s", [0, 1])
 @pytest.mark.parametrize("outcome", [ACCEPT, REJECT])
@@ -227,6 +231,7 @@ async def test_the_queue_of_a_killed_worker_can_be_deleted_at_once(node):
     assert await queue.counts() == {"ready": 1}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("change", ["purge", "cancel", "new queue", "new topic"])
 @on_node
 async def test_a_receipt_neither_reopens_its_message_nor_takes_another(node, change):

@@ -44,7 +44,9 @@ class Link:
         await self.write(None)
 
 
-@pytest.mark.parametrize(("concurrency", "client_calls"), [(1, 76), (10, 470)])
+@pytest.mark.parametrize(
+    ("concurrency", "client_calls"), [(1, 76), pytest.param(10, 470, marks=pytest.mark.ci)]
+)
 @on_node
 async def test_the_cost_of_a_round_trip(node, monkeypatch, concurrency, client_calls):
     queue, counts, done = await Queue(node.services).create(), Counter(), asyncio.Event()

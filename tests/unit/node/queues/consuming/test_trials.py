@@ -35,7 +35,12 @@ async def supervise(queue, runs, start=None):
 
 @pytest.mark.parametrize(
     ("limit", "workers", "poisons", "longs", "flow"),
-    [(5, 1, 1, 0, 0), (2, 1, 3, 0, 20), (3, 2, 3, 0, 20), (2, 1, 2, 1, 20)],
+    [
+        (5, 1, 1, 0, 0),
+        pytest.param(2, 1, 3, 0, 20, marks=pytest.mark.ci),
+        pytest.param(3, 2, 3, 0, 20, marks=pytest.mark.ci),
+        pytest.param(2, 1, 2, 1, 20, marks=pytest.mark.ci),
+    ],
 )
 @on_node
 async def test_only_poison_dies(node, limit, workers, poisons, longs, flow):
@@ -94,6 +99,7 @@ async def test_there_is_no_retrial_without_retries_or_after_a_clean_end(node, li
     assert await queue.counts() == {"dead": 2}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("limit", "position"), [(5, 50), (3, 99)])
 @on_node
 async def test_most_of_many_suspects_finish_before_their_last_delivery(node, limit, position):

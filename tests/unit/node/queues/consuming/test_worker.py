@@ -405,51 +405,51 @@ async def test_a_stream_with_topics_makes_its_group_and_follows_a_topic_that_is_
 JOIN = {"join": {"queue": "q"}, "credit": 1}
 
 
-@pytest.mark.parametrize(
-    ("requests", "text"),
-    [
-        ([{"credit": 1}], "must have join"),
-        ([{"join": {"queue": "q"}}], "must have credit"),
-        ([JOIN | {"credit": 10_001}], "credit 10001: allowed are 0 to 10000"),
-        ([JOIN | {"settlements": [{}]}], "only its own messages"),
-        ([JOIN | {"join": {}}], "queue is empty"),
-        ([JOIN | {"join": {"queue": "other"}}], "GROUP_ID_NOT_FOUND: there is no queue 'other'"),
-        ([JOIN | {"join": {"queue": "g"}}], "INCONSISTENT_GROUP_PROTOCOL: 'g' is a classic group"),
-        ([JOIN | {"join": {"queue": "g", "topics": ["t"]}}], "INCONSISTENT_GROUP_PROTOCOL"),
-        ([JOIN | {"join": {"queue": "q", "topics": ["a b"]}}], "INVALID_TOPIC_EXCEPTION"),
-        ([JOIN | {"join": {"queue": "q", "auto_renew_ms": -1}}], "must not be negative"),
-        ([JOIN | {"join": {"queue": "q", "resume": {"stream_number": 1}}}], "worker_key of 16 to 64 bytes"),
-        (
-            [
-                JOIN
-                | {
-                    "join": {
-                        "queue": "q",
-                        "resume": {"worker_key": bytes(16), "stream_number": 1, "held": [{}]},
-                    }
+MALFORMED_REQUESTS = [
+    ([{"credit": 1}], "must have join"),
+    ([{"join": {"queue": "q"}}], "must have credit"),
+    ([JOIN | {"credit": 10_001}], "credit 10001: allowed are 0 to 10000"),
+    ([JOIN | {"settlements": [{}]}], "only its own messages"),
+    ([JOIN | {"join": {}}], "queue is empty"),
+    ([JOIN | {"join": {"queue": "other"}}], "GROUP_ID_NOT_FOUND: there is no queue 'other'"),
+    ([JOIN | {"join": {"queue": "g"}}], "INCONSISTENT_GROUP_PROTOCOL: 'g' is a classic group"),
+    ([JOIN | {"join": {"queue": "g", "topics": ["t"]}}], "INCONSISTENT_GROUP_PROTOCOL"),
+    ([JOIN | {"join": {"queue": "q", "topics": ["a b"]}}], "INVALID_TOPIC_EXCEPTION"),
+    ([JOIN | {"join": {"queue": "q", "auto_renew_ms": -1}}], "must not be negative"),
+    ([JOIN | {"join": {"queue": "q", "resume": {"stream_number": 1}}}], "worker_key of 16 to 64 bytes"),
+    (
+        [
+            JOIN
+            | {
+                "join": {
+                    "queue": "q",
+                    "resume": {"worker_key": bytes(16), "stream_number": 1, "held": [{}]},
                 }
-            ],
-            "lacks the receipt",
-        ),
-        ([JOIN, {"last_seen_id": -1}], "must not be negative"),
-        ([JOIN, JOIN], "join is allowed only in the first request"),
-        ([JOIN, {"settlements": [{"ids": [1]}]}], "outcome 0: allowed are OUTCOME_ACCEPT"),
-        ([JOIN, {"settlements": [{"outcome": ACCEPT}]}], "has 0 ids"),
-        (
-            [JOIN, {"settlements": [{"ids": [1], "outcome": ACCEPT, "delay_ms": 1}]}],
-            "only with OUTCOME_RELEASE",
-        ),
-        ([JOIN, {"settlements": [{"ids": [1], "outcome": RELEASE, "delay_ms": -1}]}], "delay_ms -1"),
-    ],
-)
+            }
+        ],
+        "lacks the receipt",
+    ),
+    ([JOIN, {"last_seen_id": -1}], "must not be negative"),
+    ([JOIN, JOIN], "join is allowed only in the first request"),
+    ([JOIN, {"settlements": [{"ids": [1]}]}], "outcome 0: allowed are OUTCOME_ACCEPT"),
+    ([JOIN, {"settlements": [{"outcome": ACCEPT}]}], "has 0 ids"),
+    (
+        [JOIN, {"settlements": [{"ids": [1], "outcome": ACCEPT, "delay_ms": 1}]}],
+        "only with OUTCOME_RELEASE",
+    ),
+    ([JOIN, {"settlements": [{"ids": [1], "outcome": RELEASE, "delay_ms": -1}]}], "delay_ms -1"),
+]
+
+
 @on_node
-async def test_a_malformed_request_ends_the_stream(node, requests, text):
+async def test_a_malformed_request_ends_the_stream(node):
     queue = await queue_with(node)
     await node.subscribe(group_id="g")
-    worker = Worker(queue.call(), **requests[0])
-    for request in requests[1:]:
-        worker.send(**request)
-    assert text in str(await worker.task)
+    for requests, text in MALFORMED_REQUESTS:
+        worker = Worker(queue.call(), **requests[0])
+        for request in requests[1:]:
+            worker.send(**request)
+        assert text in str(await worker.task)
 
 
 @on_node

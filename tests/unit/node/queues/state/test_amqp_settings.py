@@ -3,6 +3,8 @@
 from dataclasses import replace
 from random import Random
 
+import pytest
+
 from odradek.node.config import NodeConfig
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.image import EMPTY_IMAGE
@@ -24,6 +26,7 @@ def deliveries_after(answers):
     return [span.deliveries for span in queue.acquire("member", 1, LOG)]
 
 
+@pytest.mark.ci
 def test_a_message_outlasts_more_deliveries_than_a_response_can_count():
     assert deliveries_after([RELEASE] * 33_000) == [32_767]
 

@@ -81,7 +81,15 @@ def copies(caplog):
     return sum("is copied again" in line for line in caplog.messages)
 
 
-@pytest.mark.parametrize("purged", ["tombstone", "tombstone in a batch", "abort", "commit"])
+@pytest.mark.parametrize(
+    "purged",
+    [
+        "tombstone",
+        pytest.param("tombstone in a batch", marks=pytest.mark.ci),
+        "abort",
+        pytest.param("commit", marks=pytest.mark.ci),
+    ],
+)
 async def test_a_replica_that_has_missed_a_purge_starts_over(table, purged, caplog):
     await table.write(produce, [(b"gone", b"1")], 7, in_txn=purged in ("abort", "commit"))
     table.cut_off()
@@ -107,6 +115,7 @@ async def deleted_key(table):
         await table.write(produce, [pair])
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("leaders", [(1, 2), (2, 1, 2), (1, 1)], ids=str)
 async def test_a_copy_from_logs_that_differ_in_their_purges(table, leaders):
     await deleted_key(table)
@@ -159,6 +168,7 @@ async def test_a_replica_that_has_missed_only_a_compaction_goes_on(table, caplog
     assert not copies(caplog)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("isr", "eligible", "again"), [((1, 2, 3), (), 0), ((1, 2), (3,), 0), ((1, 2), (), 1)]
 )
@@ -216,6 +226,7 @@ async def test_a_start_over_that_meets_a_full_disk_leaves_no_hole(table, monkeyp
     assert Segment.create_files is create_files
 
 
+@pytest.mark.ci
 async def test_a_start_over_does_not_read_the_log_that_it_drops(table):
     """Compacted segments have no snapshots, so each cut would replay the producers from the log start."""
     await table.write(produce, [(b"gone", b"1")])

@@ -33,6 +33,7 @@ async def cluster(tmp_path):
         yield controllers
 
 
+@pytest.mark.ci
 async def test_a_controller_without_a_quorum_refuses_the_passwords_that_it_has_seen_replaced(cluster):
     await asyncio.gather(*cluster.boot(1, 2, voters=(1, 2)))
     await cluster.alter(deletions=[deletion("gone")], upsertions=[upsertion("admin"), upsertion("node")])
@@ -75,6 +76,7 @@ async def test_no_password_counts_before_the_controller_has_applied_its_log(clus
     assert (await cluster.login(1, "admin", "first"))[0] == E.NETWORK_EXCEPTION
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("disk", ["outdated", "empty"])
 async def test_a_session_with_an_old_password_changes_nothing_and_ends_with_the_quorum(cluster, disk):
     await asyncio.gather(*cluster.boot(1, 2, 3))
@@ -117,6 +119,7 @@ async def test_a_raft_stream_with_the_outdated_password_of_the_node_itself_ends_
         assert await raft.read() is None
 
 
+@pytest.mark.ci
 async def test_a_controller_learns_the_users_that_the_others_got_while_it_was_down(cluster):
     before, after = {1: "admin", 2: "gone"}, {1: "admin", 2: "created"}
     await asyncio.gather(*cluster.boot(3), *(cluster.boot(one, user=before[one])[0] for one in before))

@@ -154,6 +154,7 @@ def test_a_broker_needs_no_key_to_connect_to_controllers(ca):
     assert handshake(loaded(ca, {}).server_context, tls.client_context).version()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("version", ["TLSv1.2", "TLSv1.3"])
 def test_both_authorities_of_one_name_are_trusted_between_nodes(tmp_path, version):
     old, new, both = renewed(tmp_path)

@@ -64,7 +64,15 @@ async def alter(broker, settings, operation):
     assert not answer.error_code, answer
 
 
-@pytest.mark.parametrize(("change", "effect"), TLS_CHANGES, ids=[next(iter(one)) for one, _ in TLS_CHANGES])
+def case(change, effect):
+    """All settings take the same path to a listener, so `make test` tries only a new key store."""
+    name = next(iter(change))
+    return pytest.param(
+        change, effect, id=name, marks=() if name == "ssl.keystore.location" else pytest.mark.ci
+    )
+
+
+@pytest.mark.parametrize(("change", "effect"), [case(*one) for one in TLS_CHANGES])
 async def test_a_setting_does_what_it_says(tmp_path, monkeypatch, change, effect):
     ca, other = Authority(tmp_path), Authority(tmp_path, "CN=Other")
     first, new = (ca.issue(hosts=["node"]) for _ in range(2))

@@ -185,6 +185,7 @@ def test_an_issuer_that_is_not_trusted_is_named(ca, caplog):
             trusted(truststore_location=saved(ca, pkcs12_of(*bags)))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("variable", "password"),
     [(r"a\\b\!", r"a\\b\!"), (r"a\\b\!", r"a\b!"), (r"a\$b", r"a\$b"), (r"a\$b", "a$b")],

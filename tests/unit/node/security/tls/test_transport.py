@@ -211,14 +211,17 @@ def test_a_node_says_why_it_refuses_another(run):
 
 
 @pytest.mark.parametrize(
-    ("sent", "reason"),
-    [(b"\0\0\0\x10plain", "the client uses plain text"), (b"\x16\x03", "it has not ended after 0.2 s")],
+    ("sent", "timeout_s", "reason"),
+    [
+        (b"\0\0\0\x10plain", 600, "the client uses plain text"),
+        (b"\x16\x03", 0.2, "it has not ended after 0.2 s"),
+    ],
 )
 def test_a_connection_counts_before_its_handshake_and_ends_without_one(
-    run, monkeypatch, caplog, sent, reason
+    run, monkeypatch, caplog, sent, timeout_s, reason
 ):
     async def scenario(node):
-        monkeypatch.setattr(tls, "HANDSHAKE_TIMEOUT_S", 0.2)
+        monkeypatch.setattr(tls, "HANDSHAKE_TIMEOUT_S", timeout_s)
         await node.listen()
         node.plain_client().sendall(sent)
         assert await node.failures_at_the_end() == 1

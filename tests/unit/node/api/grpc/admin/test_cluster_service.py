@@ -15,6 +15,7 @@ from odradek.node.config import ConfigError
 from odradek.node.requests import router
 
 
+@pytest.mark.ci
 async def test_the_voters_are_asked(monkeypatch):
     async with ThreeNodes({"controller.quorum.fetch.timeout.ms": "1000"}) as cluster, asyncio.timeout(60):
         quorum = partial(cluster.clients[1].ask, "GetQuorum", ask_voters=True)

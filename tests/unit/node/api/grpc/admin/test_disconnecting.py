@@ -113,6 +113,7 @@ async def test_a_users_connections_end_on_every_node_and_in_every_protocol(clust
     assert told.items() <= json.loads(line).items()
 
 
+@pytest.mark.ci
 async def test_a_deleted_users_connections_and_tokens_end_but_the_nodes_keep_theirs(cluster):
     broker = cluster.servers[2]
     header = basic("alice", "alice-secret")
@@ -156,6 +157,7 @@ async def test_a_deleted_users_connections_and_tokens_end_but_the_nodes_keep_the
         await until(lambda: all(node.image.topic("later") for node in cluster.nodes.values()))
 
 
+@pytest.mark.ci
 async def test_a_kafka_client_that_deletes_its_own_user_gets_the_response_and_nothing_more(
     cluster, monkeypatch
 ):
@@ -168,6 +170,7 @@ async def test_a_kafka_client_that_deletes_its_own_user_gets_the_response_and_no
             assert await client.ask(MetadataRequest()) is None
 
 
+@pytest.mark.ci
 async def test_the_user_of_the_nodes_and_the_caller_can_be_disconnected_and_come_back(cluster):
     address = cluster.servers[1].grpc_address
     root = security_of("root")
@@ -184,6 +187,7 @@ async def test_the_user_of_the_nodes_and_the_caller_can_be_disconnected_and_come
             assert (await anext(consumer)).value == b"after"
 
 
+@pytest.mark.ci
 async def test_it_needs_its_permission_and_names_the_nodes_that_may_keep_connections(cluster, monkeypatch):
     async with admin_at(cluster, 1, "bob") as admin:
         with pytest.raises(AccessDeniedError, match="ALTER"):

@@ -169,6 +169,7 @@ async def test_lag_in_time_is_the_age_of_the_first_unread_record(cluster, client
     assert await lags_ms(client, name) == [None, None, None, 0, 0]
 
 
+@pytest.mark.ci
 async def test_lag_in_time_is_left_out_when_the_time_for_it_is_over(cluster, client, staged, monkeypatch):
     name = await cluster.topic([1], [1], records=1)
     positions = [at(name, index, position={"offset": 0}) for index in range(2)]
@@ -231,6 +232,7 @@ async def test_a_list_says_which_coordinators_it_lacks(client, listed, of_node_2
     assert [one.message for one in answer.errors] == errors and not answer.coordinators
 
 
+@pytest.mark.ci
 async def test_a_node_of_an_earlier_release_gets_only_the_part_of_the_node_it_asks(
     cluster, client, monkeypatch
 ):

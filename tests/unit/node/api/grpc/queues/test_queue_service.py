@@ -253,42 +253,42 @@ async def test_a_second_topic_keeps_the_bindings_of_the_first(node):
         await queue.create(bindings=["c"])
 
 
-@pytest.mark.parametrize(
-    ("fields", "text"),
-    [
-        ({"queue": ""}, "queue is empty"),
-        ({"queue": "g"}, "INCONSISTENT_GROUP_PROTOCOL: 'g' is a classic group"),
-        ({"queue": "a b"}, "INVALID_TOPIC_EXCEPTION"),
-        ({"queue": "a b", "topic": "t"}, "INVALID_TOPIC_EXCEPTION"),
-        ({"queue": "__consumer_offsets"}, "is internal"),
-        ({"topic": "compacted"}, "compaction would remove"),
-        ({"topic": "dlq.q"}, "the queue's own topic"),
-        ({"partition_count": 0}, "INVALID_PARTITIONS"),
-        ({"replication_factor": 0}, "INVALID_REPLICATION_FACTOR"),
-        ({"bindings": ["a,t:b"]}, "cannot have a comma"),
-        ({"bindings": [".".join("#" * 10_000)]}, "at most 255 bytes"),
-        ({"max_deliveries": 0}, "max_deliveries 0"),
-        ({"backoff_ms": -1}, "odradek.share.backoff.ms"),
-        ({"lock_duration_ms": 1}, "share.record.lock.duration.ms"),
-        ({"dead_letter_topic": "dead"}, "must begin with 'dlq.'"),
-        ({"start": 9}, "start 9"),
-        ({"topic": "t", "start_offsets": {2: 0}}, "has no partition 2"),
-        ({"topic": "t", "start_offsets": {0: 1}}, "OFFSET_OUT_OF_RANGE"),
-        ({"configs": {"nothing": "1"}}, "nothing"),
-        ({"configs": {"odradek.share.backoff.ms": "1"}, "backoff_ms": 2}, "another field"),
-        ({"topic_configs": {"retention.ms": "soon"}}, "retention.ms"),
-    ],
-)
+REFUSED_CREATIONS = [
+    ({"queue": ""}, "queue is empty"),
+    ({"queue": "g"}, "INCONSISTENT_GROUP_PROTOCOL: 'g' is a classic group"),
+    ({"queue": "a b"}, "INVALID_TOPIC_EXCEPTION"),
+    ({"queue": "a b", "topic": "t"}, "INVALID_TOPIC_EXCEPTION"),
+    ({"queue": "__consumer_offsets"}, "is internal"),
+    ({"topic": "compacted"}, "compaction would remove"),
+    ({"topic": "dlq.q"}, "the queue's own topic"),
+    ({"partition_count": 0}, "INVALID_PARTITIONS"),
+    ({"replication_factor": 0}, "INVALID_REPLICATION_FACTOR"),
+    ({"bindings": ["a,t:b"]}, "cannot have a comma"),
+    ({"bindings": [".".join("#" * 10_000)]}, "at most 255 bytes"),
+    ({"max_deliveries": 0}, "max_deliveries 0"),
+    ({"backoff_ms": -1}, "odradek.share.backoff.ms"),
+    ({"lock_duration_ms": 1}, "share.record.lock.duration.ms"),
+    ({"dead_letter_topic": "dead"}, "must begin with 'dlq.'"),
+    ({"start": 9}, "start 9"),
+    ({"topic": "t", "start_offsets": {2: 0}}, "has no partition 2"),
+    ({"topic": "t", "start_offsets": {0: 1}}, "OFFSET_OUT_OF_RANGE"),
+    ({"configs": {"nothing": "1"}}, "nothing"),
+    ({"configs": {"odradek.share.backoff.ms": "1"}, "backoff_ms": 2}, "another field"),
+    ({"topic_configs": {"retention.ms": "soon"}}, "retention.ms"),
+]
+
+
 @on_node
-async def test_a_refused_creation_changes_nothing(node, fields, text):
+async def test_a_refused_creation_changes_nothing(node):
     await node.create("compacted", 1, [("cleanup.policy", "compact")])
     await node.subscribe(group_id="g")
     before = node.services.image
-    with pytest.raises(StatusError, match=text):
-        await Queue(node.services).create(**fields)
-    image = node.services.image
-    assert (image.topics_by_name, image.configs) == (before.topics_by_name, before.configs)
-    assert not node.sent["AlterShareGroupOffsets"]
+    for fields, text in REFUSED_CREATIONS:
+        with pytest.raises(StatusError, match=text):
+            await Queue(node.services).create(**fields)
+        image = node.services.image
+        assert (image.topics_by_name, image.configs) == (before.topics_by_name, before.configs), text
+        assert not node.sent["AlterShareGroupOffsets"], text
 
 
 @on_node
@@ -446,27 +446,28 @@ async def test_the_list_has_only_queues(node):
     assert (first.queues, second.queues, second.next_page_token) == (["a", "b"], ["c"], "")
 
 
-@pytest.mark.parametrize(
-    ("verb", "fields", "text"),
-    [
-        *(
-            (verb, {"queue": "other"}, "there is no queue 'other'")
-            for verb in ("describe", "peek", "purge", "redrive")
-        ),
-        *((verb, {"queue": "g"}, "'g' is a classic group") for verb in ("describe", "purge")),
-        ("peek", {"state": 9}, "state 9"),
-        ("peek", {"limit": 1001}, "limit 1001"),
-        ("purge", {"states": [9]}, "states 9"),
-        ("purge", {"states": [READY]}, "only be purged together"),
-        ("purge", {"states": [IN_PROGRESS]}, "cannot be purged"),
-        ("redrive", {"limit": -1}, "limit -1"),
-    ],
-)
+WRONG_REQUESTS = [
+    *(
+        (verb, {"queue": "other"}, "there is no queue 'other'")
+        for verb in ("describe", "peek", "purge", "redrive")
+    ),
+    *((verb, {"queue": "g"}, "'g' is a classic group") for verb in ("describe", "purge")),
+    ("peek", {"state": 9}, "state 9"),
+    ("peek", {"limit": 1001}, "limit 1001"),
+    ("purge", {"states": [9]}, "states 9"),
+    ("purge", {"states": [READY]}, "only be purged together"),
+    ("purge", {"states": [IN_PROGRESS]}, "cannot be purged"),
+    ("redrive", {"limit": -1}, "limit -1"),
+]
+
+
 @on_node
-async def test_a_wrong_request_is_refused(node, verb, fields, text):
+async def test_a_wrong_request_is_refused(node):
     await node.subscribe(group_id="g")
-    with pytest.raises(StatusError, match=text):
-        await (await Queue(node.services).create()).ask(verb, **fields)
+    queue = await Queue(node.services).create()
+    for verb, fields, text in WRONG_REQUESTS:
+        with pytest.raises(StatusError, match=text):
+            await queue.ask(verb, **fields)
 
 
 @on_node

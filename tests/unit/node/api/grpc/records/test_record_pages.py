@@ -3,6 +3,7 @@
 import asyncio
 import os
 import time
+from types import SimpleNamespace
 
 import pytest
 from tests.support.waiting import until
@@ -51,6 +52,7 @@ def freeze(client, monkeypatch):
     async def frozen(context, request, deadline, *, to=None, **more):
         if to != other or context.is_node:
             return await attempt(context, request, deadline, to=to, **more)
+        freeze.attempts += 1
         await asyncio.sleep(deadline - after(0))
         raise NoAnswerError(ErrorCode.REQUEST_TIMED_OUT, "frozen")
 
@@ -59,10 +61,11 @@ def freeze(client, monkeypatch):
         monkeypatch.setattr(log_service, "LEADER_TIMEOUT_S", 0.1)
         monkeypatch.setattr(client.node.router, "attempt", frozen)
 
-    freeze.node_id = other
+    freeze.node_id, freeze.attempts = other, 0
     return freeze
 
 
+@pytest.mark.ci
 async def test_a_token_is_good_at_every_node_and_after_a_change_of_leader(cluster, client):
     topic = await cluster.topic([1], [2], [3], records=3)
     page = await cluster.clients[1].ask("ReadRecords", topic=topic, backward=True, limit=4)
@@ -117,9 +120,8 @@ async def test_a_leader_that_does_not_answer_leaves_out_only_its_partitions(
 ):
     topic = await cluster.topic([client.node_id], [freeze.node_id], records=2)
     freeze()
-    began = time.monotonic()
     pages = await asyncio.gather(*(client.ask("ReadRecords", topic=topic, backward=True) for _ in range(40)))
-    assert time.monotonic() - began < 5, "the calls have waited for the leader one after another"
+    assert freeze.attempts < 40, "the calls have waited for the leader one after another"
     for page in pages:
         assert places(page) == [(0, 1), (0, 0)] and page.remaining_offsets == 0
         assert unread(page) == [(1, "NETWORK_EXCEPTION")]
@@ -215,6 +217,7 @@ async def test_the_outcome_of_a_transaction_is_known_behind_an_open_one(cluster,
     assert [one.transaction for one in page.records] == [pb.RECORD_OUTCOME_UNKNOWN] * 3
 
 
+@pytest.mark.ci
 async def test_the_newest_of_many_partitions_need_few_of_their_bytes(cluster, client):
     topic = await cluster.topic(*[[client.node_id]] * 300)
     value = bytes(2000)
@@ -286,6 +289,7 @@ async def test_a_slow_batch_comes_and_holds_up_no_call_that_fetches_nothing(clus
     assert all(places(page) == [(0, 0)] for page in await reads) and min(allowed_s) > 5
 
 
+@pytest.mark.ci
 async def test_large_pages_wait_for_memory(cluster, client, monkeypatch):
     topic, value, memory = await cluster.topic([client.node_id]), bytes(500_000), client.node.memory
     await publish(client, topic, 0, value=value)
@@ -306,6 +310,7 @@ async def test_large_pages_wait_for_memory(cluster, client, monkeypatch):
     await until(lambda: memory.used_bytes == 0)
 
 
+@pytest.mark.ci
 async def test_records_do_not_pile_up_while_their_calls_wait_for_another_leader(cluster, client, monkeypatch):
     topic, value = await cluster.topic([client.node_id], [client.node_id % 3 + 1]), bytes(500_000)
     await publish(client, topic, 0, value=value)
@@ -329,18 +334,26 @@ async def test_records_do_not_pile_up_while_their_calls_wait_for_another_leader(
 async def test_a_tail_that_finds_nothing_cancels_no_fetch_and_so_closes_no_connection(
     cluster, client, monkeypatch
 ):
-    topic, attempt, ended = await cluster.topic([1], [2], [3]), client.node.router.attempt, []
+    topic, attempt = await cluster.topic([1], [2], [3]), client.node.router.attempt
+    begun, ended = [], []
 
     async def distant(context, request, *arguments, **more):
+        if not isinstance(request, FetchRequest):
+            return await attempt(context, request, *arguments, **more)
+        begun.append(request)
         response = await attempt(context, request, *arguments, **more)
-        if isinstance(request, FetchRequest):
-            await asyncio.sleep(0.02)
-            ended.append(request)
+        await asyncio.sleep(0.02)
+        ended.append(request)
         return response
 
+    async def pause(_seconds):
+        """The reader's pause for the other leaders is long enough on any machine."""
+        await until(lambda: len(ended) == 2)
+
     monkeypatch.setattr(client.node.router, "attempt", distant)
-    monkeypatch.setattr(reader, "_PAUSE_S", 0.3)
-    await client.ask("ReadRecords", topic=topic, wait_ms=400)
+    monkeypatch.setattr(reader, "asyncio", SimpleNamespace(**vars(asyncio) | {"sleep": pause}))
+    # On a busy machine, a call's time may be over before it begins to wait.
+    await until(lambda: client.ask("ReadRecords", topic=topic, wait_ms=50), lambda _: begun)
     assert len(ended) == 2
 
 
@@ -405,6 +418,7 @@ async def test_records_that_are_deleted_during_a_call_are_passed(
     assert (places(page), unread(page), page.remaining_offsets) == ([(0, one) for one in offsets], [], 0)
 
 
+@pytest.mark.ci
 async def test_the_commits_of_groups_are_read_in_both_directions(cluster, client, monkeypatch):
     monkeypatch.setattr(reader, "SEARCH_BYTES", 2000)
     topic = await cluster.topic(*[[1]] * 250)

@@ -1,5 +1,6 @@
 """A node checks its new stores, whichever node the client has asked."""
 
+import pytest
 from tests.support.security.pki import Authority
 from tests.support.waiting import until
 from tests.unit.node.api.grpc.cluster import ThreeNodes
@@ -14,6 +15,7 @@ def change(node, name, value, operation="SET"):
     }
 
 
+@pytest.mark.ci
 async def test_stores_that_are_changed_through_another_node(tmp_path):
     ca, foreign = Authority(tmp_path), Authority(tmp_path, "CN=Other")
     settings = ca.node_properties() | {

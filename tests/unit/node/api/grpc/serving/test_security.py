@@ -194,6 +194,7 @@ async def stalled_reader(broker, ca):
         writer.transport.abort()
 
 
+@pytest.mark.ci
 @pytest.mark.skipif(sys.platform != "linux", reason="elsewhere gRPC does the handshakes")
 @pytest.mark.parametrize("ends", ["the connection", "the node"])
 async def test_a_client_of_the_relay_that_does_not_read_is_not_waited_for(ca, monkeypatch, ends):

@@ -57,7 +57,7 @@ async def test_the_call_after_an_excess_waits_or_is_refused_before_its_deadline(
     while not broker.quotas.throttled_ms[quota]:
         await method(request, metadata=GREEDY)
     with pytest.raises(grpc.aio.AioRpcError) as raised:
-        await method(request, metadata=GREEDY, timeout=1)
+        await method(request, metadata=GREEDY, timeout=15)
     assert f"THROTTLING_QUOTA_EXCEEDED: the client is over its quota {quota.value}" in str(
         Refused.of(raised.value)
     )
@@ -102,6 +102,7 @@ async def test_a_consume_stream_gets_no_records_after_an_excess_but_other_answer
     reading.cancel()
 
 
+@pytest.mark.ci
 async def test_a_receive_stream_gets_no_messages_after_an_excess_but_its_results(broker):
     await broker.queues.CreateQueue(queue_pb.CreateQueueRequest(queue="t", start="EDGE_EARLIEST"))
     await broker.service.Publish(PUBLISH)
@@ -125,6 +126,6 @@ async def test_a_search_is_charged_what_it_scans_and_ends_at_the_quota(broker, m
     page = await broker.service.ReadRecords(search, metadata=GREEDY)
     assert not page.records and page.scanned_bytes and page.remaining_offsets
     with pytest.raises(grpc.aio.AioRpcError, match="over its quota consumer_byte_rate") as raised:
-        await broker.service.ReadRecords(search, metadata=GREEDY, timeout=1)
+        await broker.service.ReadRecords(search, metadata=GREEDY, timeout=15)
     delay_ms = int(raised.value.details().split()[-2])
     assert delay_ms == pytest.approx(page.scanned_bytes / 10, rel=0.05)

@@ -303,14 +303,20 @@ async def test_copies_go_in_batches_and_once_also_if_a_redrive_is_cut_short(inde
         await topic_letters.publish(ports, topic, index, entries)
         sizes.append(len(entries))
         published.set()
-        await asyncio.sleep(0.2 if len(sizes) < 3 else 0)
+        await asyncio.sleep(0.01)
 
+    def after(seconds):
+        """On the redrive's clock, each batch takes 10 s."""
+        return started_s + 10 * len(sizes) + seconds
+
+    started_s = asyncio.get_running_loop().time()
+    monkeypatch.setattr(redrive, "after", after)
     monkeypatch.setattr(redrive, "publish", slowly)
     monkeypatch.setattr(redrive, "_LETTERS_AT_ONCE", 20)
     abandoned = asyncio.create_task(manage(indexed, "REDRIVE", copies=True))
     await published.wait()
     abandoned.cancel()
-    late = await manage(indexed, "REDRIVE", copies=True, time_ms=190)
+    late = await manage(indexed, "REDRIVE", copies=True, time_ms=9000)
     assert (late.changed, late.gone, late.remaining) == (20, 0, 10)
     await manage(indexed, "REDRIVE", copies=True)
     assert sizes == [20, 20, 10]

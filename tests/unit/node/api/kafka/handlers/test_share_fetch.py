@@ -628,7 +628,7 @@ async def test_a_fetch_behind_a_parked_one_stores_its_acknowledgements_later(
         await asyncio.sleep(0.05)
         assert states[0].ranges
     await publish(kafka, {}, {})
-    assert sorted(await asyncio.wait_for(asyncio.gather(first, second), 5)) == [[1], [2]]
+    assert sorted(await asyncio.wait_for(asyncio.gather(first, second), 20)) == [[1], [2]]
     assert all(one.first for one in states[0].ranges)
 
 

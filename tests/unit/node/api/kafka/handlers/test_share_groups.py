@@ -117,6 +117,7 @@ async def test_wrong_heartbeats_get_kafkas_errors(start):
         assert error(await beat(kafka, *arguments, **fields)) == expected, (arguments, fields)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("settings", "sizes"), [({}, [202, 200]), ({"group.share.max.size": "2"}, [2, 2])])
 async def test_a_queue_admits_as_many_members_as_a_node_has_sessions(start, settings, sizes):
     kafka = await start(settings | {"group.share.max.share.sessions": "202"})

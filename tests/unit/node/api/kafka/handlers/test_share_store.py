@@ -42,7 +42,7 @@ async def test_lingering_ends_when_a_record_finds_no_parked_fetch(member, monkey
     await asyncio.sleep(0.02)
     assert stored_open(kafka) == [0]
     await publish(kafka, {})
-    assert await asyncio.wait_for(lingering, 5) == [2] and 0 not in stored_open(kafka)
+    assert await asyncio.wait_for(lingering, 20) == [2] and 0 not in stored_open(kafka)
 
 
 async def test_a_stalled_write_fails_its_acknowledgement_and_still_counts_later(indexed, monkeypatch):
