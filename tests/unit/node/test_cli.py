@@ -100,6 +100,7 @@ def test_a_signal_stops_cleanly(numbers):
         assert child.wait(timeout=20) == EXIT_CLEAN
 
 
+@pytest.mark.ci
 def test_a_node_that_waits_for_others_can_be_stopped():
     with _child("Waiting") as child:
         _read_until(child, "waiting")
@@ -165,6 +166,7 @@ def test_the_version_is_that_of_the_distribution(capsys):
     assert capsys.readouterr().out == f"odradek {version('odradek')}\n"
 
 
+@pytest.mark.ci
 def test_python_without_assertions_is_refused():
     command = [
         sys.executable,

@@ -111,6 +111,7 @@ def test_a_value_with_an_invisible_character_is_refused(tmp_path):
         load_config(environ={"KAFKA_NUM_PARTITIONS": "\ufeff3"})
 
 
+@pytest.mark.ci
 def test_a_directory_that_the_locale_cannot_name_is_refused():
     script = (
         "from odradek.node.config import ConfigError, load_config\n"

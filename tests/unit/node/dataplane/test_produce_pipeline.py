@@ -85,6 +85,7 @@ async def test_the_records_of_a_client_that_has_left_are_appended(node, client):
     assert node.world.partition().log.log_end_offset == 3 and len(client.responses) == 2
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("version", [12, 9])
 async def test_a_session_needs_no_garbage_collector_whatever_versions_it_has_served(node, client, version):
     session = weakref.ref(client.connection._handler)

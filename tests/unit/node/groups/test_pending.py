@@ -67,6 +67,7 @@ def test_what_counts(records, offset, is_pending, through_snapshots):
     assert bool(stored.pending.partitions("g")) == is_pending
 
 
+@pytest.mark.ci
 def test_a_large_transaction_appears_in_one_step_and_is_pending_until_then():
     stored = StoredGroups()
     apply_entry(stored, encode_entry([sent(7, 2, count=3_000)]))

@@ -217,6 +217,7 @@ async def test_an_answer_that_comes_later_is_counted_too():
         writer.close()
 
 
+@pytest.mark.ci
 async def test_a_request_that_is_refused_does_not_stay_in_memory(caplog):
     caplog.set_level(logging.CRITICAL)  # pytest keeps what is logged, and with it the error
     async with listening(ConnectionLimits(10, 10, -1, 10_000_000)) as (listener, _):

@@ -312,6 +312,7 @@ async def test_an_unchanged_setting_undoes_no_other_change(cluster):
     assert cluster.quorums[1].metadata.membership.voters == {1, 2}
 
 
+@pytest.mark.ci
 @story
 async def test_voters_that_are_gone_are_named_and_can_be_given_up(cluster):
     await founded(cluster, {1, 2, 3})

@@ -97,6 +97,7 @@ async def test_secured_controllers_found_a_cluster(controllers, tmp_path, protoc
     assert first.cluster_id == second.cluster_id != ""
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("protocol", ["PLAINTEXT", "SSL", "SASL_PLAINTEXT"])
 async def test_both_nodes_say_why_a_stranger_is_refused(controllers, tmp_path, caplog, protocol):
     authority = Authority(tmp_path)
@@ -152,6 +153,7 @@ async def test_an_observer_registers_keeps_its_id_and_is_unregistered(controller
     assert quorum.metadata.membership.members == quorum.peers.addresses.keys() == {1}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("servers", "settings", "reason"),
     [
@@ -170,6 +172,7 @@ async def test_nodes_that_disagree_found_no_cluster(
     assert not any(node._node.image.cluster_id for node in controllers.servers.values())
 
 
+@pytest.mark.ci
 async def test_controllers_of_other_clusters_are_named(controllers, caplog):
     same_id = {"odradek.cluster.id": "MkU3OEVBNTcwNTJENDM2Qg"}
     for number in (1, 2):

@@ -80,6 +80,7 @@ def test_long_values_are_the_same_in_pieces(size):
         assert record.value == (value[:100_000] if b"\n" in text else value)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "text",
     [

@@ -4,6 +4,7 @@ import asyncio
 import json
 from base64 import b64encode
 
+import pytest
 from tests.support.clients.http_api import UNARY, HttpApi
 from tests.support.security.grpc_permissions import DENIED, ROWS, START, G, Q, begin, call
 from tests.support.security.kafka_permissions import grant, revoke
@@ -73,6 +74,7 @@ async def test_a_login_is_checked_again_when_the_body_comes_late(start, with_log
     writer.close()
 
 
+@pytest.mark.ci
 async def test_a_user_without_rights_sees_and_changes_nothing(start, with_logins):
     api = await start(with_logins)
     await begin(api.node, "x", "t")
@@ -136,6 +138,7 @@ async def test_quotas_hold_for_the_client_that_has_them(start, with_logins):
         assert int(answer.headers["retry-after"]) * 1000 >= answer.json["retryDelayMs"] > 10_000
 
 
+@pytest.mark.ci
 async def test_a_waiting_read_gives_nothing_to_a_login_that_has_ended(start, with_logins, monkeypatch):
     monkeypatch.setattr(app, "LATE_REQUEST_S", 0)
     api = await start(with_logins)

@@ -29,6 +29,9 @@ from tests.unit.node.api.grpc.cluster import ThreeNodes
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.testing import Broker
 
+#: The methods whose rows `make test` tries. CI tries the others.
+BASIC = {"Publish", "Consume", "Receive", "CreateTopic", "SetUser", "InitTransactions"}
+
 
 @pytest.fixture
 async def node():
@@ -45,7 +48,13 @@ def test_each_method_has_a_row():
     assert {row[0] for row in ROWS} == set(METHODS)
 
 
-@pytest.mark.parametrize(("name", "needs", "fields"), ROWS, ids=[f"{row[0]} {row[1]}" for row in ROWS])
+def case(name, needs, fields):
+    return pytest.param(
+        name, needs, fields, id=f"{name} {needs}", marks=() if name in BASIC else pytest.mark.ci
+    )
+
+
+@pytest.mark.parametrize(("name", "needs", "fields"), [case(*row) for row in ROWS])
 async def test_a_call_needs_each_permission_of_its_row_and_no_other(node, name, needs, fields):
     needs = list(filter(None, needs.split(", ")))
     for number, missing in enumerate(needs):

@@ -60,6 +60,7 @@ async def test_metrics_need_a_login_and_a_permission_and_count_the_refusals(ca):
         assert float(values[series]) == value, series
 
 
+@pytest.mark.ci
 async def test_only_the_health_checks_are_served_without_a_required_certificate(ca, tmp_path):
     settings = secured(ca, "SSL") | {
         "ssl.client.auth": "required",

@@ -173,6 +173,7 @@ async def test_requests_sent_with_the_login_wait_for_its_outcome(node, user):
     assert [response is not None for response in responses] == [True, True, *[user == "alice"] * 2]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("user", ["alice", "dave"])
 async def test_after_handshake_0_messages_have_no_header(node, user):
     client = await node.connect()
@@ -300,6 +301,7 @@ async def test_a_denied_change_has_a_result_for_each_user(start):
     ]
 
 
+@pytest.mark.ci
 async def test_a_deleted_first_user_stays_away_after_a_restart_and_in_a_snapshot(node, monkeypatch):
     await (await node.connect("bob")).ask(Alter(deletions=[deletion("alice", 1)]), 0)
     await (await node.connect("bob")).ask(Alter(deletions=[deletion("alice", 2)]), 0)
@@ -503,6 +505,7 @@ async def test_a_broker_logs_in_while_a_client_at_its_address_has_the_last_place
         await unproven.request(1, METADATA, 1, 9000)
 
 
+@pytest.mark.ci
 async def test_a_pooled_connection_is_replaced_before_its_session_expires(start):
     unsecured = {"sasl.oauthbearer.jwks.endpoint.url": "", "sasl.jaas.config": f"{OAUTH};"}
     node = await start(unsecured | {"connections.max.reauth.ms": 1000})
@@ -537,6 +540,7 @@ async def test_a_link_is_only_for_a_broker_and_ends_with_its_session(start):
         assert (await links.request(1, METADATA, 1, 9000)).brokers
 
 
+@pytest.mark.ci
 async def test_a_node_that_lags_does_not_call_a_new_password_or_token_wrong(node):
     bob, machine = await node.connect("bob"), node.controller.machine
     old = machine.image
@@ -580,6 +584,7 @@ async def test_without_a_controller_a_known_password_counts_and_others_are_to_be
     assert [line["principal"] for line in lines] == ["User:alice", "User:nobody", "User:guessed"]
 
 
+@pytest.mark.ci
 async def test_passwords_beyond_the_limit_are_to_be_repeated(start, monkeypatch):
     node = await start({"odradek.http.listener": "127.0.0.1:0"}, grpc=True)
     token = await (await node.connect("bob")).ask(Create())

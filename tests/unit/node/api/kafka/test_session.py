@@ -208,6 +208,7 @@ async def test_a_small_request_with_a_long_response_waits_for_memory(peer):
     assert await peer.answered() == [0] and not peer.memory.used_bytes
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("client_id", "may_be_node"), [("me", True), ("odradek", True), ("odradek", False)])
 async def test_above_the_limit_a_long_response_waits_until_the_last_one_is_read(peer, client_id, may_be_node):
     peer.memory.limit_bytes, peer.may_be_node = 1, may_be_node

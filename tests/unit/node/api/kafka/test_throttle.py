@@ -87,6 +87,7 @@ async def test_many_connections_share_the_rate():
     assert min(len(client.responses) for client in clients) >= 15
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("waits_for_response", [True, False])
 async def test_new_connections_do_not_escape(waits_for_response, caplog):
     node, client = Node(ONE_PRODUCE_A_SECOND), None

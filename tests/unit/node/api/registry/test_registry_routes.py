@@ -58,6 +58,7 @@ def test_equal_schemas_share_an_id_and_outlast_a_restart(broker, rest):
     assert [one["id"] for one in rest("GET /schemas?latestOnly=true")] == [2, 1]
 
 
+@CI
 def test_each_level_compares_its_directions_and_versions(rest):
     assert rest("POST /compatibility/subjects/s/versions/latest", record()) == {"is_compatible": True}
     rest("PUT /config/s", {"compatibility": "none"})

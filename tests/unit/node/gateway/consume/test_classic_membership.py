@@ -105,6 +105,7 @@ async def test_a_topic_that_is_created_during_the_join_is_noticed(node):
     assert {one.topic for one in client.events("assigned")[-1].partitions} == {"t", "t2"}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("away", "later", "counts"), [("x", "y", [2]), ("u", "y", [2, 3]), ("x", "u", [2, 3])]
 )

@@ -206,6 +206,7 @@ async def test_a_topic_that_is_created_again_is_read_from_its_start(node):
     assert [one.value for one in client.records()] == [b"a", b"b", b"c"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("protocol", [NEW, CLASSIC])
 @on_node
 async def test_an_acknowledgement_is_not_committed_to_a_new_topic_of_the_same_name(node, protocol):
@@ -219,6 +220,7 @@ async def test_an_acknowledgement_is_not_committed_to_a_new_topic_of_the_same_na
     assert [one.value for one in client.records()][-2:] == [b"b", b"c"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("group_id", ["g", ""])
 @on_node
 async def test_a_stream_that_misses_a_deletion_gives_up_the_old_topic_and_reads_the_new(node, group_id):
@@ -238,6 +240,7 @@ async def test_a_stream_that_misses_a_deletion_gives_up_the_old_topic_and_reads_
     assert await committed(node) == ({0: 1} if group_id else {})
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("protocol", [NEW, CLASSIC])
 @on_node
 async def test_a_member_that_was_removed_while_its_topic_was_replaced_gives_the_old_topic_up(node, protocol):
@@ -252,6 +255,7 @@ async def test_a_member_that_was_removed_while_its_topic_was_replaced_gives_the_
     assert (assignments(client), client.offsets()) == ([[0, 1], [], [0, 1]], [0, 1, 0])
 
 
+@pytest.mark.ci
 @on_node
 async def test_a_stream_with_given_partitions_ends_if_their_topic_is_replaced(node):
     client = Client(node)
@@ -262,6 +266,7 @@ async def test_a_stream_with_given_partitions_ends_if_their_topic_is_replaced(no
     assert await client.ending() == "UNKNOWN_TOPIC_OR_PARTITION"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("exactly_once", [False, True])
 @pytest.mark.parametrize("is_behind", [False, True])
 @on_node
@@ -283,6 +288,7 @@ async def test_a_commit_or_transaction_for_a_deleted_topic_is_refused(
         assert client.events("committed")[0].partitions[0].reason == "UNKNOWN_TOPIC_OR_PARTITION"
 
 
+@pytest.mark.ci
 @on_node
 async def test_an_unknown_topic_in_a_commit_does_not_make_the_others_go_by_name(node, monkeypatch):
     monkeypatch.setattr(ConsumeProgress, "is_of_deleted_topic", lambda *_: False)
@@ -296,6 +302,7 @@ async def test_an_unknown_topic_in_a_commit_does_not_make_the_others_go_by_name(
     assert (reasons, await committed(node)) == (["", *["UNKNOWN_TOPIC_OR_PARTITION"] * 2], {1: 3})
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_behind_for_ever", [False, True])
 @on_node
 async def test_a_stream_waits_for_a_coordinator_that_does_not_know_its_topic(node, is_behind_for_ever):
@@ -323,6 +330,7 @@ async def test_a_stream_waits_for_a_coordinator_that_does_not_know_its_topic(nod
 # -- faults
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("instance_id", ["", "i"])
 @pytest.mark.parametrize("error", [E.NOT_COORDINATOR, ("done", E.NOT_COORDINATOR), ConnectionError()])
 @on_node
@@ -422,6 +430,7 @@ async def test_a_broken_stream_keeps_its_partitions_for_a_moment(node):
     assert node.sent[BEAT][-1].member_epoch == -1
 
 
+@pytest.mark.ci
 @on_node
 async def test_a_stream_that_breaks_during_its_join_leaves_after_it(node):
     async with node.holding(BEAT):
@@ -454,6 +463,7 @@ async def test_a_takeover_moves_no_partition_of_the_others(node):
     assert second.events("assigned")[0].generation == other.events("assigned")[0].generation
 
 
+@pytest.mark.ci
 @on_node
 async def test_a_fenced_member_does_not_take_the_instance_id_back(node):
     first = await member(node, instance_id="i")
@@ -527,6 +537,7 @@ async def test_both_protocols_share_a_group_and_notice_new_partitions(node, prot
     assert await shares() == [0, 1, 2, 3]
 
 
+@pytest.mark.ci
 @on_node
 async def test_a_classic_stream_that_was_alone_finishes_before_its_partition_moves(node):
     await node.write(0, b"a")
@@ -539,6 +550,7 @@ async def test_a_classic_stream_that_was_alone_finishes_before_its_partition_mov
     assert len(assignments(new)[-1]) == 1 and not new.events("records")
 
 
+@pytest.mark.ci
 @on_node
 async def test_a_classic_stream_does_not_repeat_a_transaction_that_outlasts_its_rebalance(node):
     await node.write(0, b"a")
@@ -560,6 +572,7 @@ async def test_a_classic_stream_does_not_repeat_a_transaction_that_outlasts_its_
     )
 
 
+@pytest.mark.ci
 @on_node
 async def test_a_classic_stream_keeps_its_positions_when_epochs_skip(node):
     await node.write(0, b"a")
@@ -571,6 +584,7 @@ async def test_a_classic_stream_keeps_its_positions_when_epochs_skip(node):
     assert generations[-1] - generations[0] >= len(generations) and classic.offsets() == [0]
 
 
+@pytest.mark.ci
 @on_node
 async def test_a_classic_stream_notices_new_partitions_after_the_group_turned_classic_quietly(node):
     first = await member(node)

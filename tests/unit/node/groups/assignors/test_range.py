@@ -1,5 +1,6 @@
 """The server-side `range` gives the results of Kafka's."""
 
+import pytest
 from tests.support.in_process.step_lengths import counted
 
 from odradek.common.slices import finish
@@ -38,6 +39,7 @@ def test_each_topic_is_divided_among_its_own_subscribers():
     assert assign() == []
 
 
+@pytest.mark.ci
 def test_steps_are_short():
     topics = {b"%d" % number: 1 for number in range(3000)} | {b"large": 6000}
     targets, lines = counted(assign_range([member(str(number), topics) for number in range(3000)], None))

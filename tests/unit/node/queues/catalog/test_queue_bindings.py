@@ -14,6 +14,7 @@ async def bindings(queue):
     return (await queue.ask("describe")).queue.topics[0].bindings
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("old", [[], ["a", "b"]])
 @pytest.mark.parametrize(
     ("verb", "fields"), [("create", {"bindings": ["b", "c"]}), ("bind", {"add": ["b", "c"], "remove": ["a"]})]

@@ -48,6 +48,7 @@ async def used_queue(node):
     return queue
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("name", "fields", "skipped"),
     [

@@ -82,6 +82,7 @@ async def test_a_new_leader_leaves_locks_to_their_worker_stored_or_not(node, opt
     assert not rival.got and not second.got and await queue.counts() == {}
 
 
+@pytest.mark.ci
 @on_node
 async def test_a_stored_lock_that_nobody_claims_has_its_duration_and_was_no_delivery(node):
     queue, _ = await holding(node, max_deliveries=1, lock_duration_ms=60_000)
@@ -92,6 +93,7 @@ async def test_a_stored_lock_that_nobody_claims_has_its_duration_and_was_no_deli
     assert not rival.got and (await rival.message(1)).deliveries == 1
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("kept", "wait_s"), [(0, 9), (1, 4)])
 @on_node
 async def test_a_worker_that_returns_frees_the_stored_locks_that_it_never_got(node, kept, wait_s):
@@ -103,6 +105,7 @@ async def test_a_worker_that_returns_frees_the_stored_locks_that_it_never_got(no
     assert [one.deliveries for one in second.got] == [1] * (2 - kept)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("lives_s", "locked_s"), [(0, 30), (1.1, 60)])
 @on_node
 async def test_a_long_lock_outlasts_the_node_of_its_stream_once_that_has_mentioned_it(

@@ -353,6 +353,7 @@ async def test_a_worker_without_credit_is_assigned_no_partition(node):
         assert sorted(len(one.partitions) for one in (await queue.ask("describe")).queue.workers) == expected
 
 
+@pytest.mark.ci
 @on_node
 async def test_a_new_worker_of_a_large_queue_gets_messages_before_its_assignment(node):
     queue = await queue_with(node, partition_count=40)

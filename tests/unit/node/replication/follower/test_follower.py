@@ -260,6 +260,7 @@ async def test_deleted_records_are_deleted_on_all_live_replicas(cluster):
     assert deletion.result() == (ErrorCode.NONE, 3)
 
 
+@pytest.mark.ci
 async def test_a_leader_that_has_the_same_records_cut_again_and_again_is_asked_less_and_less(
     cluster, monkeypatch
 ):
@@ -297,6 +298,7 @@ async def test_a_follower_joins_a_leader_whose_log_starts_inside_a_batch(cluster
         assert log.end_offset_for_epoch(0) == leader.partition().log.end_offset_for_epoch(0)
 
 
+@pytest.mark.ci
 async def test_replicated_records_do_not_wait_for_the_garbage_collector(cluster):
     cluster.create()
     await following(cluster)

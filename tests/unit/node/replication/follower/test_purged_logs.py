@@ -142,6 +142,7 @@ async def test_a_copy_is_as_purged_as_its_source(table):
     await table.check_copy()
 
 
+@pytest.mark.ci
 async def test_a_copy_goes_on_after_a_restart_and_under_a_new_epoch(table, caplog):
     await deleted_key(table)
     await table.clean(1)
@@ -190,6 +191,7 @@ async def test_a_leader_without_its_purge_point_empties_no_replica_that_may_lead
     assert copies(caplog) == again
 
 
+@pytest.mark.ci
 async def test_a_topic_that_is_no_longer_compacted_still_tells_its_purges(table):
     await deleted_key(table)
     await table.copy_until(12)
@@ -211,6 +213,7 @@ async def test_a_replica_keeps_the_records_that_its_leader_has_lost(table, caplo
     assert not copies(caplog)
 
 
+@pytest.mark.ci
 async def test_a_start_over_that_meets_a_full_disk_leaves_no_hole(table, monkeypatch):
     await deleted_key(table)
     await table.copy_until(12)

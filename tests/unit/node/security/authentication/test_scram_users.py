@@ -108,6 +108,7 @@ async def test_a_session_with_an_old_password_changes_nothing_and_ends_with_the_
     assert (await same.ask(ApiVersionsRequest())).error_code == E.NONE
 
 
+@pytest.mark.ci
 async def test_a_raft_stream_with_the_outdated_password_of_the_node_itself_ends_with_the_quorum(cluster):
     (first,) = cluster.boot(1, voters=(1, 2), password="outdated")
     await until(lambda: cluster.servers[1]._quorum.groups)

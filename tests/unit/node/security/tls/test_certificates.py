@@ -85,6 +85,7 @@ def test_a_stored_setting_that_would_lock_other_nodes_out_is_not_loaded(start, t
     assert node.certificates.of("SSL") is node.first
 
 
+@pytest.mark.ci
 async def test_a_key_store_may_change_to_a_renewed_authority(start, tmp_path):
     old, new, both = renewed(tmp_path)
     stores = {"ssl_truststore_location": both, "ssl_keystore_location": old.issue().pem_file()}

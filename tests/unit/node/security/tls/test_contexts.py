@@ -179,6 +179,7 @@ def test_both_authorities_of_one_name_are_trusted_between_nodes(tmp_path, versio
         handshake(nodes[1].server_context, nodes[0].client_context, "other")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("flaw", "of_own", "of_peer"),
     [

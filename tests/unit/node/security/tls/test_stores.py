@@ -230,6 +230,7 @@ def test_a_chain_leaves_out_another_authority_of_the_same_name(tmp_path):
     ]
 
 
+@pytest.mark.ci
 def test_a_damaged_pkcs12_file_is_only_a_config_error(ca):
     store = with_own_password(ca, ca.issue())
     for at in range(0, len(store), 29):

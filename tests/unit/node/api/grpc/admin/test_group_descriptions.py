@@ -97,6 +97,7 @@ async def test_a_streams_group_has_tasks_and_the_partitions_behind_them(cluster,
     assert fields(group.rebalances[-1].moves, "name partitions to_member") == [("0", [0, 1], "m")]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("who", [{"member_id": "m"}, {"instance_id": "i"}])
 @pytest.mark.parametrize("kind", ["consumer", "streams"])
 async def test_a_group_can_be_reset_and_deleted_once_its_member_is_removed(cluster, client, kind, who):

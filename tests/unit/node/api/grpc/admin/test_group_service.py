@@ -54,6 +54,7 @@ async def test_refusals(client):
         await client.refusal(rpc, status, group_id="no", **request)
 
 
+@pytest.mark.ci
 async def test_a_name_too_long_for_kafkas_protocol_is_no_fault_of_the_node(cluster):
     for client in cluster.clients.values():
         request = {"group_id": "g" * 40_000, "partitions": [at("t")]}

@@ -40,6 +40,7 @@ async def listed(items):
     return [one async for one in items]
 
 
+@pytest.mark.ci
 async def test_a_new_user_with_acls_uses_every_node(cluster, admin, servers, ca):
     await admin.set_user("bob", "old")
     await admin.set_user("bob", "new")

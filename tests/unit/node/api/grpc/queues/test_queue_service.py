@@ -126,6 +126,7 @@ async def test_the_slower_of_two_creations_changes_no_config_that_it_leaves_out(
     assert dict((await described(queue)).configs) == configs
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("api", "errors"),
     [("CreateTopics", [None] * 3), ("IncrementalAlterConfigs", [None]), ("AlterShareGroupOffsets", [])],
@@ -393,6 +394,7 @@ async def test_redrive_keeps_to_its_limit_across_partitions(node):
     assert await queue.counts() == {"ready": 4} and (await (await queue.worker()).message(4)).deliveries == 1
 
 
+@pytest.mark.ci
 @on_node
 async def test_redrive_copies_only_if_asked_what_the_topic_has_lost(node):
     queue = await all_dead(node)

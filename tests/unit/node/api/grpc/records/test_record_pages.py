@@ -115,6 +115,7 @@ async def test_a_tail_with_a_filter_waits_for_a_match(cluster, client):
     assert places(await waiting) == [(0, 2)]
 
 
+@pytest.mark.ci
 async def test_a_leader_that_does_not_answer_leaves_out_only_its_partitions(
     cluster, client, freeze, monkeypatch
 ):
@@ -230,6 +231,7 @@ async def test_the_newest_of_many_partitions_need_few_of_their_bytes(cluster, cl
         assert page.scanned_bytes < 1_000_000 and len(page.next_page_token) < 3000
 
 
+@pytest.mark.ci
 async def test_large_records_come_one_a_page_or_cut(cluster, client, monkeypatch):
     monkeypatch.setattr(reader, "WORK_S", 10)
     topic = await cluster.topic([client.node_id], configs={"max.message.bytes": "5000000"})
@@ -331,6 +333,7 @@ async def test_records_do_not_pile_up_while_their_calls_wait_for_another_leader(
     assert max(used) < 5_000_000
 
 
+@pytest.mark.ci
 async def test_a_tail_that_finds_nothing_cancels_no_fetch_and_so_closes_no_connection(
     cluster, client, monkeypatch
 ):

@@ -223,6 +223,7 @@ async def test_certificates_are_replaced_while_connections_go_on(ca, tmp_path):
             assert (await publish(late)).startswith("UNAVAILABLE")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("version", "said"), [("TLSv1.3", "OK"), ("TLSv1.2", "accepts only TLSv1.2")])
 async def test_calls_over_a_version_of_tls_that_is_not_enabled_are_refused(ca, version, said):
     settings = secured(ca, "SSL") | {"ssl.enabled.protocols": version}
@@ -230,6 +231,7 @@ async def test_calls_over_a_version_of_tls_that_is_not_enabled_are_refused(ca, v
         assert said in await publish(channel)
 
 
+@pytest.mark.ci
 async def test_one_version_of_tls_needs_a_grpcio_that_reports_it(ca, monkeypatch):
     monkeypatch.setattr(grpc, "__version__", "1.84.5")
     settings = secured(ca, "SSL") | {"ssl.enabled.protocols": "TLSv1.3"}
@@ -240,6 +242,7 @@ async def test_one_version_of_tls_needs_a_grpcio_that_reports_it(ca, monkeypatch
         assert "OK" in await publish(channel)
 
 
+@pytest.mark.ci
 async def test_cipher_suites_that_grpc_cannot_follow_are_a_warning_unless_they_are_meant_for_it(ca, caplog):
     suites, settings = "TLS_AES_256_GCM_SHA384", secured(ca, "SSL")
     async with Broker(settings=settings | {"ssl.cipher.suites": suites}):
@@ -248,6 +251,7 @@ async def test_cipher_suites_that_grpc_cannot_follow_are_a_warning_unless_they_a
         await Broker(settings=settings | {"listener.name.grpc.ssl.cipher.suites": suites}).start()
 
 
+@pytest.mark.ci
 async def test_a_worker_keeps_its_message_while_it_gets_a_new_token(ca, monkeypatch):
     monkeypatch.setattr("odradek.node.queues.consuming.worker.RESUME_GRACE_S", 0)
     async with Broker(settings=secured(ca)) as broker, channel_to(broker, ca) as channel:

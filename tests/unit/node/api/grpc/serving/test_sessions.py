@@ -94,6 +94,7 @@ async def test_streams_go_on_while_their_login_holds_and_end_after_it():
         assert ENDED in str(await refusal_of(unlimited.read()))
 
 
+@pytest.mark.ci
 async def test_a_worker_whose_login_ends_gives_its_message_to_the_next():
     async with started(SHORT) as node:
         await node.admin.create_queue("q", topic="t")
@@ -110,6 +111,7 @@ async def test_a_worker_whose_login_ends_gives_its_message_to_the_next():
             assert (await consumer.receive(20_000)).delivery_count == 2
 
 
+@pytest.mark.ci
 async def test_a_request_that_is_kept_back_needs_a_login_that_still_holds(monkeypatch):
     monkeypatch.setattr(server, "LATE_REQUEST_S", 0)
     async with started({}) as node:

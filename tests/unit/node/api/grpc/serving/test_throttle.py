@@ -117,6 +117,7 @@ async def test_a_receive_stream_gets_no_messages_after_an_excess_but_its_results
     assert (await stream.read()).deliveries
 
 
+@pytest.mark.ci
 async def test_a_search_is_charged_what_it_scans_and_ends_at_the_quota(broker, monkeypatch):
     monkeypatch.setattr("odradek.node.gateway.browse.reader.WORK_S", 10)
     for _ in range(12):

@@ -126,6 +126,7 @@ async def test_a_record_that_may_be_aborted_gets_no_letter_once_it_is_gone(index
     await until_counts(indexed, "expired archiving dead", (2, 0, 1))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("isolation", ["read_committed", "read_uncommitted"])
 async def test_a_letter_waits_until_the_high_watermark_is_past_its_record(indexed, isolation):
     await make_queue(indexed, LETTERS | {"share.isolation.level": isolation})
@@ -141,6 +142,7 @@ async def test_a_letter_waits_until_the_high_watermark_is_past_its_record(indexe
     assert [one.value for one in await peek(indexed, "DEAD")] == [b"job"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_reloaded", [False, True])
 async def test_a_letter_that_was_written_twice_is_redriven_once(indexed, monkeypatch, is_reloaded):
     kafka, publish_letters = indexed, topic_letters.publish
@@ -245,6 +247,7 @@ async def test_a_damaged_record_gets_a_letter_without_a_copy_and_holds_up_no_oth
     assert await counts(kafka, "ready") == (2,)
 
 
+@pytest.mark.ci
 async def test_a_whole_batch_opens_no_redriven_records_beyond_it(any_topic):
     await reject_all(any_topic, {})
     await publish(any_topic, {}, {})
@@ -339,6 +342,7 @@ async def test_a_copy_that_is_refused_holds_up_no_other(indexed, monkeypatch):
     assert [one.offset for one in await peek(indexed, "DEAD")] == [3]
 
 
+@pytest.mark.ci
 async def test_the_largest_messages_of_a_topic_come_back_from_their_letters(indexed):
     await indexed.create("dlq.q", configs=FOR_LETTERS)
     await make_queue(indexed, LETTERS)

@@ -113,6 +113,7 @@ async def test_a_coordinator_that_was_replaced_or_is_loading(kafka, monkeypatch)
         assert error(found) == loading and not found.topics
 
 
+@pytest.mark.ci
 async def test_a_large_request_takes_effect_as_a_whole_or_not_at_all(kafka, monkeypatch):
     await kafka.create("large", *[[1]] * 2500)
     log, entries = kafka.node.quorum.shards[0], []

@@ -118,6 +118,7 @@ async def test_offsets_by_time(kafka):
     assert (await monitor.look_up(-2)).offset == 0
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_closed", [False, True])
 async def test_a_reader_that_pauses_in_the_state_ends_with_the_latest_values(kafka, is_closed):
     await commit(kafka.ask, "g", dict.fromkeys(reversed(range(250)), 1))
@@ -147,6 +148,7 @@ async def test_a_reader_gets_the_rest_of_a_state_that_it_began_at_another_node(k
     assert await other.read_on() == [(("g", "t", 1), 3)]
 
 
+@pytest.mark.ci
 async def test_the_view_is_compacted_and_a_slow_reader_still_learns_of_deletions(kafka, monkeypatch):
     monkeypatch.setattr(log, "DIRTY_BYTES_MAX", 2000)
     slow, quick, expected, draw = Monitor(kafka.ask), Monitor(kafka.ask), {}, random.Random(1)
@@ -255,6 +257,7 @@ async def test_members_of_the_new_protocols_come_and_go(start, api, types):
     assert not monitor.state
 
 
+@pytest.mark.ci
 async def test_a_group_that_changes_its_type_leaves_no_record_of_the_former(start):
     kafka = await start(NO_DELAY | {"group.initial.rebalance.delay.ms": 0})
     await kafka.create("g")

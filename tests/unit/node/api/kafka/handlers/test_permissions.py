@@ -39,6 +39,8 @@ from odradek.proto.kafka.schema import parse_versions, resolve
 from odradek.testing.kafka_faults import KafkaFaults
 
 APIS = {api.key.name: api for api in TABLE}
+#: The APIs whose rows `make test` tries. CI tries the others.
+BASIC = {"PRODUCE", "FETCH", "OFFSET_COMMIT", "SHARE_FETCH", "CREATE_TOPICS", "CREATE_ACLS", "END_TXN"}
 HIDDEN = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 ALL_BUT_NODE = [f"ALL {resource} *" for resource in ("TOPIC", "GROUP", "TRANSACTIONAL_ID")] + [
     "ALL CLUSTER",
@@ -104,7 +106,11 @@ def test_each_version_that_names_topics_by_id_has_a_row_with_an_id():
     assert by_id - with_row == {("METADATA", 10), ("METADATA", 11)}  # these reject the ids that they have
 
 
-@pytest.mark.parametrize("row", ROWS, ids=lambda row: f"{row.api} {row.needs}")
+@pytest.mark.parametrize(
+    "row",
+    [pytest.param(row, marks=() if row.api in BASIC else pytest.mark.ci) for row in ROWS],
+    ids=lambda row: f"{row.api} {row.needs}",
+)
 async def test_a_request_needs_each_permission_of_its_row_and_no_other(kafka, row):
     api, needs = APIS[row.api], list(filter(None, row.needs.split(", ")))
     versions = [version for version in range(api.min_version, api.max_version + 1) if version in row.versions]

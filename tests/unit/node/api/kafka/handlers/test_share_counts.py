@@ -188,6 +188,7 @@ async def test_a_letter_that_left_by_its_id_is_never_redriven_or_lost(indexed):
     assert await counts(indexed, "dead lost") == (1, 1)
 
 
+@pytest.mark.ci
 async def test_messages_expire_after_their_log_has_moved_to_another_directory(start, tmp_path):
     paths = {str(tmp_path / name) for name in "de"}
     kafka = await start(data=",".join(paths))

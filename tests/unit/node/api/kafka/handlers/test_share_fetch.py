@@ -142,6 +142,7 @@ async def test_an_uncompressed_batch_is_cut_down_to_the_acquired_records(indexed
     assert parse_header(batch).crc == compute_crc(batch, 0, len(batch))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("codec", "size", "sent"), [(1, 9, 1), (2, 9, 1), (3, 9, 1), (4, 9, 1), (4, 200_000, 6)]
 )
@@ -605,6 +606,7 @@ async def test_a_backlog_is_read_ahead_but_not_into_an_open_transaction(any_topi
     assert await member.offsets() == [21]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("linger_ms", [10, 600_000])
 async def test_a_fetch_behind_a_parked_one_stores_its_acknowledgements_later(
     any_topic, monkeypatch, linger_ms
@@ -649,6 +651,7 @@ async def poll_during_a_store(kafka, monkeypatch, patience_ms=600_000):
         return member, poll, *await held.get()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_owner", [True, False])
 async def test_a_fetch_acquires_during_the_store_and_is_answered_after_it(any_topic, monkeypatch, is_owner):
     member, poll, writer, response = await poll_during_a_store(any_topic, monkeypatch)
