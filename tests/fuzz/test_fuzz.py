@@ -50,6 +50,7 @@ def test_atheris_sees_the_generated_decoders(tmp_path):
     assert covered[-1] > covered[0] > 10
 
 
+@pytest.mark.ci
 def test_an_exception_in_a_handler_is_reported_and_can_be_replayed(tmp_path):
     before = (
         "from odradek.node.api.kafka.handlers import partitions; partitions.list_offsets = lambda *_: 1 / 0"
@@ -59,6 +60,7 @@ def test_an_exception_in_a_handler_is_reported_and_can_be_replayed(tmp_path):
         assert (done.returncode, "ZeroDivisionError" in done.stdout) == (1, True), done
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("fault", "cap", "finding"),
     [

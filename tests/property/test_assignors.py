@@ -10,7 +10,9 @@ from odradek.node.groups.assignors.spec import MemberSpec
 from odradek.node.groups.assignors.sticky import StreamsMemberSpec, assign_sticky
 from odradek.node.groups.assignors.uniform import assign_uniform
 
-SEEDS = range(150)
+SEEDS = pytest.mark.parametrize(
+    "seeds", [range(20), pytest.param(range(20, 150), marks=pytest.mark.ci)], ids=["few", "more"]
+)
 
 
 def racks(partition):
@@ -61,8 +63,9 @@ def random_topics(rng):
     return {bytes([number]): rng.choice([1, 2, 3, 7, 20]) for number in range(rng.randint(1, 6))}
 
 
-def test_uniform_moves_the_fewest_partitions_with_equal_subscriptions():
-    for seed in SEEDS:
+@SEEDS
+def test_uniform_moves_the_fewest_partitions_with_equal_subscriptions(seeds):
+    for seed in seeds:
         rng = random.Random(seed)
         topics, members = random_topics(rng), []
 
@@ -77,8 +80,9 @@ def test_uniform_moves_the_fewest_partitions_with_equal_subscriptions():
             assert moves(previous, targets) == fewest_moves(previous, sum(topics.values())), seed
 
 
-def test_uniform_spreads_each_topic_of_a_new_group():
-    for seed in SEEDS:
+@SEEDS
+def test_uniform_spreads_each_topic_of_a_new_group(seeds):
+    for seed in seeds:
         rng = random.Random(seed)
         topics = random_topics(rng)
         members = uniform([MemberSpec("m", None, None, topics, ())] * rng.randint(1, 9))
@@ -87,8 +91,9 @@ def test_uniform_spreads_each_topic_of_a_new_group():
             assert max(counts) - min(counts) <= 1, seed
 
 
-def test_uniform_is_balanced_with_different_subscriptions_and_racks_cost_no_move():
-    for seed in SEEDS:
+@SEEDS
+def test_uniform_is_balanced_with_different_subscriptions_and_racks_cost_no_move(seeds):
+    for seed in seeds:
         rng = random.Random(seed)
         topics, members = random_topics(rng), []
 
@@ -113,8 +118,9 @@ def test_uniform_is_balanced_with_different_subscriptions_and_racks_cost_no_move
 
 
 @pytest.mark.parametrize("standbys", [0, 1, 2])
-def test_sticky_is_balanced_and_sticky_and_keeps_the_copies_of_a_task_apart(standbys):
-    for seed in SEEDS:
+@SEEDS
+def test_sticky_is_balanced_and_sticky_and_keeps_the_copies_of_a_task_apart(standbys, seeds):
+    for seed in seeds:
         rng = random.Random(seed)
         tasks = {name: rng.choice([1, 2, 5, 12]) for name in "abc"}
         stateful, members = rng.sample("abc", 2), []

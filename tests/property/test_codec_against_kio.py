@@ -17,7 +17,8 @@ from uuid import UUID
 import pytest
 from kio.index import UnknownAPIKey, UnknownEntity, load_request_schema, load_response_schema
 from kio.serial import entity_reader, entity_writer
-from tests.support.clients.kafka_messages import FIRST_OWN_TAG, Values, all_versions, every_message, messages
+from tests.property.codec_cases import MESSAGE_CASES
+from tests.support.clients.kafka_messages import FIRST_OWN_TAG, Values, all_versions, messages
 
 from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
 from odradek.proto.kafka.layout import layout_of
@@ -114,7 +115,7 @@ def compare_version(cls: type[Message], version: int, theirs: Any) -> None:
         assert written.getvalue() == encoded
 
 
-@pytest.mark.parametrize("cls", every_message(), ids=lambda cls: cls.__name__)
+@pytest.mark.parametrize("cls", MESSAGE_CASES)
 def test_kio_reads_and_writes_the_same(cls: type[Message]) -> None:
     known = [(version, theirs) for version in all_versions(cls) if (theirs := kio_class(cls, version))]
     assert known or cls.INFO.key >= 93, "kio does not know the message at all"

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from tests.property.codec_cases import MESSAGE_CASES
 from tests.support.clients.kafka_messages import all_versions, every_message, messages
 
 from odradek.proto.kafka.codec import DecodeError, decode, encode_to_bytes
@@ -17,7 +18,6 @@ from odradek.proto.kafka.headers import decode_request_header, decode_response_h
 from odradek.proto.kafka.primitives import MEMORY_FLOOR, MEMORY_PER_BYTE
 from odradek.proto.kafka.schema import Message
 
-MESSAGES = every_message()
 LARGE = [
     b"\xff",
     b"\x7f",
@@ -58,7 +58,7 @@ def damaged(encoded: bytes, dice: random.Random) -> Iterator[bytes]:
         yield bytes(copy)
 
 
-@pytest.mark.parametrize("cls", MESSAGES, ids=lambda cls: cls.__name__)
+@pytest.mark.parametrize("cls", MESSAGE_CASES)
 def test_truncated_messages_are_refused_and_other_bytes_raise_only_decode_errors(cls: type[Message]) -> None:
     dice = random.Random(cls.__name__)
     for version in all_versions(cls):
@@ -72,11 +72,12 @@ def test_truncated_messages_are_refused_and_other_bytes_raise_only_decode_errors
                 decode(cls, version, candidate)
 
 
+@pytest.mark.ci
 def test_memory_stays_within_the_budget_of_a_frame() -> None:
     """Bytes that make every length and count large, for the newest version of everything, in 64 KiB."""
     tracemalloc.start()
     try:
-        for cls in MESSAGES:
+        for cls in every_message():
             for fill in FILLS:
                 frame = (fill * 65536)[:65536]
                 tracemalloc.reset_peak()

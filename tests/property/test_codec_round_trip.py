@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.clients.kafka_messages import all_versions, every_message, messages
+from tests.property.codec_cases import MESSAGE_CASES
+from tests.support.clients.kafka_messages import all_versions, messages
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.codec import decode_exactly, decode_steps, encode, encode_steps, encode_to_bytes
 from odradek.proto.kafka.schema import Message
 
 
-@pytest.mark.parametrize("cls", every_message(), ids=lambda cls: cls.__name__)
+@pytest.mark.parametrize("cls", MESSAGE_CASES)
 def test_every_version_decodes_to_what_was_encoded(cls: type[Message]) -> None:
     for version in all_versions(cls):
         check_version(cls, version)

@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 from tests.support.in_process.image_world import encode_records
 
 from odradek.common.slices import finish
@@ -157,12 +157,16 @@ class Metadata(RuleBasedStateMachine):
             assert list(again.snapshot()) == list(self.state.snapshot())
 
 
-Metadata.TestCase.settings = settings(max_examples=60, stateful_step_count=30, deadline=None)
-test_metadata = pytest.mark.filterwarnings("default")(Metadata.TestCase)
+@pytest.mark.filterwarnings("default")
+@pytest.mark.parametrize("examples", [8, pytest.param(60, marks=pytest.mark.ci)])
+def test_metadata(examples: int) -> None:
+    run_state_machine_as_test(Metadata, settings=settings(max_examples=examples, stateful_step_count=30))
+
 
 KEYS = st.integers(0, 60).map(lambda number: f"k{number}")
 
 
+@pytest.mark.ci
 @patch("odradek.node.metadata.persistent_map._LEAF_ENTRIES_MAX", 1)
 @given(st.lists(st.dictionaries(KEYS, st.none() | st.integers(1, 9), max_size=40), max_size=8))
 def test_a_persistent_map_is_a_dict_that_keeps_its_past(changes: list[dict[str, int | None]]) -> None:

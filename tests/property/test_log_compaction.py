@@ -171,11 +171,6 @@ def test_the_same_with_many_seeds(first):
     assert sum(map(run_world, range(first, first + 50)))
 
 
-@pytest.fixture(params=[5, pytest.param(1, marks=pytest.mark.ci)], ids=["every fifth", "all"])
-def stride(request):
-    return request.param
-
-
 def _prepared():
     """A log with clean and dirty segments, expired tombstones and aborted transactions, and what it says."""
     storage = Storage(journal_bytes=1 << 20)
@@ -204,11 +199,10 @@ def _check_after_start(storage, wanted, end=48):
     assert not [name for name in storage.disk.listdir("data/t-0") if name.endswith((".cleaned", ".swap"))]
 
 
-@pytest.mark.parametrize(
-    "fault", ["power", *(pytest.param(one, marks=pytest.mark.long) for one in ("kill", "full"))]
-)
-def test_each_disk_call_of_a_compaction_may_fail(fault, stride):
-    for n in count(1, stride):
+@pytest.mark.ci
+@pytest.mark.parametrize("fault", ["power", "kill", "full"])
+def test_each_disk_call_of_a_compaction_may_fail(fault):
+    for n in count(1):
         storage, log, wanted = _prepared()
         work, last = begin(log, NOW_MS + RETENTION_MS), storage.memory.calls + n
         storage.memory.fail_call(n, sticky=True, full=fault == "full")
@@ -226,16 +220,10 @@ def test_each_disk_call_of_a_compaction_may_fail(fault, stride):
     assert n > 100
 
 
-@pytest.mark.parametrize(
-    "event",
-    [
-        "cut",
-        "delete records",
-        *(pytest.param(one, marks=pytest.mark.long) for one in ("stop", "delete topic")),
-    ],
-)
-def test_each_pause_of_a_compaction_may_bring_another_change(event, stride):
-    for n in count(1, stride):
+@pytest.mark.ci
+@pytest.mark.parametrize("event", ["cut", "delete records", "stop", "delete topic"])
+def test_each_pause_of_a_compaction_may_bring_another_change(event):
+    for n in count(1):
         storage, log, wanted = _prepared()
         steps = begin(log, NOW_MS + RETENTION_MS).run()
         if len([do_now(iter([step])) for step in islice(steps, n)]) < n:

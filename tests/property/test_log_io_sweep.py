@@ -100,7 +100,7 @@ def _check(scenario: Scenario, rng: Random | None) -> None:
     assert (result.error, result.base_offset) == (ErrorCode.NONE, end)
 
 
-@pytest.fixture(params=[5, pytest.param(1, marks=pytest.mark.ci)], ids=["every fifth", "all"])
+@pytest.fixture(params=[9, pytest.param(1, marks=pytest.mark.ci)], ids=["every ninth", "all"])
 def calls(request: pytest.FixtureRequest) -> range:
     """The numbers of the disk calls that fail in turn."""
     scenario = Scenario()

@@ -10,9 +10,17 @@ from __future__ import annotations
 from dataclasses import dataclass
 from random import Random
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
+from hypothesis.stateful import (
+    RuleBasedStateMachine,
+    initialize,
+    invariant,
+    precondition,
+    rule,
+    run_state_machine_as_test,
+)
 from tests.support.in_process.storage_kit import JOURNAL_SIZES, NOW_MS, Storage, batch
 from tests.support.in_process.truncating import truncate
 
@@ -311,5 +319,6 @@ class LogMachine(RuleBasedStateMachine):
             assert self.log.latest_epoch == self.batches[-1].epoch
 
 
-TestLogMachine = LogMachine.TestCase
-TestLogMachine.settings = settings(max_examples=100, stateful_step_count=50, deadline=None)
+@pytest.mark.parametrize("examples", [10, pytest.param(100, marks=pytest.mark.ci)])
+def test_a_log_equals_a_list_of_batches(examples: int) -> None:
+    run_state_machine_as_test(LogMachine, settings=settings(max_examples=examples, stateful_step_count=50))

@@ -79,7 +79,9 @@ class _Life:
         self.start = start
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize(
+    "seed", [*range(5), *(pytest.param(seed, marks=pytest.mark.ci) for seed in range(5, 40))]
+)
 def test_a_name_that_changes_hands(seed: int) -> None:
     life = _Life(seed)
     for _ in range(STEPS):

@@ -52,7 +52,13 @@ def step(world, random):
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(6, 300))]
+    "seed",
+    [
+        0,
+        1,
+        *(pytest.param(seed, marks=pytest.mark.ci) for seed in range(2, 6)),
+        *(pytest.param(seed, marks=pytest.mark.long) for seed in range(6, 300)),
+    ],
 )
 def test_every_request_is_answered_and_the_log_has_the_whole_state(seed, monkeypatch):
     random = Random(seed)

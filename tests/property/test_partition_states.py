@@ -13,7 +13,7 @@ from typing import NamedTuple
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
+from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 from tests.support.in_process.image_world import ImageWorld, broker, directory, encode_records, shown
 
 from odradek.common.slices import finish
@@ -237,5 +237,7 @@ class Partitions(RuleBasedStateMachine):
             assert list(again.snapshot()) == list(self.world.state.snapshot())
 
 
-Partitions.TestCase.settings = settings(max_examples=60, stateful_step_count=30, deadline=None)
-test_partitions = pytest.mark.filterwarnings("default")(Partitions.TestCase)
+@pytest.mark.filterwarnings("default")
+@pytest.mark.parametrize("examples", [8, pytest.param(60, marks=pytest.mark.ci)])
+def test_partitions(examples: int) -> None:
+    run_state_machine_as_test(Partitions, settings=settings(max_examples=examples, stateful_step_count=30))

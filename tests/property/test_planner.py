@@ -83,6 +83,7 @@ def check_settled(planner, partitions, plan):
     assert planner(applied(partitions, plan, is_done=False)) == {}
 
 
+@pytest.mark.ci
 def test_a_rebalance_is_as_even_and_as_cheap_as_any():
     for seed in SEEDS:
         _, brokers, partitions = cluster(seed)
@@ -136,6 +137,7 @@ def test_another_number_of_replicas_only_adds_or_drops():
         check_settled(planner, partitions, plan)
 
 
+@pytest.mark.ci
 def test_larger_clusters_with_dead_and_cordoned_brokers():
     for seed in range(30):
         random, brokers, partitions = cluster(seed, brokers_max=10, partitions_max=100, factor_max=4)
@@ -151,6 +153,7 @@ def test_larger_clusters_with_dead_and_cordoned_brokers():
         check_settled(partial(plan_rebalance, brokers), partitions, plan)
 
 
+@pytest.mark.ci
 def test_thousands_of_partitions_end_within_one_of_each_other():
     random = Random(1)
     brokers = [BrokerState(one, "abc"[one % 3], one) for one in range(9)]

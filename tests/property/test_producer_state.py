@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -165,6 +166,7 @@ def replayed(log: list[tuple[BatchHeader, EndTxnMarker | None]], state: Producer
     return state
 
 
+@pytest.mark.ci
 @given(steps, st.integers(0, 40), st.integers(0, 100))
 def test_a_snapshot_and_the_rest_of_the_log_are_the_same_state(
     attempts: list[Step], split: int, cut: int

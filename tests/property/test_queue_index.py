@@ -300,7 +300,13 @@ WEIGHTS = {
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(6, 500))]
+    "seed",
+    [
+        0,
+        1,
+        *(pytest.param(seed, marks=pytest.mark.ci) for seed in range(2, 6)),
+        *(pytest.param(seed, marks=pytest.mark.long) for seed in range(6, 500)),
+    ],
 )
 def test_each_record_is_taken_once_and_never_early(seed, monkeypatch):
     world = World(seed)

@@ -243,8 +243,13 @@ def incomplete_logs_count(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(quorum, "vote_result", lambda voters, votes, incomplete=(): original(voters, votes))
 
 
-def survives(seeds: int, faults: Sequence[str] | None) -> bool:
-    for seed in (4, 3, 0, 1, 2, *range(5, seeds)):  # 3 and 4 find the most
+#: The seeds to try first, which saves time. For most faults those are 4 and 3.
+PROMISING_SEEDS = {vote_for_a_shorter_log: (13,)}
+
+
+def survives(plant: Plant, seeds: int, faults: Sequence[str] | None) -> bool:
+    first = PROMISING_SEEDS.get(plant, (4, 3))
+    for seed in (*first, *(one for one in range(seeds) if one not in first)):
         try:
             World(seed, faults).play()
         except AssertionError:
@@ -256,17 +261,17 @@ def survives(seeds: int, faults: Sequence[str] | None) -> bool:
     ("plant", "seeds"),
     [
         pytest.param(even_quorum, 10, marks=pytest.mark.long),
-        (commit_by_count_of_an_older_term, 40),
-        (vote_not_persisted, 10),
-        (acknowledged_before_durable, 10),
-        (leader_counts_itself_before_durable, 20),
-        (previous_entry_not_compared, 40),
-        (vote_for_a_shorter_log, 40),
+        pytest.param(commit_by_count_of_an_older_term, 40, marks=pytest.mark.ci),
+        pytest.param(vote_not_persisted, 10, marks=pytest.mark.ci),
+        pytest.param(acknowledged_before_durable, 10, marks=pytest.mark.ci),
+        pytest.param(leader_counts_itself_before_durable, 20, marks=pytest.mark.ci),
+        pytest.param(previous_entry_not_compared, 40, marks=pytest.mark.ci),
+        pytest.param(vote_for_a_shorter_log, 40, marks=pytest.mark.ci),
     ],
 )
 def test_a_planted_fault_is_found(plant: Plant, seeds: int, monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch)
-    assert not survives(seeds, None), f"{plant.__name__} survived {seeds} seeds"
+    assert not survives(plant, seeds, None), f"{plant.__name__} survived {seeds} seeds"
 
 
 MOVING = ("change", "cut", "crash", "transfer")
@@ -301,4 +306,4 @@ def test_a_fault_in_what_is_rare_is_found_where_it_is_not(
     plant: Plant, seeds: int, faults: Sequence[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     plant(monkeypatch)
-    assert not survives(seeds, faults), f"{plant.__name__} survived {seeds} seeds of {faults}"
+    assert not survives(plant, seeds, faults), f"{plant.__name__} survived {seeds} seeds of {faults}"

@@ -15,7 +15,14 @@ def seeds(count: int) -> range:
     return range(int(os.environ.get("RAFT_SEEDS", count)))
 
 
-@pytest.mark.parametrize("block", [0, 1, *(pytest.param(n, marks=pytest.mark.long) for n in range(2, 10))])
+@pytest.mark.parametrize(
+    "block",
+    [
+        0,
+        pytest.param(1, marks=pytest.mark.ci),
+        *(pytest.param(n, marks=pytest.mark.long) for n in range(2, 10)),
+    ],
+)
 def test_random_faults_break_no_invariant(block: int) -> None:
     for seed in seeds(40):
         if seed % 10 == block:
@@ -26,7 +33,10 @@ def test_random_faults_break_no_invariant(block: int) -> None:
                 raise AssertionError(f"RAFT_SEED={seed} at {world.now} ms") from error
 
 
-@pytest.mark.parametrize("block", [0, *(pytest.param(n, marks=pytest.mark.long) for n in range(1, 20))])
+@pytest.mark.parametrize(
+    "block",
+    [pytest.param(0, marks=pytest.mark.ci), *(pytest.param(n, marks=pytest.mark.long) for n in range(1, 20))],
+)
 def test_a_leader_outlasts_the_loss_of_a_majority_of_the_disks_again_and_again(block: int) -> None:
     """The network is good enough to keep the leader in office. The second loss may come while the first is repaired."""
     worlds = (World(seed, faults=["hint"]) for seed in seeds(40) if seed % 20 == block)

@@ -96,7 +96,7 @@ def test_reader_and_scan_accept_the_same_areas(area: bytes, count: int) -> None:
     assert accepts(read_records) == accepts(scan_steps)
 
 
-@pytest.mark.parametrize("codec", [0, 1, 2, 3, 4])
+@pytest.mark.parametrize("codec", [0, 1, *(pytest.param(codec, marks=pytest.mark.ci) for codec in (2, 3, 4))])
 @given(data=st.binary(max_size=300), cut=st.integers(0, 300))
 def test_decompression_of_anything(codec: int, data: bytes, cut: int) -> None:
     for source in (data, compress(codec, data)[:cut], compress(codec, data) + data):

@@ -301,6 +301,7 @@ async def test_records_that_are_deleted_under_a_token_are_all_that_is_missing(no
     assert [found[index] for index in range(len(logs))] == expected
 
 
+@pytest.mark.ci
 async def test_a_made_up_token_is_refused_or_is_some_place_in_the_topic(node, monkeypatch):
     dice, outcomes = random.Random(5), set()
     logs = await write(node, "forged", dice, is_in_order=True)

@@ -130,7 +130,9 @@ class World:
         assert sum(self.queue.open.counts) == sum(span.end - span.first for span in self.queue.open.spans)
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize(
+    "seed", [*range(3), *(pytest.param(seed, marks=pytest.mark.ci) for seed in range(3, 12))]
+)
 def test_each_record_has_the_state_of_the_model(seed):
     world = World(seed)
     steps = [

@@ -32,7 +32,9 @@ def any_record(random: Random, number: int) -> Record:
     return OffsetCommitRecord(group_id=group_id, commit_timestamp_ms=number, topics=topics)
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize(
+    "seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.ci) for seed in range(4, 20))]
+)
 def test_snapshots_that_overlap_hold_what_there_was_when_they_began(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
