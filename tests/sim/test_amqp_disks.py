@@ -11,10 +11,8 @@ def free_bytes(stage):
     return min(node.disk.capacity - node.disk.used_bytes for node in stage.cluster.brokers)
 
 
-@pytest.mark.parametrize(
-    "sizes_mb",
-    [(8,), pytest.param((20, 9, 8), marks=pytest.mark.ci), pytest.param((9, 8, 20), marks=pytest.mark.ci)],
-)
+@pytest.mark.ci
+@pytest.mark.parametrize("sizes_mb", [(8,), (20, 9, 8), (9, 8, 20)])
 def test_a_dead_letter_does_not_keep_the_disks_full(sizes_mb):
     count = len(sizes_mb)
     stage = Stage({"default.replication.factor": count, "min.insync.replicas": min(count, 2)}, count)

@@ -67,6 +67,7 @@ def test_fresh_nodes_found_one_cluster_and_emptied_ones_no_second(world, caplog)
     assert world.cluster_ids() == {founded}
 
 
+@pytest.mark.ci
 def test_one_node_becomes_three_while_clients_work(world):
     world.invariants.replicas.min_insync = 1
     observer = world.launch(2, 1, 2, **ONE_REPLICA)  # it is there first, and must not found anything

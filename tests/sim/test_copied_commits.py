@@ -100,6 +100,7 @@ def test_a_transactional_id_does_not_get_its_old_producer_id_again(stage):
     assert stage.new_producer("sink")["producer_id"] == following + 1
 
 
+@pytest.mark.ci
 def test_a_later_copy_replaces_the_commits(stage):
     bring(stage, OLD)
     bring(stage, OLD | {"transactional_id": "other"}, replaces=False)
@@ -108,6 +109,7 @@ def test_a_later_copy_replaces_the_commits(stage):
     assert (end(stage, OLD), end(stage, OLD, "other")) == (LOST, LOST)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("restarts", [False, True])
 def test_the_commits_expire_like_transactional_ids(stage, restarts):
     bring(stage, OLD)
@@ -124,6 +126,7 @@ def test_the_commits_expire_like_transactional_ids(stage, restarts):
     assert saved(stage) == []
 
 
+@pytest.mark.ci
 def test_the_next_coordinator_has_the_commits():
     names = [f"sink-{number}" for number in range(10)]
     with Stage(brokers=3, has_controller=False) as stage:

@@ -49,7 +49,7 @@ class DamagedLog(World):
             40,
         )
         client = self.new_client("producer")
-        producer = Producer(client, self.history, self.tp, self.cluster.nodes[0].clock.now_ms, pause_ms=10)
+        producer = Producer(client, self.history, self.tp, self.cluster.nodes[0].clock.now_ms, pause_ms=60)
         self._spawn(client.loop, producer.run, self.producing)
         self.run(3)
         producer.stop()
@@ -90,7 +90,7 @@ def world() -> Iterator[DamagedLog]:
 @pytest.mark.parametrize(
     ("loss", "how", "are_all_down"),
     [
-        ("the first file", "kill", False),
+        pytest.param("the first file", "kill", False, marks=pytest.mark.ci),
         pytest.param("the first file", "kill", True, marks=pytest.mark.long),
         pytest.param("a file in the middle", "stop", True, marks=pytest.mark.long),
         pytest.param("the last segment", "cut", True, marks=pytest.mark.long),

@@ -16,7 +16,7 @@ from odradek.proto.kafka.messages.metadata import MetadataRequest, MetadataRespo
 GROUPS = [f"group-{number}" for number in range(8)]
 
 
-@pytest.mark.parametrize("is_controller", [False, True])
+@pytest.mark.parametrize("is_controller", [False, pytest.param(True, marks=pytest.mark.ci)])
 def test_the_first_responses_name_the_new_leader_and_coordinator(is_controller: bool) -> None:
     world = World(seed=1, size=3)
     for node in world.cluster.nodes:

@@ -99,6 +99,7 @@ def is_acknowledged(world: World, node: Node, tp: tuple[str, int]) -> bool:
     return errors == [0]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_controller", [False, True])
 def test_one_leader_acknowledges_while_sessions_have_different_lengths(
     world: World, is_controller: bool
@@ -133,6 +134,7 @@ def test_heartbeats_may_be_rarer_than_the_session_of_another_node_allows(world: 
     assert len(before[0]) == 3 and before[1]
 
 
+@pytest.mark.ci
 def test_after_a_power_cut_a_replica_that_has_the_records_leads(world: World) -> None:
     """Two replicas are in sync. One loses power, the other is only killed, and comes back last."""
     relax_flushes(world)

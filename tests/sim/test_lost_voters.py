@@ -23,6 +23,7 @@ def started(seed: int, shards: int) -> World:
     return world
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", [4, 6])
 def test_a_new_cluster_may_lose_a_node_as_soon_as_all_are_ready(seed: int) -> None:
     world = started(seed, shards=8)
@@ -37,7 +38,9 @@ def test_a_new_cluster_may_lose_a_node_as_soon_as_all_are_ready(seed: int) -> No
     world.scheduler.end()
 
 
-@pytest.mark.parametrize("lose", [cluster.Node.kill, cluster.Node.cut_power])
+@pytest.mark.parametrize(
+    "lose", [cluster.Node.kill, pytest.param(cluster.Node.cut_power, marks=pytest.mark.ci)]
+)
 def test_a_survivor_that_was_stopped_at_once_leads_after_force_voters(
     lose: Callable[[cluster.Node], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -55,7 +55,14 @@ def break_directory(node: Node) -> None:
     opened.log.log_dir.fail(DiskError(opened.log.log_dir.path, "the device is gone"))
 
 
-@pytest.mark.parametrize(("spoil", "within_s"), [(fill, 1), (hang, 7), (break_directory, 1)])
+@pytest.mark.parametrize(
+    ("spoil", "within_s"),
+    [
+        (fill, 1),
+        pytest.param(hang, 7, marks=pytest.mark.ci),
+        pytest.param(break_directory, 1, marks=pytest.mark.ci),
+    ],
+)
 def test_another_replica_leads(world: World, spoil: Callable[[Node], None], within_s: float) -> None:
     before = leader(world)
     assert before is not None

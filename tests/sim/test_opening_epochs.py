@@ -103,6 +103,7 @@ def stage():
         yield one_node
 
 
+@pytest.mark.ci
 def test_earlier_epochs_end_with_the_restored_records_whatever_happens_to_the_replicas():
     with Stage(SETTINGS, brokers=4) as stage:
         topic = RestoredTopic(stage, replicas=(2, 3, 4))
@@ -136,6 +137,7 @@ def test_earlier_epochs_end_with_the_restored_records_whatever_happens_to_the_re
         assert len({tuple(one.epochs.cache.entries) for one in logs}) == 1
 
 
+@pytest.mark.ci
 def test_a_follower_truncates_by_the_epochs_in_which_the_topic_was_filled():
     with Stage(SETTINGS, brokers=3) as stage:
         topic = RestoredTopic(stage, replicas=(2, 3), configs={"unclean.leader.election.enable": "true"})

@@ -14,6 +14,7 @@ from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.storage.validation.batch_validator import validate_steps
 
 ORDERS = ("orders", 0)
+ci = partial(pytest.param, marks=pytest.mark.ci)
 long = partial(pytest.param, marks=pytest.mark.long)
 
 
@@ -71,7 +72,7 @@ def pause(world, nodes, seconds):
     world.run(1)
 
 
-@pytest.mark.parametrize("controllers", [0, long(3)])
+@pytest.mark.parametrize("controllers", [ci(0), long(3)])
 def test_pauses_of_five_seconds_replace_only_the_active_controller(start, controllers):
     world = start(controllers)
     writer(world)
@@ -99,7 +100,7 @@ def test_a_pause_of_all_nodes_changes_nothing(start, seconds):
     assert (terms(world), orders(world)) == before
 
 
-@pytest.mark.parametrize("paused", ["nodes", long("voters")])
+@pytest.mark.parametrize("paused", [ci("nodes"), long("voters")])
 def test_records_without_acks_wait_for_the_lease_in_order(start, paused):
     world = start(controllers=1)
     address, producer = leader(world).address, writer(world)
@@ -122,6 +123,7 @@ def test_records_without_acks_wait_for_the_lease_in_order(start, paused):
     assert leader(world).broker._node.replicas.get(*ORDERS).log.log_end_offset == producer._next
 
 
+@pytest.mark.ci
 def test_a_long_append_without_acks_outlasts_the_end_of_the_lease(start, monkeypatch):
     world = start(controllers=1)
     node, producer = leader(world).broker._node, writer(world)
@@ -152,6 +154,7 @@ def test_a_long_append_without_acks_outlasts_the_end_of_the_lease(start, monkeyp
     assert node.replicas.get(*ORDERS).log.log_end_offset == producer._next
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("is_controller", "within_s"), [(False, 7), (True, 9.5)])
 def test_a_frozen_node_is_fenced_no_later_than_in_kafka(start, is_controller, within_s):
     world = start()
@@ -162,7 +165,7 @@ def test_a_frozen_node_is_fenced_no_later_than_in_kafka(start, is_controller, wi
     assert victim.node_id not in {group.leader_id for group in controller(world).groups.values()}
 
 
-@pytest.mark.parametrize("with_controller", [False, True])
+@pytest.mark.parametrize("with_controller", [False, ci(True)])
 def test_a_killed_broker_without_the_other_role_is_replaced_at_once(start, with_controller):
     world = start(controllers=3)
     victim = leader(world)
@@ -173,6 +176,7 @@ def test_a_killed_broker_without_the_other_role_is_replaced_at_once(start, with_
     assert leader(world) is not victim
 
 
+@pytest.mark.ci
 def test_a_refusal_or_a_reset_alone_fences_no_broker(start):
     world = start(controllers=1)
     victim, partition = leader(world), orders(world)
@@ -187,6 +191,7 @@ def test_a_refusal_or_a_reset_alone_fences_no_broker(start):
     assert orders(world) == partition
 
 
+@pytest.mark.ci
 def test_the_refusal_of_an_address_that_never_answered_fences_no_broker(start):
     world = start(controllers=1)
     victim, active = leader(world), controller(world)
@@ -206,7 +211,7 @@ def slow_down(*nodes):
         node.disk.health = DiskHealth(sync_min_us=2_000_000, sync_max_us=2_000_000)
 
 
-@pytest.mark.parametrize("position", [0, long(1)], ids=["leader", "follower"])
+@pytest.mark.parametrize("position", [ci(0), long(1)], ids=["leader", "follower"])
 def test_a_slow_disk_is_left_out_until_it_is_quick_or_needed(start, position):
     world = start()
     producer = writer(world)
@@ -226,7 +231,7 @@ def test_a_slow_disk_is_left_out_until_it_is_quick_or_needed(start, position):
     world.until(lambda: not node.broker(slow.node_id).unwritable, 15, "it may join again")
 
 
-@pytest.mark.parametrize("needed", [2, long(3)])
+@pytest.mark.parametrize("needed", [ci(2), long(3)])
 def test_slow_disks_never_leave_too_few_replicas_in_sync(start, needed):
     world = start(controllers=1, settings={"min.insync.replicas": str(needed)})
     writer(world)
@@ -236,9 +241,7 @@ def test_slow_disks_never_leave_too_few_replicas_in_sync(start, needed):
         assert len(orders(world).isr) >= needed
 
 
-__all__ = ["start"]
-
-
+@pytest.mark.ci
 @pytest.mark.parametrize("pause_s", [0, 20])
 def test_a_late_end_of_an_earlier_transaction_is_refused(start, pause_s):
     world, ids = start(controllers=1), {"transactional_id": "t"}
@@ -273,6 +276,7 @@ def test_a_late_end_of_an_earlier_transaction_is_refused(start, pause_s):
     world.finish("a commit is delayed", commit_twice, 10)
 
 
+@pytest.mark.ci
 def test_the_quorum_is_described_with_true_times_after_a_pause(start):
     world = start()
     pause(world, world.cluster.nodes, 20)
@@ -287,6 +291,7 @@ def test_the_quorum_is_described_with_true_times_after_a_pause(start):
     world.finish("described", describe, 5)
 
 
+@pytest.mark.ci
 def test_a_broker_is_not_fenced_while_one_of_its_listeners_accepts(start):
     world = start(controllers=1)
     victim, active = leader(world), controller(world)
@@ -306,6 +311,7 @@ def test_a_broker_is_not_fenced_while_one_of_its_listeners_accepts(start):
         assert not is_fenced, f"lease held: {victim.broker._node.lease.is_held()}"
 
 
+@pytest.mark.ci
 def test_records_without_acks_wait_for_the_lease_in_their_sockets(start):
     world = start(1, {"queued.max.request.bytes": "1048576", "socket.request.max.bytes": "1048576"})
     broker, producer = leader(world), writer(world)
@@ -327,6 +333,7 @@ def test_records_without_acks_wait_for_the_lease_in_their_sockets(start):
     assert 0 < waiting * 16_000 < 1048576
 
 
+@pytest.mark.ci
 def test_a_broker_that_stops_outwaits_the_election_of_a_controller(start):
     world = start(controllers=3)
     victim = leader(world)

@@ -44,7 +44,7 @@ def kept(stage):
     return [one for one in stored_values(stage.node, "t") if one != b"v"]
 
 
-@pytest.mark.parametrize("keeps_unfinished", ["true", "false"])
+@pytest.mark.parametrize("keeps_unfinished", ["true", pytest.param("false", marks=pytest.mark.ci)])
 def test_a_delayed_message_holds_only_itself_and_nothing_goes_within_the_retention(stage, keeps_unfinished):
     stage.configure("TOPIC", "t", {"retention.ms": 20_000, "odradek.queue.keep.unfinished": keeps_unfinished})
     worker = Worker(stage, "t")
@@ -65,6 +65,7 @@ def test_a_delayed_message_holds_only_itself_and_nothing_goes_within_the_retenti
     assert kept(stage) == [] and managed(stage, "DESCRIBE").counts.lost == 0
 
 
+@pytest.mark.ci
 def test_a_queue_with_nothing_but_a_delayed_message_causes_no_requests(stage, monkeypatch):
     worker = Worker(stage, "t")
     stage.write("t", b"delayed", headers=delay(1000))
@@ -76,6 +77,7 @@ def test_a_queue_with_nothing_but_a_delayed_message_causes_no_requests(stage, mo
     assert kept(stage) == [b"delayed"] and not asked
 
 
+@pytest.mark.ci
 def test_a_cancelled_delay_behind_a_waiting_message_goes_after_its_retention(stage):
     stage.write("t", b"waiting")
     stage.write("t", b"later", headers=delay(1000))
@@ -132,6 +134,7 @@ def test_a_queue_that_is_reset_into_gaps_gets_only_the_records_that_are_left(sta
     assert Worker(stage, "t", is_used=False).fetch() == [1, 14]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("group", ["t", "new"])
 def test_a_reset_or_a_new_queue_makes_the_list_of_a_round_void(stage, monkeypatch, group):
     stage.configure("GROUP", group, QUEUE)
@@ -152,6 +155,7 @@ def test_a_reset_or_a_new_queue_makes_the_list_of_a_round_void(stage, monkeypatc
     assert kept(stage) == [b"delayed", *[FINISHED] * 12]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("change", ["reset", "longer retention"])
 def test_a_list_that_has_become_void_is_not_sent_again(stage, monkeypatch, change):
     stage.write("t", b"delayed", headers=delay(1000))
@@ -173,6 +177,7 @@ def test_a_list_that_has_become_void_is_not_sent_again(stage, monkeypatch, chang
     assert kept(stage) == [b"delayed", *[FINISHED] * 12]
 
 
+@pytest.mark.ci
 def test_a_list_that_comes_just_after_a_reset_leaves_no_message_open(stage):
     stage.write("t", FINISHED, times=12)
     stage.write("t", b"waiting")
@@ -187,6 +192,7 @@ def test_a_list_that_comes_just_after_a_reset_leaves_no_message_open(stage):
     assert managed(stage, "DESCRIBE").counts.lag == 0
 
 
+@pytest.mark.ci
 def test_a_dead_letter_stays_if_its_original_went_just_after_a_reset(stage):
     stage.configure("GROUP", "t", {"errors.deadletterqueue.copy.record.enable": "true"})
     stage.write("t", FINISHED, times=12)
@@ -204,6 +210,7 @@ def test_a_dead_letter_stays_if_its_original_went_just_after_a_reset(stage):
     assert kept(stage) == [FINISHED, b"waiting", FINISHED]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("outcome", [ACCEPT, REJECT])
 def test_a_worker_can_settle_a_record_that_went_just_after_a_reset(stage, outcome):
     stage.write("t", FINISHED, times=12)
@@ -218,6 +225,7 @@ def test_a_worker_can_settle_a_record_that_went_just_after_a_reset(stage, outcom
     assert counts.dead == len(stage.values("dlq.t"))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("rewriter", [1, 2])
 def test_a_new_leader_counts_right_if_only_one_replica_was_rewritten_after_a_reset(monkeypatch, rewriter):
     limit_segments(monkeypatch, 2000)

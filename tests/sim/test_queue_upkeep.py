@@ -103,6 +103,7 @@ def test_a_dead_message_stays_until_its_letter_is_written(stage):
     assert later_start(stage) == 2
 
 
+@pytest.mark.ci
 def test_a_message_stays_for_the_retention_after_its_death(stage):
     stage.configure("TOPIC", "t", {"retention.ms": 20_000})
     worker = Worker(stage, "t")
@@ -117,6 +118,7 @@ def test_a_message_stays_for_the_retention_after_its_death(stage):
     assert [later_start(stage) for _ in range(3)] == [1, 3, 4]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "release",
     [
@@ -147,6 +149,7 @@ def test_a_message_that_died_within_its_retention_raises_no_alert(stage):
     assert later_start(stage) == 0 and not managed(stage, "DESCRIBE").counts.held_bytes
 
 
+@pytest.mark.ci
 def test_a_follower_keeps_and_deletes_what_its_leader_does():
     with staged(brokers=2) as stage:
         stage.write("t", times=2)
@@ -160,6 +163,7 @@ def test_a_follower_keeps_and_deletes_what_its_leader_does():
         assert stored_bytes(stage.node) == stored_bytes(stage.other) == 0
 
 
+@pytest.mark.ci
 def test_nothing_is_deleted_while_a_coordinator_fails(stage, monkeypatch):
     def refuse(*_):
         yield
@@ -195,6 +199,7 @@ def after_the_first_count(monkeypatch, change):
     monkeypatch.setattr(RetentionUpkeep, "_count_queues", count_and_change)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("group", ["t", "new"])
 def test_a_reset_or_a_new_queue_during_a_visit_counts(stage, monkeypatch, group):
     stage.configure("GROUP", group, QUEUE)
@@ -237,6 +242,7 @@ def note_visits(monkeypatch):
     return visits
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("last", ["overdue", "expired", "dead"])
 def test_an_idle_queue_with_old_messages_asks_no_coordinator(stage, monkeypatch, last):
     stage.configure("TOPIC", "t", {"retention.ms": 60_000 if last == "expired" else 15_000})
@@ -247,6 +253,7 @@ def test_an_idle_queue_with_old_messages_asks_no_coordinator(stage, monkeypatch,
     assert not visits
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "release",
     [
@@ -302,6 +309,7 @@ def test_an_expired_message_holds_nothing(stage):
     assert [later_start(stage), later_start(stage)] == [0, 1]
 
 
+@pytest.mark.ci
 def test_a_full_disk_is_freed_of_finished_messages(stage):
     stage.node.disk.capacity = stage.node.disk.used_bytes + 40_000_000
     count = 0

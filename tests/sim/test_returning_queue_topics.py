@@ -1,10 +1,12 @@
 """The topics of queues come back with three controllers, whichever of them coordinates a queue."""
 
+import pytest
 from tests.sim.settings.stage import Stage
 
 from odradek.proto.queue_configs import QUEUE_MARK
 
 
+@pytest.mark.ci
 def test_a_topic_comes_back_as_a_queue_topic():
     stage = Stage({"odradek.coordinator.shards": 3})
     stage.cluster.add_controllers(3)

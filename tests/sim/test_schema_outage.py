@@ -31,20 +31,23 @@ def clients_of(stage, node):
 
 
 @pytest.fixture
-def stage():
+def stage(monkeypatch):
     """Node 2 has the only replica of the registry's topic. Node 1 has never had a request for it."""
+    monkeypatch.setattr("odradek.node.schemas.topic._FOLLOW_WAIT_MS", 3000)
     with patch.object(SchemaWorker, "run", parse_here), Stage(SETTINGS, brokers=2) as stage:
         assert stage.node.broker._node.loaded_schemas is None
         other = clients_of(stage, stage.other)
         other("POST /subjects/s/versions", record())
         stage.reassign(SCHEMAS_TOPIC, 2)
-        stage.wait(31)  # longer than one Fetch waits
+        stage.wait(4)  # longer than one Fetch waits
         other("POST /subjects/s/versions", record("a"))
         stage.wait(0.05)
         yield stage
 
 
-@pytest.mark.parametrize("fault", ["kill", "freeze", "no controller"])
+@pytest.mark.parametrize(
+    "fault", ["kill", *(pytest.param(one, marks=pytest.mark.ci) for one in ("freeze", "no controller"))]
+)
 def test_memory_answers_what_it_has_and_denies_nothing(stage, fault, monkeypatch):
     monkeypatch.setattr("odradek.node.schemas.topic.TIMEOUT_S", 1)
     http = clients_of(stage, stage.node)
@@ -70,6 +73,7 @@ def test_memory_answers_what_it_has_and_denies_nothing(stage, fault, monkeypatch
             http(line, body)
 
 
+@pytest.mark.ci
 def test_after_an_outage_a_node_is_current_again(stage):
     http = clients_of(stage, stage.node)
     stage.other.kill()
@@ -83,6 +87,7 @@ def test_after_an_outage_a_node_is_current_again(stage):
     assert registry.counts.answers_from_memory == 1
 
 
+@pytest.mark.ci
 def test_a_deposed_leader_denies_nothing(monkeypatch):
     monkeypatch.setattr("odradek.node.schemas.topic.TIMEOUT_S", 3)
     with patch.object(SchemaWorker, "run", parse_here), Stage(SETTINGS, brokers=3) as stage:
@@ -99,6 +104,7 @@ def test_a_deposed_leader_denies_nothing(monkeypatch):
             http("GET /schemas/ids/2")
 
 
+@pytest.mark.ci
 def test_a_known_id_does_not_wait_while_a_new_leaders_log_is_read(stage, monkeypatch):
     fetch = SchemaTopic._fetch
 

@@ -108,11 +108,16 @@ def simulate(*arguments: str) -> str:
     return done.stdout
 
 
+@pytest.mark.timeout(600)
+def test_one_seed_breaks_no_invariant() -> None:
+    told = simulate("1", "--chaos", "6")
+    assert [what for what in USUAL[:4] if what not in told] == [], told
+
+
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(
     ("seeds", "expected"),
     [
-        (3, USUAL[:6]),
         pytest.param(10, (*USUAL, *CONDITIONS), marks=pytest.mark.ci),
         pytest.param(
             20, (*USUAL, *CONDITIONS, *OPERATIONS, "fault kill", "fault isolate"), marks=pytest.mark.long

@@ -1,11 +1,13 @@
 """The consumers of an alias follow the topics of its native queue."""
 
+import pytest
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
 from odradek.node.queues.consuming.local_leader import LocalLeader
 
 
+@pytest.mark.ci
 def test_a_consumer_waits_for_the_other_topics_when_one_is_deleted(monkeypatch):
     with listening(Stage()) as stage:
         names = ["kept", "deleted"]

@@ -104,6 +104,7 @@ def late_upkeep(monkeypatch):
         yield stage
 
 
+@pytest.mark.ci
 def test_after_a_clean_stop_only_logs_with_delays_or_expiries_are_loaded(late_upkeep):
     stage = late_upkeep
     client = StagedClient(stage, pause_s=0.05)
@@ -259,6 +260,7 @@ def test_an_alias_has_the_publish_rate_of_its_topic(stage, client):
     assert (numbers.published, numbers.publish_rate) == (10, rate)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_in_bulk", [True, False])
 def test_a_frozen_node_costs_only_the_numbers_of_its_queues(is_in_bulk, requests, monkeypatch):
     if not is_in_bulk:

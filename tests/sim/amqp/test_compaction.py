@@ -77,6 +77,7 @@ def counts(stage, leader=None):
     }
 
 
+@pytest.mark.ci
 def test_tasks_for_next_month_hold_only_themselves_and_come_when_they_are_due():
     with staged(arguments={"x-max-priority": 3}) as (stage, client):
         tasks = [f"task {number}" for number in range(6)]
@@ -131,6 +132,7 @@ def test_a_hung_consumer_a_starved_priority_and_a_waiting_letter_hold_only_thems
         assert take_ready(client, "letters") == ["dead"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("codec", [0, GZIP])
 def test_a_batch_keeps_only_its_unfinished_messages(codec):
     with staged() as (stage, client):
@@ -256,6 +258,7 @@ def test_nothing_goes_below_the_feature_level_and_all_once_it_is_raised(monkeypa
         assert unfinished_on(stage.node) == [b"task"]
 
 
+@pytest.mark.ci
 def test_an_idle_queue_causes_no_further_round(monkeypatch):
     with staged() as (stage, client):
         send_task(stage, client, "q", "task", DAY_S)
@@ -272,6 +275,7 @@ def test_an_idle_queue_causes_no_further_round(monkeypatch):
         assert not led
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("change", "error"),
     [

@@ -59,7 +59,9 @@ def publish_in_transaction(stage, node, queue):
     return client.begin("Tx.Commit")
 
 
-@pytest.mark.parametrize("publish", [publish_with_confirm, publish_in_transaction])
+@pytest.mark.parametrize(
+    "publish", [publish_with_confirm, pytest.param(publish_in_transaction, marks=pytest.mark.ci)]
+)
 @pytest.mark.parametrize(
     ("role", "stall"),
     [("leader", hanging_disk), ("follower", hanging_disk), ("follower", hanging_process)],
@@ -92,6 +94,7 @@ def apart():
         yield stage
 
 
+@pytest.mark.ci
 def test_a_confirm_waits_for_every_copy_and_holds_up_no_other_message(apart):
     client = StagedClient(apart, pause_s=0)
     with hanging_disk(apart.other):
@@ -106,6 +109,7 @@ def test_a_confirm_waits_for_every_copy_and_holds_up_no_other_message(apart):
     assert take_all(client, "far") == [b"both"]
 
 
+@pytest.mark.ci
 def test_a_message_gets_a_nack_if_one_copy_fails_and_the_ack_of_a_later_one_does_not_cover_it(apart):
     client = StagedClient(apart, pause_s=0)
     apart.other.disk.health.is_full = True

@@ -58,7 +58,10 @@ def bodies(client):
 
 
 @pytest.mark.parametrize(("high", "low"), [(5, 0), pytest.param(0, -1, marks=pytest.mark.ci)])
-@pytest.mark.parametrize(("of_preferred", "of_spare"), PLACES)
+@pytest.mark.parametrize(
+    ("of_preferred", "of_spare"),
+    [*(pytest.param(*one, marks=pytest.mark.ci) for one in PLACES[:-1]), PLACES[-1]],
+)
 def test_the_spare_one_gets_only_what_the_preferred_one_has_no_credit_for(
     queue, of_preferred, of_spare, high, low
 ):
@@ -84,6 +87,7 @@ def test_the_spare_one_begins_when_one_without_a_prefetch_ends(queue, of_preferr
     assert bodies(spare) == "z"
 
 
+@pytest.mark.ci
 def test_a_consumer_at_another_node_comes_between_two_of_one_node(queue):
     low = queue.consumer(0, 1)
     high = queue.consumer(0, 3, prefetch=2)
@@ -103,6 +107,7 @@ def test_consumers_of_one_priority_take_turns(queue):
     assert (bodies(spare), bodies(one), bodies(other)) == ("", "ac", "bd")
 
 
+@pytest.mark.ci
 def test_a_full_preferred_one_does_not_stop_a_spare_one_that_shares_its_prefetch(stage, queue):
     client = queue.consumer(0, 5, prefetch=1)
     client.consume(queue.name)
@@ -114,6 +119,7 @@ def test_a_full_preferred_one_does_not_stop_a_spare_one_that_shares_its_prefetch
     assert bodies(client) == "abcd"
 
 
+@pytest.mark.ci
 def test_get_does_not_wait_for_a_preferred_consumer(stage, queue):
     preferred = queue.consumer(1, 5)
     queue.publish("a")

@@ -114,6 +114,7 @@ def test_a_short_timeout_does_not_wait_behind_a_long_one(stage):
     assert_closed_after(stage, client, 1)
 
 
+@pytest.mark.ci
 def test_answered_messages_are_forgotten_behind_one_that_is_held(stage):
     client = consumer_of(stage, new_queue(stage, 50_000, messages=100), prefetch=2)
     client.receive()

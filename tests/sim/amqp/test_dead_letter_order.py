@@ -66,6 +66,7 @@ def test_one_nack_of_messages_with_priorities_keeps_the_order_of_their_delivery(
     assert inbox.wait_for(9) == [2, 5, 8, 1, 4, 7, 0, 3, 6]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("end", ["close", "abort"])
 def test_a_consumer_that_ends_at_the_delivery_limit(stage, end):
     client = StagedClient(stage)
@@ -81,7 +82,7 @@ def test_a_consumer_that_ends_at_the_delivery_limit(stage, end):
 @pytest.mark.parametrize(
     ("count", "size"),
     [
-        (450, 0),
+        pytest.param(450, 0, marks=pytest.mark.ci),
         (12, 300_000),
         pytest.param(5_000, 0, marks=pytest.mark.long),
         pytest.param(1_000, 20_000, marks=pytest.mark.long),
@@ -99,7 +100,10 @@ def test_a_burst_through_a_chain_of_delay_queues_and_a_fanout(stage, count, size
         assert inbox.wait_for(count) == list(range(count))
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in (1, 2))])
+@pytest.mark.parametrize(
+    "seed",
+    [pytest.param(0, marks=pytest.mark.ci), *(pytest.param(seed, marks=pytest.mark.long) for seed in (1, 2))],
+)
 def test_a_steady_stream_expires_in_order_beside_a_slow_consumer(stage, seed):
     client, random = StagedClient(stage), Random(seed)
     inbox = Inbox(stage, "dead")
@@ -132,6 +136,7 @@ def test_messages_that_a_fetch_has_taken_ahead_expire_before_later_ones(stage, m
     assert inbox.wait_for(49) == list(range(1, 50))
 
 
+@pytest.mark.ci
 def test_retries_behind_a_delay_queue(stage):
     client = StagedClient(stage)
     client.declare("wait", letters_to("work") | {"x-message-ttl": 200})
@@ -156,6 +161,7 @@ def test_equal_delays_of_an_exchange(stage, count):
     assert inbox.wait_for(count) == list(range(count))
 
 
+@pytest.mark.ci
 def test_a_new_binding_serves_the_oldest_letter_first_also_after_a_restart(stage):
     client = StagedClient(stage)
     client.declare("work", AT_LEAST_ONCE | {"x-dead-letter-exchange": "amq.fanout"})

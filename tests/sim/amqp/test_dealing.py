@@ -68,6 +68,7 @@ def test_a_burst_is_dealt_to_sleeping_consumers_too(stage):
     queue.close()
 
 
+@pytest.mark.ci
 def test_rare_messages_go_round_and_the_queue_sleeps_between_them(stage, fetches):
     queue = Consumed(stage, [1, 2, 3])
     for number in range(3):
@@ -99,6 +100,7 @@ def test_a_new_queue_does_not_wait_for_an_earlier_leader(stage):
     client.close()
 
 
+@pytest.mark.ci
 def test_a_sleeper_that_does_not_come_delays_the_others_only_briefly(stage, monkeypatch):
     queue = Consumed(stage, [2, 1])
     (subscription,) = (
@@ -113,6 +115,7 @@ def test_a_sleeper_that_does_not_come_delays_the_others_only_briefly(stage, monk
     queue.close()
 
 
+@pytest.mark.ci
 def test_a_sleeper_that_has_lost_its_credit_passes_its_turn_on(stage):
     queue = Consumed(stage, [2, 1], {"x-message-ttl": 0})
     sleeper = queue.consumers[0]
@@ -126,6 +129,7 @@ def test_a_sleeper_that_has_lost_its_credit_passes_its_turn_on(stage):
     queue.close()
 
 
+@pytest.mark.ci
 def test_a_local_consumer_stays_in_line_between_messages(stage, fetches):
     queue = Consumed(stage, [1])
     fetches.clear()
@@ -135,6 +139,7 @@ def test_a_local_consumer_stays_in_line_between_messages(stage, fetches):
     queue.close()
 
 
+@pytest.mark.ci
 def test_locks_and_the_wait_follow_a_leader_away_and_back(stage):
     queue = Consumed(stage, [1])
     (consumer,) = queue.consumers
@@ -150,6 +155,7 @@ def test_locks_and_the_wait_follow_a_leader_away_and_back(stage):
     assert queue.publisher.get(queue.name) is None
 
 
+@pytest.mark.ci
 def test_the_consumers_of_an_alias_take_turns_and_a_get_asks_each_leader(stage):
     places = [{"partition_index": index, "broker_ids": [index + 1, 3]} for index in range(2)]
     topic = {"name": "native", "num_partitions": -1, "replication_factor": -1, "assignments": places}
@@ -173,6 +179,7 @@ def test_the_consumers_of_an_alias_take_turns_and_a_get_asks_each_leader(stage):
     assert all(client.deliveries for client in clients) and sum(len(one.deliveries) for one in clients) == 4
 
 
+@pytest.mark.ci
 def test_a_remote_consumer_polls_until_the_level_is_raised(monkeypatch):
     earlier = {**features.BOOTSTRAP_LEVELS, DATA_VERSION: QUEUES_LEVEL - 1}
     monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)

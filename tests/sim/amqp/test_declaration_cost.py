@@ -36,7 +36,9 @@ def calls_of_one_queue(stage, client):
     return Counter({one.code: one.callcount for one in functions if "odradek/node/" in one.code.co_filename})
 
 
-@pytest.mark.parametrize("brokers", [1, pytest.param(3, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "brokers", [pytest.param(1, marks=pytest.mark.ci), pytest.param(3, marks=pytest.mark.long)]
+)
 def test_nothing_runs_once_for_each_other_queue(brokers, monkeypatch):
     # The short fetches after a new partition depend on where that is placed.
     monkeypatch.setattr(parked_followers, "EXPECTED_WAIT_MS", 200)

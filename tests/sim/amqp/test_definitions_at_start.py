@@ -76,6 +76,7 @@ def staged_with(folder, file):
     return listening(Stage({"odradek.definitions": folder / "definitions.json"}))
 
 
+@pytest.mark.ci
 def test_what_clients_have_changed_neither_stops_a_restart_nor_gets_the_files_bindings(tmp_path):
     with staged_with(tmp_path, {"queues": []}) as stage:
         client = StagedClient(stage)
@@ -126,6 +127,7 @@ def test_a_restart_applies_an_edit_of_the_file_once(tmp_path):
         assert numbers_after_a_restart() == (3, 3)
 
 
+@pytest.mark.ci
 def test_a_restart_applies_an_edit_of_a_policy_that_is_older_than_the_file(tmp_path):
     def expires_after_a_restart(number):
         (tmp_path / "definitions.json").write_text(json.dumps({"policies": [policy_with(number)]}))

@@ -133,6 +133,7 @@ def test_a_consumer_that_does_not_read_keeps_a_bounded_backlog_and_delays_nobody
     assert bodies(slow) == sent[:3] and memory.used_bytes == used_bytes
 
 
+@pytest.mark.ci
 def test_replies_for_a_node_that_does_not_answer_are_confirmed_at_once_and_dropped_later(stage, monkeypatch):
     server = client_at(stage, stage.other)
     connection = list(stage.other.broker.node.amqp.clients)[-1]

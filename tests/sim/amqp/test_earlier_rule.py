@@ -76,6 +76,7 @@ def test_only_a_cluster_with_both_acls_and_routes_keeps_the_rule(has_acls, route
         assert has_earlier_rule(stage) == is_kept
 
 
+@pytest.mark.ci
 def test_an_upgraded_node_keeps_the_rule_while_the_controller_is_not_upgraded():
     with secured_stage() as stage:
         with earlier_controller():

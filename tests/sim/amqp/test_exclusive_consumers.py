@@ -94,6 +94,7 @@ def test_either_the_exclusive_one_or_the_plain_ones_run(stage, exclusive):
         client.close()
 
 
+@pytest.mark.ci
 def test_those_that_are_refused_leave_the_winner_and_its_auto_delete_queue_alone(stage):
     queue = new_queue(stage, auto_delete=True)
     (winner,) = winners(stage, queue, stage.cluster.brokers)
@@ -103,6 +104,7 @@ def test_those_that_are_refused_leave_the_winner_and_its_auto_delete_queue_alone
     winner.close()
 
 
+@pytest.mark.ci
 def test_two_aliases_of_a_queue_have_one_exclusive_consumer(stage):
     stage.create("native", {"odradek.queue.enable": "true"})
     start = [{"topic_name": "native", "partitions": [{"start_offset": 0}]}]
@@ -113,6 +115,7 @@ def test_two_aliases_of_a_queue_have_one_exclusive_consumer(stage):
     winner.close()
 
 
+@pytest.mark.ci
 def test_a_coordinator_that_admits_everyone_lets_no_two_run(stage, monkeypatch):
     """That of release 0.4.0 does."""
     monkeypatch.setattr(protocol, "rivals_of", lambda *_: [])
@@ -192,6 +195,7 @@ def test_one_whose_heartbeats_do_not_arrive_stops_before_another_begins(stage, m
     new.close()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("level", [roster.QUEUES_LEVEL, 1000], ids=["rosters", "heartbeats"])
 def test_a_leave_that_fails_is_repeated_so_that_the_next_one_need_not_wait_for_the_session(
     stage, monkeypatch, level

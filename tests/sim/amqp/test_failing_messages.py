@@ -70,6 +70,7 @@ def test_the_others_pass_after_twenty_deliveries(stage, arguments, requeue):
     client.close()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("arguments", [{}, QUORUM | {"x-delivery-limit": 30}])
 def test_a_classic_queue_and_one_with_a_delivery_limit_keep_their_order(stage, arguments):
     client = client_of(stage)
@@ -81,6 +82,7 @@ def test_a_classic_queue_and_one_with_a_delivery_limit_keep_their_order(stage, a
     client.close()
 
 
+@pytest.mark.ci
 def test_a_message_passes_urgent_ones_that_take_longer_to_fail_than_they_back_off(stage):
     client = client_of(stage)
     client.consume(filled(stage, [b"bad 1", b"bad 2", b"a"]), prefetch=1)
@@ -105,6 +107,7 @@ def test_a_message_that_backs_off_is_counted_and_purged(stage):
     assert client.get(queue) is None
 
 
+@pytest.mark.ci
 def test_basic_get_has_the_message_again_within_five_seconds(stage):
     client, queue = backing_off(stage)
     for _ in range(4):

@@ -23,7 +23,7 @@ def stage():
         yield started
 
 
-@pytest.fixture(params=[1, 2], ids=["local", "remote"])
+@pytest.fixture(params=[pytest.param(1, marks=pytest.mark.ci), 2], ids=["local", "remote"])
 def client(stage, request):
     """A client of node 1, which leads the queues, or of another node."""
     return StagedClient(stage, stage.cluster.brokers[request.param - 1])
@@ -84,6 +84,7 @@ def test_a_long_backlog_is_counted_without_a_look_into_it(stage, client, left, m
     assert left == [19, 18, 18]
 
 
+@pytest.mark.ci
 def test_the_count_of_a_long_backlog_has_no_delayed_or_expired_messages(stage, client, left, monkeypatch):
     monkeypatch.setattr(counted_fetch, "EXACT_MAX", 5)
     delaying = declared(stage, client)
@@ -100,6 +101,7 @@ def test_the_count_of_a_long_backlog_has_no_delayed_or_expired_messages(stage, c
     assert left == [1, 0, 39]
 
 
+@pytest.mark.ci
 def test_a_get_is_a_use_of_a_queue_that_expires(stage, client):
     queue = declared(stage, client, {"x-expires": 4_000})
     for _ in range(3):
@@ -108,21 +110,24 @@ def test_a_get_is_a_use_of_a_queue_that_expires(stage, client):
     assert f"amqp.{queue}" in stage.node.broker.node.image.amqp_queues
 
 
+@pytest.mark.ci
 def test_a_get_that_outlasts_its_queue_subscribes_with_the_arguments_of_the_next(stage, client, monkeypatch):
     queue = declared(stage, client)
     other = StagedClient(stage)
-    monkeypatch.setattr(QueueService, "caught_up", lambda *_: asyncio.sleep(5))
+    monkeypatch.setattr(QueueService, "caught_up", lambda *_: asyncio.sleep(1))
     getting = client.begin("Basic.Get", queue=queue)
     stage.wait(0.1)
     monkeypatch.undo()
     other.delete(queue)
     other.declare(queue, {"x-max-priority": 5})
+    assert not getting.done()
     stage.until(getting.done)
     nodes = [one.broker.node for one in stage.cluster.brokers]
     records = [one.queue for node in nodes for one in node.queues.subscriptions if one.queue.name == queue]
     assert [b"x-max-priority" in one.arguments for one in records] == [True]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("method", "flags"),
     [("Basic.Get", {}), ("Queue.Purge", {}), ("Queue.Declare", {"passive": True})],
@@ -133,13 +138,14 @@ def test_a_method_that_outlasts_its_queue_leaves_an_exclusive_one_alone(
 ):
     queue = declared(stage, client)
     other = StagedClient(stage)
-    monkeypatch.setattr(QueueService, "caught_up", lambda *_: asyncio.sleep(5))
+    monkeypatch.setattr(QueueService, "caught_up", lambda *_: asyncio.sleep(1))
     late = client.begin(method, queue=queue, **flags)
     stage.wait(0.1)
     monkeypatch.undo()
     other.delete(queue)
     other.declare(queue, exclusive=True)
     other.publish("", queue, b"private")
+    assert not late.done()
     stage.until(late.done)
     assert "NOT_FOUND" in str(late.exception())
     kept = other.get(queue, no_ack=True)

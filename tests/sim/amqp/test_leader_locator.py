@@ -35,6 +35,7 @@ def test_the_argument_chooses_between_the_declaring_node_and_the_least_loaded(st
     assert leaders_of(stage, "hi", {"x-queue-leader-locator": "min-masters"}) == {2: 1, 3: 1}
 
 
+@pytest.mark.ci
 def test_a_node_far_above_its_share_gets_only_exclusive_queues_and_a_cordoned_one_none(stage, monkeypatch):
     monkeypatch.setattr(amqp_topology, "EXTRA_LEADERSHIPS_MAX", 2)
     assert leaders_of(stage, "abcdef") == {1: 4, 2: 1, 3: 1}

@@ -160,6 +160,7 @@ def test_expiry_makes_room(stage, client, overflow):
     assert taken(client) == [0, 2]
 
 
+@pytest.mark.ci
 def test_delayed_messages_count_only_once_they_are_due(stage, client):
     client.declare_exchange("later", "x-delayed-message", arguments={"x-delayed-type": "fanout"})
     client.declare("q", {"x-max-length": 2} | letters_to("dead"))
@@ -174,6 +175,7 @@ def test_delayed_messages_count_only_once_they_are_due(stage, client):
     assert confirmed(stage, client, [4], to=("", "other")) == []
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("overflow", "at_first"), [("drop-head", [0, 1, 2]), ("reject-publish", [])])
 def test_no_task_of_celery_is_dropped_because_many_are_due_together(stage, client, overflow, at_first):
     client.declare("q", {"x-max-length": 1, "x-overflow": overflow})
@@ -186,6 +188,7 @@ def test_no_task_of_celery_is_dropped_because_many_are_due_together(stage, clien
     assert kept_by_worker + taken(client) == [0, 1, 2]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "arguments", [{"x-max-length": 0}, {"x-max-length-bytes": 4}, {"x-max-length": 1} | REJECT], ids=str
 )
@@ -211,6 +214,7 @@ def test_a_consumer_gets_the_first_messages_of_a_burst_as_far_as_its_credit_goes
     assert (letters(stage, client), taken(client)) == ([20, 21, 22], [23, 24])
 
 
+@pytest.mark.ci
 def test_a_full_queue_drops_a_dead_letter_unless_that_must_arrive(stage, client):
     client.declare("other", {"x-max-length": 2} | REJECT)
     for strategy, arrives in (({}, [0, 1]), (AT_LEAST_ONCE, [0, 1, 2, 3])):
@@ -224,6 +228,7 @@ def test_a_full_queue_drops_a_dead_letter_unless_that_must_arrive(stage, client)
         client.delete("q")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("overflow", ["drop-head", "reject-publish-dlx"])
 def test_two_full_queues_do_not_pass_a_letter_back_and_forth(stage, client, overflow):
     for queue, other in (("q", "other"), ("other", "q")):
@@ -272,7 +277,8 @@ def test_dropped_messages_leave_the_disk(stage, client):
     for first in range(0, 30, 3):
         confirmed(stage, client, range(first, first + 3), size=100_000)
     stage.wait(70)
-    assert sum(stage.files("amqp.q", ".log")) < 1_000_000
+    # The segments of the last two messages stay. How the messages were batched decides how full those are.
+    assert sum(stage.files("amqp.q", ".log")) < 1_200_000
 
 
 def test_the_count_is_built_again_after_a_restart():

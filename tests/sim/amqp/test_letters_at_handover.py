@@ -42,6 +42,7 @@ def arrivals(stage, queue, count):
     return inbox.numbers
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("count", [3, 250])
 def test_the_restart_of_a_single_node(monkeypatch, count):
     stored = slow_answers(monkeypatch, MessageWriter, "write_letters")

@@ -75,6 +75,7 @@ def test_exclusive_queues_go_with_their_connection_when_their_only_replica_was_f
         assert queues_with_a_topic(stage) == set()
 
 
+@pytest.mark.ci
 def test_the_time_that_a_declaration_waits_for_a_silent_node_does_not_count_towards_x_expires():
     """A common delay queue expires a second after its message, which would otherwise be deleted with it."""
     with staged(replicas=1) as stage:

@@ -2,6 +2,7 @@
 
 from contextlib import closing
 
+import pytest
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
@@ -20,6 +21,7 @@ def leave_torn_folder(node, folder, records):
             file.append([data])
 
 
+@pytest.mark.ci
 def test_a_broker_that_starts_from_a_snapshot_keeps_only_the_files_of_a_durable_queue():
     settings = {"default.replication.factor": 2, "min.insync.replicas": 1}
     stage = Stage(settings, brokers=2)

@@ -109,6 +109,7 @@ def test_an_owners_alias_needs_write_on_its_topic(teams, binder):
     assert teams.records() == [b"m", b"m"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("way", ["directly", "through an exchange", "through an alternate exchange"])
 def test_a_subscribers_alias_stops_no_publisher_and_gets_only_permitted_records(teams, way, caplog):
     eve = teams.user("eve", "READ events", "WRITE events", "ALL mail.*", f"WRITE /{teams.vhost}")
@@ -162,6 +163,7 @@ def test_the_limits_of_a_subscribers_topic_stop_no_publisher(teams, configs, ref
     assert teams.publish("root", "delayed", body=LARGE, headers=headers) == refusal
 
 
+@pytest.mark.ci
 def test_a_message_that_only_a_subscribers_topic_gets_is_not_confirmed_if_it_is_invalid(teams):
     eve = teams.user("eve", "READ events", "ALL alias", f"WRITE /{teams.vhost}")
     eve.declare("alias", teams.topic(VALIDATING))
@@ -189,6 +191,7 @@ def test_a_publisher_gets_a_nack_from_its_own_alias_without_owning_the_exchange(
 # Dead letters
 
 
+@pytest.mark.ci
 def test_retries_go_on_after_a_tap_and_after_their_declarer_has_left(teams):
     add_retries(teams)
     teams.root.declare("tap")
@@ -198,6 +201,7 @@ def test_retries_go_on_after_a_tap_and_after_their_declarer_has_left(teams):
     assert teams.take("jobs", after_s=1) == teams.take("tap") == [b"m"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("binder", ["root", "eve"])
 @pytest.mark.parametrize("obstacle", ["permission", "size"])
 def test_an_alias_beside_the_retries_holds_up_none(teams, binder, obstacle):
@@ -216,6 +220,7 @@ def test_an_alias_beside_the_retries_holds_up_none(teams, binder, obstacle):
     assert teams.waiting_letters("wait") == (0, "")
 
 
+@pytest.mark.ci
 def test_an_operators_alias_holds_up_no_retries_through_an_exchange_that_teams_share(teams):
     teams.root.declare_exchange("retry", "fanout")
     ann = teams.user("ann", "READ retry", "WRITE retry", "ALL wait", "ALL jobs")
@@ -289,6 +294,7 @@ def test_a_publisher_cannot_write_a_topic_by_rejecting_its_own_message(teams):
     assert "User:bob lacks WRITE" in teams.waiting_letters("jobs")[1]
 
 
+@pytest.mark.ci
 def test_a_letter_that_must_arrive_waits_if_only_a_subscribers_alias_refuses_it(teams):
     teams.root.declare_exchange("retry", "fanout")
     keeping = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
@@ -304,6 +310,7 @@ def test_a_letter_that_must_arrive_waits_if_only_a_subscribers_alias_refuses_it(
     assert teams.take("audit", after_s=5) == [b"m", LARGE]
 
 
+@pytest.mark.ci
 def test_a_letter_that_must_arrive_waits_if_it_is_invalid_for_a_subscribers_alias(teams):
     teams.root.declare_exchange("retry", "fanout")
     keeping = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
@@ -333,6 +340,7 @@ def test_a_dead_letter_route_is_checked_at_the_declaration_and_not_later(teams):
     assert teams.take("audit", after_s=1) == [b"m"]
 
 
+@pytest.mark.ci
 def test_a_delay_queue_reaches_only_what_its_declarer_could_write(teams):
     for name in "mail.in", "mail.secret":
         teams.root.declare(name)

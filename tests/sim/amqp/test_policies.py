@@ -172,6 +172,7 @@ def test_a_policy_leaves_an_alias_alone(teams, policies):
     assert policies.name_for("earlier") is None and policies.name_for("later") is None
 
 
+@pytest.mark.ci
 def test_a_leader_elsewhere_follows_a_policy_also_one_that_was_set_while_it_was_down():
     with three_nodes() as stage:
         client = StagedClient(stage, pause_s=0.1)

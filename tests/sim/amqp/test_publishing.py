@@ -60,6 +60,7 @@ def take_all(client, queue):
     return [one.body for one in iter(lambda: client.get(queue, no_ack=True), None)]
 
 
+@pytest.mark.ci
 def test_a_fan_out_takes_one_request_to_each_other_leader_and_none_to_this_one(stage, monkeypatch):
     queues = {f"wide-{leader}-{number}": [leader] for leader in (1, 2, 3) for number in range(2)}
     client = declare(stage, "wide", queues)
@@ -77,6 +78,7 @@ def test_a_fan_out_takes_one_request_to_each_other_leader_and_none_to_this_one(s
         assert take_all(client, queue) == [b"first", b"second"]
 
 
+@pytest.mark.ci
 def test_stalled_queues_hold_up_another_of_their_leader_for_a_moment_and_take_few_requests(
     stage, monkeypatch
 ):
@@ -141,6 +143,7 @@ def test_a_leader_without_its_lease_appends_nothing(stage, monkeypatch):
     confirmed(stage, confirm)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "settings", [{}, AUTHORIZER | {"super.users": "User:ANONYMOUS"}], ids=["open", "ACLs"]
 )

@@ -208,6 +208,7 @@ def test_a_crash_does_not_flag_the_messages_that_are_not_due():
         assert drain(stage, stage.node, "jobs", 2 * HELD) == bodies(held)
 
 
+@ci
 def test_a_crash_flags_the_whole_backlog_while_an_earlier_release_may_lead(monkeypatch):
     monkeypatch.setattr(partition, "HORIZON_LEVEL", 1000)
     with listening(Stage()) as stage:

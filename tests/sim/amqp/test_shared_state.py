@@ -46,7 +46,8 @@ def entries(node):
     return node.broker.node.coordinators.shard("").log.applied_index
 
 
-@pytest.mark.parametrize("level", [state_requests.QUEUES_LEVEL, pytest.param(1000, marks=pytest.mark.ci)])
+@pytest.mark.ci
+@pytest.mark.parametrize("level", [state_requests.QUEUES_LEVEL, 1000])
 def test_acknowledgements_of_many_queues_share_entries_at_another_node(monkeypatch, level):
     monkeypatch.setattr(state_requests, "QUEUES_LEVEL", level)
     with listening(Stage({"default.replication.factor": 1}, 2)) as stage:

@@ -117,7 +117,9 @@ def bring_back(stage, node):
     "places",
     [(0, 1, 2), *(pytest.param(one, marks=pytest.mark.ci) for one in [(0, 0, 0), (1, 1, 2), (2, 0, 1)])],
 )
-@pytest.mark.parametrize("end", ["close", "abort", "mistake", "timeout"])
+@pytest.mark.parametrize(
+    "end", ["close", *(pytest.param(one, marks=pytest.mark.ci) for one in ("abort", "mistake", "timeout"))]
+)
 def test_the_next_one_gets_the_returned_messages_first(stage, new_queue, places, end):
     queue = new_queue()
     first, second, third = (stage.cluster.brokers[place] for place in places)
@@ -150,6 +152,7 @@ def test_a_cancelled_one_keeps_its_messages_and_goes_to_the_end_of_the_line(stag
     assert bodies(first, second, third) == ["ab", "cd", "ef"]
 
 
+@pytest.mark.ci
 def test_in_a_classic_queue_a_priority_only_decides_who_is_next(stage, new_queue):
     queue = new_queue()
     active, low, high = (queue.consumer(node, priority=number) for number, node in enumerate(queue.nodes))
@@ -159,6 +162,7 @@ def test_in_a_classic_queue_a_priority_only_decides_who_is_next(stage, new_queue
     assert bodies(active, low, high) == ["a", "", "b"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("places", [(0, 0), (1, 2)])
 def test_in_a_quorum_queue_a_higher_priority_takes_over_when_the_messages_are_answered(
     stage, new_queue, places
@@ -179,6 +183,7 @@ def test_in_a_quorum_queue_a_higher_priority_takes_over_when_the_messages_are_an
     assert bodies(low) == ["abbc"]
 
 
+@pytest.mark.ci
 def test_one_that_was_to_yield_goes_on_if_the_higher_one_leaves(stage, new_queue):
     queue = new_queue(QUORUM)
     low = queue.consumer(queue.nodes[1])
@@ -208,6 +213,7 @@ def test_a_repeated_declaration_needs_the_argument(stage, new_queue):
         queue.client(stage.node).declare(queue.name)
 
 
+@pytest.mark.ci
 def test_those_that_stand_by_are_counted_and_cancelled_with_the_queue(stage, new_queue):
     queue = new_queue()
     consumers = [queue.consumer(node) for node in queue.nodes]
@@ -385,6 +391,7 @@ def test_the_next_one_waits_for_messages_whose_return_takes_long(stage, new_queu
     assert bodies(new) == ["abcd"]
 
 
+@pytest.mark.ci
 def test_the_first_one_counts_for_a_length_limit_as_soon_as_it_consumes(stage, new_queue, monkeypatch):
     async def slowly(catalog, queue):
         await asyncio.sleep(0.1)

@@ -127,6 +127,7 @@ def test_a_queue_whose_disk_hangs_holds_up_the_letters_for_others_only_briefly()
         assert far.numbers == near.numbers == [0, 1, 2]
 
 
+@pytest.mark.ci
 def test_no_letter_overtakes_a_batch_that_was_refused(stage, monkeypatch):
     client = StagedClient(stage)
     inbox = Inbox(stage, "dead")
@@ -149,6 +150,7 @@ def test_no_letter_overtakes_a_batch_that_was_refused(stage, monkeypatch):
     assert not errors
 
 
+@pytest.mark.ci
 def test_a_binding_that_is_made_while_letters_are_routed_serves_the_oldest_first(stage, monkeypatch):
     client = StagedClient(stage)
     inbox = Inbox(stage, "dead")

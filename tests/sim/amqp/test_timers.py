@@ -103,6 +103,7 @@ def test_a_queue_that_expires_first_writes_its_dead_letters(stage):
         client.declare("wait", passive=True)
 
 
+@pytest.mark.ci
 def test_a_queue_that_is_declared_again_as_it_expires_takes_the_next_message(stage):
     client = StagedClient(stage, pause_s=0)
     client.declare("work")
@@ -118,6 +119,7 @@ def test_a_queue_that_is_declared_again_as_it_expires_takes_the_next_message(sta
     assert 1 < len(topic_ids) < len(pauses_ms), "the declarations must come on both sides of the expiry"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("how", ["kill", "stop"])
 def test_an_auto_delete_queue_waits_for_the_consumer_that_has_lost_its_node(stage, client, how):
     client.declare("q", auto_delete=True)

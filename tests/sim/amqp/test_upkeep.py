@@ -61,6 +61,7 @@ def test_idle_queues_are_not_visited(stage, client, visits):
     assert not visits
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("change", ["none", "config", "expiring message"])
 def test_a_change_while_a_busy_queue_is_not_watched_leads_to_a_visit(
     stage, client, visits, monkeypatch, change

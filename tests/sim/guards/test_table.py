@@ -356,18 +356,18 @@ def _outcome(error, before, after):
     return (error, changes) if error and changes else error or changes
 
 
-def rows(*apis):
-    """Run a test for the rows of these APIs, or for all. `make test` runs only those that delete a group."""
+def rows(*apis, basic=()):
+    """Run a test for the rows of these APIs, or for all. `make test` runs only those of the APIs in `basic`."""
     chosen = []
     for row in TABLE:
         api = row.apis.rpartition(", ")[2]
         if not apis or api in apis:
-            marks = () if api in ("DELETE_GROUPS", "DeleteGroup") else pytest.mark.ci
+            marks = () if api in basic else pytest.mark.ci
             chosen.append(pytest.param(row, id=f"{api} {row.what}".strip(), marks=marks))
     return pytest.mark.parametrize("row", chosen)
 
 
-@rows()
+@rows(basic=("DELETE_GROUPS", "DeleteGroup"))
 def test_a_call_does_what_was_meant_or_is_refused(clients, row):
     check(clients, row)
 

@@ -15,6 +15,14 @@ from tests.support.places import ROOT
 RULES = ROOT / "deploy/monitoring/alerts.yaml"
 RECOVERY_S = 20
 WELL = Verdict("good", set())
+#: The scenarios that `make test` runs.
+BASIC = {
+    "records_fill_all_disks-single",
+    "the_raft_log_hangs-single",
+    "tasks_use_up_their_attempts-single",
+    "a_queue_has_no_worker-single",
+    "a_queue_is_idle-single",
+}
 
 
 class Row(NamedTuple):
@@ -62,14 +70,12 @@ def assert_well(stage):
 
 def test_each_state_has_a_scenario():
     assert {one.state for one in SCENARIOS.values()} == {"", *TABLE}
+    assert BASIC.issubset(SCENARIOS)
 
 
 @pytest.mark.parametrize(
     "name",
-    [
-        pytest.param(name, marks=() if one.layout == SINGLE else pytest.mark.ci)
-        for name, one in SCENARIOS.items()
-    ],
+    [pytest.param(name, marks=() if name in BASIC else pytest.mark.ci) for name in SCENARIOS],
 )
 def test_the_checks(name):
     state, layout, play = SCENARIOS[name]
@@ -102,6 +108,7 @@ def test_a_single_node_logs_a_disk_that_hangs_although_nobody_asks(caplog):
         assert "takes writes again" in caplog.text
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("full", "may_stop"), [([1], [1]), ([1, 2, 3], [1, 2, 3])])
 def test_a_full_node_may_stop_but_stands_in_for_no_other(full, may_stop):
     with sound_cluster("combined") as stage:

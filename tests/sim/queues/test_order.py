@@ -96,6 +96,7 @@ def test_a_dead_record_blocks_its_key_until_its_letter_is_written(stage):
     assert consumer.fetch(wait_ms=3_000) == [1]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("letters", [{}, {DEAD_LETTER_TOPIC: ""}])
 def test_expiry_cancelling_and_purging_free_a_key(stage, letters):
     queue = OrderedQueue(stage, {BACKOFF: 60_000, **letters})
@@ -140,6 +141,7 @@ def test_a_record_that_ends_before_its_key_is_read_holds_up_the_others_until_tha
     assert consumer.fetch(wait_ms=3_000) == [2]
 
 
+@pytest.mark.ci
 def test_a_new_leader_repeats_a_kafka_consumers_records_when_that_has_fetched_again(queue):
     queue.publish("aabab")
     consumer = Consumer(queue)
@@ -156,6 +158,7 @@ def test_a_new_leader_repeats_a_kafka_consumers_records_when_that_has_fetched_ag
     assert consumer.drain() == [[0, 4], [1], [3]]
 
 
+@pytest.mark.ci
 def test_the_keys_of_a_kafka_consumer_that_has_ended_with_its_leader_wait_for_the_lock_duration(stage):
     queue = OrderedQueue(stage, {"share.record.lock.duration.ms": 15_000})
     queue.publish("aa")
@@ -180,6 +183,7 @@ def test_a_kafka_consumer_gets_a_record_only_when_its_lock_is_stored(queue):
     assert consumer.offsets_of(fetching) == [1]
 
 
+@pytest.mark.ci
 def test_a_delayed_record_joins_when_it_is_due_and_stays_behind_one_that_was_delivered(stage):
     queue = OrderedQueue(stage, {BACKOFF: 4_000})
     queue.publish("a", headers=header("delay.ms", 1_000))
@@ -195,6 +199,7 @@ def test_a_delayed_record_joins_when_it_is_due_and_stays_behind_one_that_was_del
     assert successor.drain() == [[0], [2]]
 
 
+@pytest.mark.ci
 def test_redriven_records_wait_for_the_one_in_progress_and_pass_the_later_ones(queue):
     queue.publish("aaaa")
     consumer = Consumer(queue)
@@ -208,6 +213,7 @@ def test_redriven_records_wait_for_the_one_in_progress_and_pass_the_later_ones(q
     assert consumer.drain() == [[0], [1], [3]]
 
 
+@pytest.mark.ci
 def test_priorities_and_tenants_do_not_change_the_order_of_a_key(stage):
     queue = OrderedQueue(stage, {MAX_OPEN: 100})
     queue.publish([b"%d" % number for number in range(120)] + [b"a"], headers=header("priority", 0))
@@ -219,6 +225,7 @@ def test_priorities_and_tenants_do_not_change_the_order_of_a_key(stage):
     assert [offsets for offsets in of_a if offsets] == [[120], [121], [122], [123], [124]]
 
 
+@pytest.mark.ci
 def test_aborted_and_unbound_records_block_nothing(queue):
     stage = queue.stage
     queue.configure({BINDINGS: f"{queue.name}:mine"})
@@ -238,6 +245,7 @@ def test_long_keys_differ_by_their_ends(queue):
     assert Consumer(queue).drain() == [[0, 1], [2]]
 
 
+@pytest.mark.ci
 def test_the_backlog_of_one_key_is_passed_and_its_large_batch_decoded_once(queue, monkeypatch):
     decoded = []
     record_runs = key_reader.record_runs
@@ -267,6 +275,7 @@ def test_an_operator_sees_what_waits_and_the_key_that_fills_the_look_ahead(stage
     assert (counts.ready, counts.blocked, counts.blocking_key) == (101, 98, b"a")
 
 
+@pytest.mark.ci
 def test_the_order_is_turned_on_and_off_while_consumers_hold_records(stage):
     queue = OrderedQueue(stage, {ORDERED: "false"})
     queue.publish("aaaaa")
@@ -298,6 +307,7 @@ def alias_client(queue):
     return client
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("backlog", [1, 150], ids=["short", "beyond the look-ahead"])
 def test_a_get_finds_nothing_behind_a_busy_key_and_the_successor_right_after_the_ack(stage, backlog):
     queue = OrderedQueue(stage, {MAX_OPEN: 100})
@@ -311,6 +321,7 @@ def test_a_get_finds_nothing_behind_a_busy_key_and_the_successor_right_after_the
     assert client.get(queue.name).body == b"later"
 
 
+@pytest.mark.ci
 def test_the_accepts_of_an_amqp_consumer_do_not_linger(queue, monkeypatch):
     monkeypatch.setattr(pending_verdicts, "_LINGER_S", 3_600)
     queue.publish("aa")
@@ -320,6 +331,7 @@ def test_the_accepts_of_an_amqp_consumer_do_not_linger(queue, monkeypatch):
     assert client.receive()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_ordered", [True, False])
 def test_a_header_chooses_the_key_and_the_partition_only_in_an_ordered_queue(stage, is_ordered):
     queue = OrderedQueue(stage, {ORDERED: "false"})
@@ -340,6 +352,7 @@ def test_a_header_chooses_the_key_and_the_partition_only_in_an_ordered_queue(sta
     assert sorted(found) == sorted((key, partition_for(key, 3)) for key in keys)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("ending", ["stop", "kill"])
 def test_an_amqp_consumer_that_has_lost_its_node_has_time_to_finish(ending):
     with listening(Stage(brokers=2)) as stage:
@@ -401,6 +414,7 @@ def test_the_config_raises_the_data_format_unless_it_is_only_validated(monkeypat
         assert node.image.features[features.DATA_VERSION] == features.RULES_LEVEL
 
 
+@pytest.mark.ci
 def test_the_order_of_an_unloaded_queue_is_freed_without_the_garbage_collector(queue):
     queue.publish("aab")
     assert Consumer(queue).fetch() == [0, 2]

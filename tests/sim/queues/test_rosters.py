@@ -96,6 +96,7 @@ def test_a_member_that_an_operator_has_removed_joins_again():
         assert members(stage) == [1] * 5
 
 
+@pytest.mark.ci
 def test_the_next_coordinator_keeps_the_living_and_drops_the_dead_without_a_heartbeat(requests, monkeypatch):
     monkeypatch.setattr(roster, "ITEMS_PER_REQUEST", 2)
     with listening(Stage(SETTINGS | {"default.replication.factor": 3}, 3, has_controller=False)) as stage:
@@ -113,6 +114,7 @@ def test_the_next_coordinator_keeps_the_living_and_drops_the_dead_without_a_hear
         assert members(stage, coordinator_of(stage)) == [2] * 5
 
 
+@pytest.mark.ci
 def test_the_members_of_a_roster_that_ends_go_after_their_sessions():
     with listening(Stage(SETTINGS, 2)) as stage:
         consuming(stage, stage.other)
@@ -124,6 +126,7 @@ def test_the_members_of_a_roster_that_ends_go_after_their_sessions():
             assert members(stage) == left
 
 
+@pytest.mark.ci
 def test_heartbeats_go_on_until_the_level_is_raised(requests, monkeypatch):
     earlier = {**features.BOOTSTRAP_LEVELS, DATA_VERSION: QUEUES_LEVEL - 1}
     monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)

@@ -138,6 +138,7 @@ def test_sleeping_workers_get_their_part_beside_a_busy_one():
         assert sum(counts) == 36 and min(counts) >= 6, counts
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("pause_s", [0.15, 1.2])
 def test_sleeping_workers_take_turns_with_the_consumers_of_an_alias(pause_s):
     with listening(Stage(brokers=2)) as stage:
@@ -158,6 +159,7 @@ def test_sleeping_workers_take_turns_with_the_consumers_of_an_alias(pause_s):
         assert sum(counts) == 16 and min(counts) >= 3, counts
 
 
+@pytest.mark.ci
 def test_a_bug_in_a_call_to_another_node_ends_the_consumer(monkeypatch, caplog):
     async def failing(*_):
         raise RuntimeError("planted")

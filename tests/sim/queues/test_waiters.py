@@ -84,6 +84,7 @@ def queue(stage):
     return Queue(stage)
 
 
+@pytest.mark.ci
 def test_a_waiter_is_not_woken_for_a_far_delay_until_the_clock_jumps(stage, queue, monkeypatch):
     queue.write(delay_ms=_HOUR_MS)
     waiter = Waiter(queue)
@@ -110,8 +111,10 @@ def test_a_waiter_gets_a_delayed_record_on_time(stage, queue):
 
 def test_a_waiter_is_woken_when_the_lease_is_back(stage, queue):
     queue.write()
-    stage.until(lambda: stage.node.broker.node.lease.is_held())
-    stage.node.broker.node.lease.drop()
+    lease = stage.node.broker.node.lease
+    lease.drop()
+    stage.until(lease.is_held)  # so that the next heartbeat, which renews it, is a whole interval away
+    lease.drop()
     waiter = Waiter(queue)
     assert waiter.outcome is None
     stage.wait(3)
@@ -152,6 +155,7 @@ def test_a_node_that_is_alone_finds_a_reset_of_which_it_was_not_told(monkeypatch
         assert waiter.outcome == 1
 
 
+@pytest.mark.ci
 def test_a_coordinator_that_has_lost_its_quorum_does_not_confirm_its_own_node():
     with Stage(brokers=3, has_controller=False) as stage:
         coordinators = stage.node.broker.node.coordinators
@@ -168,6 +172,7 @@ def test_a_coordinator_that_has_lost_its_quorum_does_not_confirm_its_own_node():
         assert waiter.outcome is None
 
 
+@pytest.mark.ci
 def test_a_write_that_is_due_and_has_to_wait_does_not_spin(stage, queue, monkeypatch):
     partition = queue.partition
     waiter = Waiter(queue)

@@ -150,6 +150,7 @@ def test_a_deleted_topic_wakes_its_watches(stage, queue):
     assert [one.woken for one in sleepers] == [[ErrorCode.NOT_LEADER_OR_FOLLOWER]] * 2
 
 
+@pytest.mark.ci
 def test_the_watches_of_a_dead_node_are_dropped(stage, queue):
     Sleepers(stage, stage.other, queue)
     stage.other.cut_power()
@@ -159,6 +160,7 @@ def test_the_watches_of_a_dead_node_are_dropped(stage, queue):
     stage.start(stage.other)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("fault", ["freeze", "kill"])
 def test_a_watch_wakes_when_a_silent_leader_is_replaced(stage, queue, fault):
     sleeper = Sleepers(stage, stage.other, queue)

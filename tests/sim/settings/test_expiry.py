@@ -22,7 +22,9 @@ def has_offset(stage):
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-@pytest.mark.parametrize("kind", ["classic", "consumer", "streams"])
+@pytest.mark.parametrize(
+    "kind", ["classic", *(pytest.param(one, marks=pytest.mark.ci) for one in ("consumer", "streams"))]
+)
 def test_a_commit_to_a_group_that_is_long_empty_lasts_for_the_whole_retention(kind, restarts):
     with Stage(A_MINUTE) as stage:
         stage.create("t")
@@ -48,7 +50,9 @@ def test_a_commit_to_a_group_that_is_long_empty_lasts_for_the_whole_retention(ki
         assert not has_offset(stage) and not stage.ask("LIST_GROUPS").groups
 
 
-@pytest.mark.parametrize("event", ["nothing", "restart", "new leader"])
+@pytest.mark.parametrize(
+    "event", ["nothing", *(pytest.param(one, marks=pytest.mark.ci) for one in ("restart", "new leader"))]
+)
 def test_a_producer_whose_id_has_expired_goes_on_after_one_retry_at_most(event):
     with Stage({"producer.id.expiration.ms": 2000}, brokers=2) as stage:
         stage.create("t", replicas=(1, 2))
@@ -81,6 +85,7 @@ def test_a_producer_whose_id_has_expired_goes_on_after_one_retry_at_most(event):
         assert len(stage.values("t")) == 6
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_raised", [False, True])
 def test_a_controller_follows_brokers_that_restart_with_other_expiry_times(is_raised):
     short = A_MINUTE | {"transactional.id.expiration.ms": "60000"}
