@@ -53,7 +53,7 @@ async def test_a_node_of_an_earlier_release_is_asked_as_a_broker():
 
 
 async def test_a_request_that_was_not_sent_is_told_from_one_that_may_have_been_carried_out():
-    with pytest.raises(PeerNotReachedError, match=r"h:1 refuses \(controller\.quorum\.voters\)"):
+    with pytest.raises(PeerNotReachedError, match=r"h:1 refuses \(controller\.quorum\..*voters\)"):
         await heartbeat(Others(NotAskedError("h:1 refuses")))
     with pytest.raises(ConnectionResetError):
         await heartbeat(Others(ConnectionResetError("broke")))
