@@ -49,7 +49,17 @@ WITH_TWINS = [
 IN_MAKE_CHECK = ["tests/arch"]
 ALL_OTHERS = ["tests", *(f"--ignore={one}" for one in REAL_PROCESSES + COMPUTING + JEPSEN + IN_MAKE_CHECK)]
 OTHER_PROCESSES = [*REAL_PROCESSES, *(f"--ignore={one}" for one in CLUSTERS)]
-BY_TEST = ["-n", "auto", "--maxprocesses", "6", "--dist", "worksteal"]
+NODE_UNITS = "tests/unit/node"
+OTHER_UNITS = [*ALL_OTHERS, f"--ignore={NODE_UNITS}"]
+WORKERS_MAX = 4
+
+
+def workers() -> list[str]:
+    """The options that spread a part over several processes. Each of those imports all tests of the part again, which
+    costs more than it gains if the lanes alone keep the cores busy."""
+    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    count = min(cores // 2, WORKERS_MAX)
+    return ["-n", str(count), "--dist", "worksteal"] if count > 1 else []
 
 
 class Part(NamedTuple):
@@ -73,6 +83,7 @@ class Outcome(NamedTuple):
 QUICK = ["-m", "not ci and not long"]
 #: The timeout includes the time to fetch a tool, or to wait for a processor.
 PATIENT = "--timeout=900"
+BESIDE = [*QUICK, *workers(), PATIENT]
 TWINS = {"ODRADEK_PURE_PYTHON": "1"}
 
 
@@ -81,13 +92,16 @@ def thorough_lanes(chosen: list[str], of_jepsen: list[str]) -> list[list[Part]]:
     return [
         [
             Part("three nodes", [*chosen, *CLUSTERS]),
-            Part("computing", [*chosen, *COMPUTING], niceness=10),
-            Part("in process", [*chosen, *ALL_OTHERS]),
+            Part("jepsen", [*of_jepsen, *JEPSEN]),
+        ],
+        [Part("real processes", [*chosen, *OTHER_PROCESSES], first_slice=1)],
+        [
+            Part("in process", [*chosen, *ALL_OTHERS], first_slice=2),
+            Part("browser", ["--no-skips", "tests/browser"], first_slice=2),
         ],
         [
-            Part("real processes", [*chosen, *OTHER_PROCESSES], first_slice=1),
-            Part("jepsen", [*of_jepsen, *JEPSEN], first_slice=1),
-            Part("browser", ["--no-skips", "tests/browser"], first_slice=1),
+            Part("computing", [*chosen, *COMPUTING], first_slice=3, niceness=10),
+            Part("pure Python", [*chosen, *WITH_TWINS], first_slice=3, environment=TWINS),
         ],
     ]
 
@@ -99,8 +113,9 @@ LEVELS = {
             Part("pure Python", [*QUICK, *WITH_TWINS], environment=TWINS),
         ],
         [Part("real processes", [*QUICK, *OTHER_PROCESSES], first_slice=1)],
-        [Part("in process", [*QUICK, *BY_TEST, *ALL_OTHERS], first_slice=2)],
-        [Part("computing", [*QUICK, *BY_TEST, PATIENT, *COMPUTING], first_slice=9, niceness=10)],
+        [Part("node", [*BESIDE, NODE_UNITS], first_slice=2, niceness=3)],
+        [Part("in process", [*BESIDE, *OTHER_UNITS], first_slice=2 + WORKERS_MAX, niceness=3)],
+        [Part("computing", [*BESIDE, *COMPUTING], first_slice=2 + 2 * WORKERS_MAX, niceness=3)],
     ],
     # The faults of jepsen-lite need root, which only the last level demands.
     "test-ci": thorough_lanes(["-m", "ci"], of_jepsen=["-m", "ci or not long"]),
