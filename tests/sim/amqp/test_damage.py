@@ -1,28 +1,95 @@
 """AMQP has no checksum, so the node verifies each batch before a consumer gets its messages."""
 
-from tests.sim.amqp.letters import publish_numbers
+import pytest
+from tests.sim.amqp.letters import led_by, publish_numbers, three_nodes
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
 from odradek.node.queues.leader.acquired import AcquiredBatches
 
+LONGER_THAN_A_RETRY_S = 40
 
-def test_a_damaged_message_stays_in_its_queue_and_holds_up_no_other(monkeypatch, caplog):
-    records = AcquiredBatches.records
+
+@pytest.fixture
+def stage():
     with listening(Stage({}, 1)) as stage:
-        client = StagedClient(stage)
-        client.declare("work")
-        for body in ("first", "good", "last"):
-            publish_numbers(stage, client, "work", [body])
+        yield stage
 
-        with monkeypatch.context() as damage:
-            damage.setattr(
-                AcquiredBatches, "records", lambda self: bytes(records(self)).replace(b"good", b"evil")
-            )
-            client.consume("work", no_ack=True)
-            stage.wait(1)
-        assert [one.body for one in client.deliveries] == [b"first", b"last"]
-        assert "the batch at offset 1 has a wrong checksum" in caplog.text
 
-        stage.wait(60)  # its lock runs out, and this time it is read intact
-        assert [one.body for one in client.deliveries] == [b"first", b"last", b"good"]
+@pytest.fixture
+def repair(monkeypatch):
+    """Damage each batch that has the body `good` when it is read, until the test calls this."""
+    records = AcquiredBatches.records
+    monkeypatch.setattr(
+        AcquiredBatches, "records", lambda self: bytes(records(self)).replace(b"good", b"evil")
+    )
+    return lambda: monkeypatch.setattr(AcquiredBatches, "records", records)
+
+
+def client_of_a_queue(stage, *batches, arguments=None):
+    client = StagedClient(stage)
+    client.declare("work", arguments, durable=True)
+    for bodies in batches:
+        publish_numbers(stage, client, "work", bodies)
+    return client
+
+
+def bodies_of(client):
+    return [one.body for one in client.deliveries]
+
+
+def test_a_damaged_message_stays_in_its_queue_and_holds_up_no_other(stage, repair, caplog):
+    client = client_of_a_queue(stage, ["first"], ["good"], ["last"])
+    client.consume("work", no_ack=True)
+    stage.wait(1)
+    assert bodies_of(client) == [b"first", b"last"]
+    assert "the batch at offset 1 has a wrong checksum" in caplog.text
+
+    repair()
+    stage.wait(LONGER_THAN_A_RETRY_S)
+    assert bodies_of(client) == [b"first", b"last", b"good"]
+
+
+def test_answers_with_only_damaged_messages_cancel_no_consumer_and_are_logged_once(stage, repair, caplog):
+    client = client_of_a_queue(stage, ["good"] * 20, ["last"])
+    client.consume("work", prefetch=1)
+    stage.wait(1)
+    assert not client.is_cancelled
+    assert bodies_of(client) == [b"last"]
+    assert caplog.text.count("wrong checksum") == 1
+
+
+def test_a_damaged_message_does_not_use_up_its_delivery_limit(stage, repair):
+    arguments = {"x-queue-type": "quorum", "x-delivery-limit": 1}
+    client = client_of_a_queue(stage, ["first"], ["good"], arguments=arguments)
+    client.consume("work")  # `first` stays unacknowledged, so the node's session at the leader lasts
+    stage.wait(3 * LONGER_THAN_A_RETRY_S)
+
+    repair()
+    client.consume("work")
+    stage.wait(LONGER_THAN_A_RETRY_S)
+    assert bodies_of(client) == [b"first", b"good"]
+
+
+def test_a_get_passes_a_damaged_message(stage, repair):
+    client = client_of_a_queue(stage, ["good"], ["last"])
+    assert client.get("work", no_ack=True).body == b"last"
+    assert client.get("work", no_ack=True) is None
+
+    repair()
+    stage.wait(LONGER_THAN_A_RETRY_S)
+    assert client.get("work", no_ack=True).body == b"good"
+
+
+def test_a_new_leader_delivers_the_message_that_was_damaged(repair):
+    with three_nodes() as stage:
+        client = client_of_a_queue(stage, ["good"], ["last"])
+        led_by(stage, "work", 2)
+        client.consume("work", no_ack=True)
+        stage.wait(1)
+        assert bodies_of(client) == [b"last"]
+
+        led_by(stage, "work", 3)
+        repair()
+        stage.wait(LONGER_THAN_A_RETRY_S)
+        assert bodies_of(client) == [b"last", b"good"]

@@ -58,6 +58,8 @@ _RECALL_S: Final = 0.05
 _FIRST_LOOK_S: Final = _RECALL_S / 64
 """The first pause in the wait for that end. It doubles up to `_RECALL_S`."""
 _IDLE_S: Final = 1.0
+_DAMAGE_RETRY_S: Final = 30.0
+"""How soon damaged messages are read again. Another replica may lead by then."""
 _CAPACITY_MAX: Final = 2**31 - 1
 
 log = logging.getLogger(__name__)
@@ -69,6 +71,7 @@ class QueueSubscription:
     It calls `on_idle` when it has been without consumers and messages for a moment."""
 
     __slots__ = (
+        "_damaged_ids",
         "_has_priorities",
         "_held",
         "_idle_timer",
@@ -131,6 +134,8 @@ class QueueSubscription:
         self.takes = 0
         """Counts the calls of `begin_taking`."""
         self._idle_timer: asyncio.TimerHandle | None = None
+        self._damaged_ids: list[int] = []
+        """The held messages that no consumer gets, because their batch is damaged."""
         self.is_ended = False
         self.is_limited = options.has_length_limit
         self.verdicts.may_linger = not self.is_limited
@@ -232,9 +237,6 @@ class QueueSubscription:
         for part in acquired.parts:
             found = yield from _decode_intact(part.records)
             decoded.append(found)
-            if found.damage:  # the locks of the damaged messages run out
-                log.error("the topic of the queue %r is damaged: %s", self.queue.key, found.damage)
-                acquired.fail(ErrorCode.UNKNOWN_SERVER_ERROR)
         if self.queue.target_group:
             self.verdicts.are_accepts_awaited = self.is_ordered
         # No pause from here on: a message that is held is renewed until somebody settles it.
@@ -250,8 +252,7 @@ class QueueSubscription:
     def _hold_range(
         self, part: AcquiredPart, locked: AcquiredRange, found: _DecodedPart, lock_s: float
     ) -> list[Delivery]:
-        """Hold the records of a range and return them. Finish its offsets that have no record, unless they may be
-        damaged."""
+        """Hold a range and return its records. Finish the offsets without one, unless damage may be the reason."""
         by_offset = found.by_offset
         deliveries: list[Delivery] = []
         now_s = self.loop.time()
@@ -273,7 +274,9 @@ class QueueSubscription:
                 delivered_s=now_s,
             )
             if not has_records:
-                if not found.damage:
+                if found.damage:
+                    self._hold_damaged(run, found.damage)
+                else:
                     self._settler.skip(run)
                 continue
             ids = run.ids
@@ -283,6 +286,21 @@ class QueueSubscription:
             are_repeats = repeat(True) if run.delivery_count > 1 else map(part.unsure_end.__gt__, offsets)
             deliveries += zip(ids, records, repeat(run.delivery_count), are_repeats)
         return deliveries
+
+    def _hold_damaged(self, run: HeldRun, damage: str) -> None:
+        """Keep damaged messages out of the way of the others for a while, and then put them back.
+
+        A lock that ran out would count as a delivery, and the queue's delivery limit would drop the message."""
+        if not self._damaged_ids:
+            log.error("the topic of the queue %r is damaged: %s", self.queue.key, damage)
+            self.loop.call_later(_DAMAGE_RETRY_S, self._put_back_damaged)
+        self._damaged_ids += run.ids
+        self._settler.hold(run)
+
+    def _put_back_damaged(self) -> None:
+        ids = self._damaged_ids
+        self._damaged_ids = []
+        self.settle(ids, PUT_BACK)
 
     def deal(self, deliveries: list[Delivery]) -> None:
         """Give held messages to the consumers, and put back those for which none has credit."""
@@ -419,20 +437,16 @@ class _DecodedPart:
 def _decode_intact(batches: Buffer) -> Steps[_DecodedPart]:
     """Decode all batches but markers and damaged ones. An AMQP client has no checksum to verify, so the node does."""
     found = _DecodedPart({})
-    try:
-        for at, header in iter_headers(batches):
-            try:
-                check_crc(batches, at, header)
-            except InvalidBatchError as error:
-                found.damage = str(error)
-                continue
+    for at, header in iter_headers(batches):
+        try:
+            check_crc(batches, at, header)
             if header.is_control:
                 continue
             for records in record_runs(batches, at):
                 found.by_offset |= {record.offset: record for record in records}
                 yield
-    except InvalidBatchError as error:
-        found.damage = str(error)
+        except InvalidBatchError as error:
+            found.damage = str(error)
     return found
 
 
