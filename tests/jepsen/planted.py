@@ -212,8 +212,8 @@ def topic_ids_given_again(patch: Patches) -> None:
     """A topic's id is one of a hundred, so that one of a deleted topic comes again."""
     new = topics.new_topic_id
 
-    def one_of_a_hundred(random: Random) -> bytes:
-        return new(Random(random.randrange(100)))
+    def one_of_a_hundred(random: Random, *, is_temporary: bool = False) -> bytes:
+        return new(Random(random.randrange(100)), is_temporary=is_temporary)
 
     everywhere(patch, "new_topic_id", new, one_of_a_hundred)
 
