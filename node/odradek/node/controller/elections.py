@@ -162,7 +162,7 @@ def next_state(
     needed = draft.needed_in_sync(rules)
     draft.choose_elr(needed, target.ineligible)
     draft.elect(election)
-    draft.follow_leader(needed)
+    draft.fit_to_leader(needed)
     after = draft.image()
     assert after.leader == NO_LEADER or after.leader in after.isr, after
     assert set(after.isr).isdisjoint(after.eligible_leader_replicas), after
@@ -202,9 +202,8 @@ class _PartitionDraft:
         """Keep the ISR from becoming empty in a cluster that has no ELR."""
         if self.isr or self._brokers.uses_elr:
             return
-        last = (
-            self._before.isr or self._before.eligible_leader_replicas
-        )  # the ELR, while it is being disabled
+        # A partition still has an ELR while that feature is being disabled.
+        last = self._before.isr or self._before.eligible_leader_replicas
         self.isr = tuple(broker for broker in last if broker in self.replicas)
 
     def assign_directories(self, given: Mapping[int, bytes] | None) -> None:
@@ -244,7 +243,7 @@ class _PartitionDraft:
             if emptied is not None:
                 self.leader, self.directories = emptied
 
-    def follow_leader(self, needed: int) -> None:
+    def fit_to_leader(self, needed: int) -> None:
         """Fit the ISR and the ELR to a leader from outside the ISR, or to the lack of one."""
         if self.leader in self.isr:
             return

@@ -149,12 +149,12 @@ class _TopicDescriber:
             answer.error_code = _missing(name)
             return answer
         answer.topic_id = topic.topic_id
-        answer.partitions = yield from self._partitions(topic)
+        answer.partitions = yield from self._cached_partitions(topic)
         if self._version == 0:
             answer.partitions = yield from collect(map(self._view.only_alive, answer.partitions))
         return answer
 
-    def _partitions(self, topic: TopicImage) -> Steps[list[_Partition]]:
+    def _cached_partitions(self, topic: TopicImage) -> Steps[list[_Partition]]:
         """Describe a topic's partitions. The node keeps the result until the topic or the brokers change."""
         cache = self._node.described_partitions
         listener = self._context.listener
