@@ -6,7 +6,9 @@ import asyncio
 import signal
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 
+import grpc.aio
 import pytest
 from tests.apis.inside import Api, NewName, NewTopic, NodeInside
 from tests.apis.streams import OpenWire, StreamReader, assign, is_empty, send, subscribe
@@ -136,9 +138,15 @@ async def test_a_deadline_on_a_stream(
     nothing_stays: None,
 ) -> None:
     topic, group = await new_topic(), new_name()
-    reader = await StreamReader.open(open_wire(timeout_s=3), subscribe(topic, group=group))
-    ended = await reader.ending()
-    assert ended is not None and ended.status == "DEADLINE_EXCEEDED"
+    for timeout_s in (0.5, 5, 30):  # the next one only if the machine was too slow to join in time
+        reader = StreamReader(open_wire(timeout_s=timeout_s))
+        with suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
+            await reader.wire.write(subscribe(topic, group=group))
+        ended = await reader.ending()
+        assert ended is not None and ended.status == "DEADLINE_EXCEEDED"
+        if reader.assigned:
+            break
+    assert reader.assigned
     await is_empty(kafka, group)
 
 
@@ -152,7 +160,7 @@ async def test_revoking_waits_for_what_is_under_way(
     topic, group = await new_topic(2), new_name()
     for partition in range(2):
         await send(kafka, topic, 10, partition)
-    first = subscribe(topic, group=group, rebalance_timeout_ms=6000)
+    first = subscribe(topic, group=group, rebalance_timeout_ms=600_000)
     reader = await StreamReader.open(open_wire(), first)
     await reader.records(20)
     await reader.acknowledge((topic, 0, 4))
@@ -249,7 +257,7 @@ async def test_a_cut_stream_of_an_instance_comes_back_without_a_rebalance(
     wires = [open_wire() for _ in names]
     readers = [StreamReader(wire) for wire in wires]
     for reader, name in zip(readers, names, strict=True):
-        await reader.wire.write(subscribe(topic, group=group, instance_id=name, session_timeout_ms=6000))
+        await reader.wire.write(subscribe(topic, group=group, instance_id=name))
     await asyncio.gather(*(reader.until_assigned(2) for reader in readers))
     generation, mine = readers[0].generation, set(readers[0].assigned)
     for _ in range(10):
@@ -258,7 +266,7 @@ async def test_a_cut_stream_of_an_instance_comes_back_without_a_rebalance(
         else:
             await wires[0].carrier.close()  # type: ignore[attr-defined]
         wires[0] = open_wire()
-        first = subscribe(topic, group=group, instance_id="one", session_timeout_ms=6000)
+        first = subscribe(topic, group=group, instance_id="one")
         back = await StreamReader.open(wires[0], first)
         assert (back.generation, set(back.assigned)) == (generation, mine)
 

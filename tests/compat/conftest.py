@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from tests.support.processes.grpc_cluster import GrpcCluster
 from tests.support.processes.presets import (
+    NO_FAILOVER,
     OF_THREE,
     PROPERTIES,
     QUICK_ABORTS,
@@ -54,3 +55,11 @@ def _shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[GrpcCl
 def cluster(_shared_cluster: GrpcCluster) -> GrpcCluster:
     """Three nodes that a test may hurt: they are whole again for the next one. Its topics and settings stay."""
     return _shared_cluster.heal()
+
+
+@pytest.fixture(scope="session")
+def steady_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[GrpcCluster]:
+    """Three nodes for tests that leave them running, and that a change of a leader or the controller would fail."""
+    with GrpcCluster(tmp_path_factory.mktemp("steady"), OF_THREE | QUICK_GROUPS | NO_FAILOVER) as cluster:
+        cluster.start()
+        yield cluster

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 
 import confluent_kafka
 import pytest
+from tests.support.in_process.heartbeats import SESSION_MS, frequent_heartbeats  # noqa: F401
 from tests.support.waiting import until
 
 from odradek.client import Consumer, OutputRecord, Producer, sync
@@ -23,7 +24,7 @@ SETTINGS = {
     "group.consumer.assignment.interval.ms": 0,
 }
 MEMBER = {"topics": ["t"], "group_id": "g", "group_protocol": "consumer"}
-CLASSIC = {"topics": ["t"], "group_id": "g", "session_timeout_ms": 1500}
+CLASSIC = {"topics": ["t"], "group_id": "g", "session_timeout_ms": SESSION_MS}
 
 
 @pytest.fixture

@@ -4,12 +4,11 @@ than for the work in progress."""
 import asyncio
 
 import pytest
+from tests.support.in_process.heartbeats import SESSION_MS, frequent_heartbeats  # noqa: F401
 from tests.support.waiting import until
 
 from odradek.client.patterns import Cluster, RetryPolicy, Saga, SagaRunner, Step, WorkQueue, running
 from odradek.testing import Broker
-
-SETTINGS = {"session_timeout_ms": 1500}
 
 
 @pytest.fixture
@@ -21,9 +20,11 @@ async def broker(monkeypatch):
         yield broker
 
 
-def member(broker, name):
+def member(broker, name, **settings):
     """The member whose name sorts first gets partition 0."""
-    return Cluster(broker.grpc_servers, consumer={**SETTINGS, "instance_id": name})
+    return Cluster(
+        broker.grpc_servers, consumer={"session_timeout_ms": SESSION_MS, "instance_id": name, **settings}
+    )
 
 
 @pytest.mark.ci
@@ -37,10 +38,7 @@ async def test_a_worker_finishes_its_first_record_and_leaves_the_rest(broker):
                 await revoked.wait()
                 await asyncio.sleep(2)  # longer than the session
 
-        cluster = Cluster(
-            broker.grpc_servers,
-            consumer={**SETTINGS, "instance_id": name, "on_revoked": lambda _: revoked.set()},
-        )
+        cluster = member(broker, name, session_timeout_ms=1500, on_revoked=lambda _: revoked.set())
         return WorkQueue(cluster, "jobs", "workers", handle, concurrency=1)
 
     async with broker.producer() as producer:
@@ -72,14 +70,17 @@ async def test_a_retry_that_is_not_due_does_not_hold_up_a_new_worker(broker):
 
 @pytest.mark.ci
 async def test_steps_in_progress_end_before_their_sagas_move(broker):
-    begun = []
+    begun, revoked = [], asyncio.Event()
 
     async def slow(step):
         begun.append(step.key)
-        await asyncio.sleep(2)
+        await revoked.wait()
+        await asyncio.sleep(0.5)  # time in which a runner that does not wait would give the saga away
 
     saga = Saga("trip", [Step("pay", slow), Step("mail", lambda step: begun.append(step.key))])
-    first, second = (SagaRunner(member(broker, name), "trips", saga) for name in "ba")
+    first, second = (
+        SagaRunner(member(broker, name, on_revoked=lambda _: revoked.set()), "trips", saga) for name in "ba"
+    )
     async with running(first):
         await asyncio.gather(*map(first.start, "abcdef"))
         await until(lambda: len(begun) >= 6)

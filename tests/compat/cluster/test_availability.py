@@ -90,21 +90,21 @@ def test_one_of_three_acknowledges_nothing_and_lets_read(cluster: Cluster) -> No
     assert b"second" in read(cluster, leader, topic)
 
 
-def test_topics_made_through_any_node_are_known_to_all(cluster: Cluster) -> None:
+def test_topics_made_through_any_node_are_known_to_all(steady_cluster: Cluster) -> None:
     names = []
-    for node, server in cluster.nodes.items():
+    for node, server in steady_cluster.nodes.items():
         names.append(f"made-by-{node}")
         with server.connect(60) as connection:
             make_topic(connection, names[-1], 3)
-    cluster.await_in_sync(dict.fromkeys(names, 3), 3)
-    for node in cluster.nodes:
+    steady_cluster.await_in_sync(dict.fromkeys(names, 3), 3)
+    for node in steady_cluster.nodes:
 
         def all_lead(node: int = node) -> bool:
-            view = cluster.maybe_view(names, node)
+            view = steady_cluster.maybe_view(names, node)
             if view is None:
                 return False
             parts = [part for name in names for part in view.topics[name]]
             assert all(len(set(part.replicas)) == 3 for part in parts)
-            return {part.leader for part in parts} == set(cluster.nodes)
+            return {part.leader for part in parts} == set(steady_cluster.nodes)
 
         wait_until(all_lead, 60, f"leaders at all nodes, as node {node} sees it")

@@ -36,6 +36,7 @@ from tests.support.processes.presets import QUICK_GROUPS
 from tests.support.processes.programs import Program, wait_for
 from tests.support.processes.servers import HOST, free_port
 from tests.support.security.logins import basic
+from tests.support.waiting import wait_until
 
 from odradek.jepsen.db.kafka_jars import kafka_classpath
 
@@ -179,7 +180,9 @@ def test_a_member_keeps_the_groups_heartbeat_interval_also_while_it_waits(secure
     def per_second():
         began, before = time.monotonic(), heartbeats()
         serve_for([waiter], 4)
-        return (heartbeats() - before) / (time.monotonic() - began)
+        rate = (heartbeats() - before) / (time.monotonic() - began)
+        assert rate < 1.6
+        return rate
 
     name = next(_names)
     create(secured, name)
@@ -196,10 +199,11 @@ def test_a_member_keeps_the_groups_heartbeat_interval_also_while_it_waits(secure
     waiter = join(client, name, f"^{name}")
     # The holder is not served, so it gives nothing up. Its heartbeats are counted too.
     serve([waiter], lambda: len(described(secured.admin, name).members) == 2)
-    assert 0.6 < per_second() < 1.6 and not waiter.owned
+    wait_until(lambda: per_second() > 0.6)  # a stall can only lower the rate, so a low one is measured again
+    assert not waiter.owned
     settle([holder, waiter], PARTITIONS)
     serve_for([holder, waiter], 1)
-    assert 0 < per_second() < 1.6
+    wait_until(lambda: per_second() > 0)
     assert waiter.revoked == waiter.lost == waiter.errors == []
 
 

@@ -68,8 +68,14 @@ class GrpcApi:
 
 
 @pytest.fixture(scope="module")
-def api(_shared_cluster) -> Iterator[GrpcApi]:
-    with closing(GrpcApi(_shared_cluster.heal())) as api:
+def api(steady_cluster) -> Iterator[GrpcApi]:
+    with closing(GrpcApi(steady_cluster)) as api:
+        yield api
+
+
+@pytest.fixture
+def api_with_failover(cluster) -> Iterator[GrpcApi]:
+    with closing(GrpcApi(cluster)) as api:
         yield api
 
 
@@ -298,8 +304,7 @@ def _set_when_empty(api: GrpcApi, through: int, positions: list[dict[str, Any]])
         return None
 
 
-@pytest.fixture(scope="module")
-def listed_groups(api: GrpcApi) -> list[str]:
+def make_groups(api: GrpcApi) -> list[str]:
     """Groups without members, so many that they have different coordinators."""
     name = in_sync_topic(api, "listed", 1)
     wanted = [f"listed-{number:02}" for number in range(12)]
@@ -310,9 +315,8 @@ def listed_groups(api: GrpcApi) -> list[str]:
     return wanted
 
 
-def test_groups_of_all_coordinators_are_listed_by_every_node_page_by_page(
-    api: GrpcApi, listed_groups: list[str]
-) -> None:
+def test_groups_of_all_coordinators_are_listed_by_every_node_page_by_page(api: GrpcApi) -> None:
+    listed_groups = make_groups(api)
     coordinators: set[int] = set()
     for node in NODES:
         groups = wait_until(functools.partial(_groups_by_pages, api, node), 60, "pages from all coordinators")
@@ -340,8 +344,10 @@ def _groups_by_pages(api: GrpcApi, node: int) -> list[Any] | None:
 
 @pytest.mark.ci
 def test_a_dead_controller_is_replaced_under_the_calls_and_its_node_is_named_as_missing(
-    api: GrpcApi, listed_groups: list[str]
+    api_with_failover: GrpcApi,
 ) -> None:
+    api = api_with_failover
+    listed_groups = make_groups(api)
     dead = api.controller()
     one, other = others(dead)
     api.cluster.kill(dead)

@@ -6,7 +6,7 @@ import pytest
 
 from odradek.node.gateway.consume import classic_membership
 
-SESSION_MS = 5_000
+SESSION_MS = 40_000
 
 
 @pytest.fixture(autouse=True)

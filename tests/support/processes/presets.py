@@ -26,6 +26,8 @@ QUICK_FAILOVER = {
     "broker.session.timeout.ms": "2000",
     "controller.quorum.fetch.timeout.ms": "700",
 }
+#: A node that stalls for some seconds is not replaced.
+NO_FAILOVER = {"broker.session.timeout.ms": "60000", "controller.quorum.fetch.timeout.ms": "10000"}
 OF_THREE = (
     PROPERTIES | QUICK_FAILOVER | {"default.replication.factor": "3", "offsets.topic.replication.factor": "3"}
 )

@@ -4,6 +4,7 @@ from random import Random
 
 import grpc
 import pytest
+from tests.support.waiting import until
 from tests.unit.client.fake_node import FakeNode, refuse
 
 from odradek.client.connection import ClusterConnection, Rpc, parse_addresses
@@ -184,6 +185,9 @@ async def test_a_connection_that_neither_opens_nor_fails_is_reported(monkeypatch
     with socket.create_server(("127.0.0.1", 0)) as silent:
         address = f"127.0.0.1:{silent.getsockname()[1]}"
         async with ClusterConnection(address) as connection:
+            connecting = asyncio.create_task(connection.choose())
+            await until(connection.explain)
             with pytest.raises(OdradekError, match=address):
-                await connection.call(METADATA, pb.MetadataRequest(), timeout_ms=400)
-            assert address in connection.explain() and address in caplog.text
+                await connection.call(METADATA, pb.MetadataRequest(), timeout_ms=50)
+            assert f"{address}: no connection after 0.2 s" in connection.explain() and address in caplog.text
+            connecting.cancel()

@@ -104,7 +104,8 @@ def test_a_broker_without_the_listener_says_why():
 
 @pytest.fixture
 def no_rounds(monkeypatch):
-    """Puts off the rounds of a queue's upkeep, so that a due message cannot come only because of the next round."""
+    """Puts off the node's own looks at the clock, so that only `advance_clock` can make a due message come."""
+    monkeypatch.setattr("odradek.node.queues.leader.wakeups._READ_CLOCK_MS", 600_000)
     for module in "declared", "declared_log":
         monkeypatch.setattr(f"odradek.node.queues.upkeep.{module}.ROUND_MS", 600_000)
 

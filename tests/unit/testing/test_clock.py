@@ -8,7 +8,11 @@ from odradek.client.patterns import RetryPolicy, WorkQueue, running
 from odradek.testing import Broker
 
 
-async def test_a_delay_after_an_advance_counts_from_the_brokers_time_also_in_a_topic_with_create_time():
+async def test_a_delay_after_an_advance_counts_from_the_brokers_time_also_in_a_topic_with_create_time(
+    monkeypatch,
+):
+    # The node does not look at the clock by itself, so the advance must wake the consumer that waits.
+    monkeypatch.setattr("odradek.node.queues.leader.wakeups._READ_CLOCK_MS", 600_000)
     async with Broker() as broker, broker.producer() as producer:
         await broker.create_topic("mails", configs={"odradek.queue.enable": True})
         await broker.create_queue("mails")

@@ -416,11 +416,19 @@ async def test_a_wrong_address_is_in_the_log_and_in_the_error(wrong, caplog):
         async with FakeNode() as gone:
             log.nodes[1] = gone
         node.node_id = 2
-        async with Producer(
-            (gone if wrong == "given" else node).address, delivery_timeout_ms=1000
-        ) as producer:
-            with pytest.raises(DeliveryTimeoutError, match=f"{gone.address}.*refused"):
-                await producer.publish("t", b"v")
+        address = (gone if wrong == "given" else node).address
+        for timeout_ms in (
+            300,
+            3000,
+            30_000,
+        ):  # the next one only if the machine was too slow to be refused in time
+            caplog.clear()
+            async with Producer(address, delivery_timeout_ms=timeout_ms) as producer:
+                with pytest.raises(DeliveryTimeoutError) as raised:
+                    await producer.publish("t", b"v")
+            if "refused" in str(raised.value):
+                break
+    raised.match(f"{gone.address}.*refused")
     assert [text.startswith(f"no answer from {gone.address}") for text in caplog.messages] == [True]
 
 

@@ -28,7 +28,7 @@ IN = TopicPartition("in", 0)
 
 @pytest.fixture
 async def broker():
-    async with Broker(settings={"group.min.session.timeout.ms": SESSION_MS}) as broker:
+    async with Broker() as broker:
         await broker.create_topic("in")
         await broker.create_topic("out")
         yield broker

@@ -16,12 +16,19 @@ import os, time
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor, ConsoleSpanExporter
+from odradek.client.cli.processes.process import HandlerProcess
 from odradek.client.patterns import RetryPolicy, WorkQueue
 
 exporter = ConsoleSpanExporter(out=open("spans", "a"), formatter=lambda span: span.to_json(None) + "\\n")
 provider = TracerProvider()
 provider.add_span_processor(BatchSpanProcessor(exporter, schedule_delay_millis=3_600_000))
 trace.set_tracer_provider(provider)
+
+def call(process, job, timeout_ms, call=HandlerProcess.call):
+    # A slow machine must not make any other message than the one that hangs exceed the time limit.
+    return call(process, job, timeout_ms if job.record.value == b"2" else None)
+
+HandlerProcess.call = call
 
 def handle(message):
     trace.get_current_span().set_attribute("task", message.value)
@@ -37,7 +44,7 @@ worker = WorkQueue(
     handler=handle,
     value_deserializer=int,
     retry=RetryPolicy(max_attempts=1),
-    attempt_timeout_ms=2000,
+    attempt_timeout_ms=500,
 )
 """
 

@@ -14,12 +14,18 @@ from odradek.client.sync import Admin, Producer
 WORKER = [sys.executable, "-P", "-c", "from odradek.node.cli import main; raise SystemExit(main())", "worker"]
 MODULE = """
 import asyncio, contextlib, os, re, signal, sqlite3, subprocess, sys, time
+from odradek.client.cli.processes.process import HandlerProcess
 from odradek.client.patterns import *
 
 if "ODRADEK_WORKER_PROCESS" in os.environ:
     assert not os.path.exists("broken")
     print("loaded", os.getpid())
 
+def call(process, job, timeout_ms, call=HandlerProcess.call):
+    # A slow machine must not make any other message than the one that hangs exceed a time limit.
+    return call(process, job, timeout_ms if b"'sleep', '600'" in job.record.value else None)
+
+HandlerProcess.call = call
 db = sqlite3.connect(":memory:")
 
 def wait_for(name):

@@ -19,13 +19,14 @@ from odradek.client.patterns import (
 )
 from odradek.client.patterns.worker import takeover
 from odradek.client.patterns.worker.dead_letters import attempts_of
+from odradek.node.queues.consuming import settler
 from odradek.node.queues.consuming.outbox import SettlementOutbox
 from odradek.testing import Broker
 
 
 @pytest.fixture
 async def broker():
-    async with Broker(settings={"group.share.min.record.lock.duration.ms": 1000}) as broker:
+    async with Broker() as broker:
         yield broker
 
 
@@ -124,15 +125,25 @@ async def test_the_back_off_is_the_policys_or_else_the_queues_and_its_limit_hold
 
 @pytest.mark.ci
 async def test_workers_share_a_partition_take_only_what_they_can_start_and_keep_their_locks_until_a_stop(
-    broker,
+    broker, monkeypatch
 ):
     begun, gate = [], asyncio.Event()
+    renewed, on_renewed = set(), settler.Settler._on_renewed
+
+    def note_renewal(of_worker, renewal, lock_s):
+        if renewal.verdict.answer is settler.Answer.RENEW:
+            renewed.add(of_worker)
+        on_renewed(of_worker, renewal, lock_s)
+
+    # The locks are long, so that no stall ends one, and yet they are renewed often.
+    monkeypatch.setattr(settler, "_renewal_pause_s", lambda _: 0.05)
+    monkeypatch.setattr(settler.Settler, "_on_renewed", note_renewal)
 
     async def handle(record):
         begun.append(record.offset)
         await gate.wait()
 
-    await broker.create_queue("jobs", partition_count=1, lock_duration_ms=1000)
+    await broker.create_queue("jobs", partition_count=1)
     workers = [worker_of(broker, handle, concurrency=2) for _ in range(3)]
     async with broker.admin() as admin:
         async with running(*workers):
@@ -140,7 +151,9 @@ async def test_workers_share_a_partition_take_only_what_they_can_start_and_keep_
             await until(lambda: len(begun) == 6)
             for worker in workers:
                 worker.stop()
-            await asyncio.sleep(1.3)
+            for _ in range(5):
+                renewed.clear()
+                await until(lambda: len(renewed) == len(workers))
             assert (await admin.describe_queue("jobs")).counts.in_progress == 6
             gate.set()
         left = await admin.peek_queue("jobs")

@@ -140,10 +140,14 @@ async def test_a_slow_node_delays_a_run_once_and_not_for_each_group(node, monkey
     async def invoke(context, name, request, timeout_s):
         if name.endswith("/GetGroup"):
             await asyncio.sleep(0.1)
+        if name.endswith(("/GetGroup", "/GetQuorum", "/ListNodes", "/ListLogDirs")):
+            limits_s.append(timeout_s)
         return await calls.invoke(context, name, request, 30)
 
+    limits_s = []
     console.findings = Findings(node, invoke)
     assert "Could not look at the groups" in str(await console.found("admin"))
+    assert max(limits_s) == findings.WAIT_S
 
 
 async def test_a_user_over_its_quota_delays_nobody_else_without_an_authorizer():
