@@ -8,8 +8,9 @@ from tests.calls.recorded import FILE, SYSTEMS, count, this_system
 MARGIN = 1.03
 
 
+@pytest.mark.ci
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("system", ["this", pytest.param(SYSTEMS[-1], marks=pytest.mark.ci)])
+@pytest.mark.parametrize("system", ["this", SYSTEMS[-1]])
 def test_no_operation_needs_more_calls_than_recorded(system):
     system = this_system() if system == "this" else system
     recorded, counted = json.loads(FILE.read_text())[system], count(system)
