@@ -1,18 +1,18 @@
+import asyncio
 import time
 from datetime import timedelta
 
 import pytest
+from tests.support.in_process.handlers import Kafka
+from tests.support.in_process.share_members import INDEXED, ShareMember, make_queue, publish
+from tests.support.in_process.virtual_loop import VirtualLoop
 from tests.support.waiting import until
 
 from odradek.client.patterns import RetryPolicy, WorkQueue, running
 from odradek.testing import Broker
 
 
-async def test_a_delay_after_an_advance_counts_from_the_brokers_time_also_in_a_topic_with_create_time(
-    monkeypatch,
-):
-    # The node does not look at the clock by itself, so the advance must wake the consumer that waits.
-    monkeypatch.setattr("odradek.node.queues.leader.wakeups._READ_CLOCK_MS", 600_000)
+async def test_a_delay_after_an_advance_counts_from_the_brokers_time_also_in_a_topic_with_create_time():
     async with Broker() as broker, broker.producer() as producer:
         await broker.create_topic("mails", configs={"odradek.queue.enable": True})
         await broker.create_queue("mails")
@@ -24,6 +24,32 @@ async def test_a_delay_after_an_advance_counts_from_the_brokers_time_also_in_a_t
                 await broker.advance_clock(60)
                 message = await consumer.receive(timeout_ms=10_000)
                 assert message.value == value and await consumer.accept(message)
+
+
+def test_an_advance_wakes_a_waiting_consumer_before_the_node_looks_at_the_clock_by_itself():
+    async def story():
+        async with Broker(grpc=False) as broker:
+            kafka = Kafka(broker, closed_port=None)
+            await broker.create_topic("t", configs=INDEXED)
+            await make_queue(kafka)
+            await publish(kafka, {"delay_ms": 3_600_000})
+            fetch = asyncio.create_task(ShareMember(kafka).offsets(wait_ms=20_000))
+            await asyncio.sleep(3.3)
+            assert not fetch.done()
+            await broker.advance_clock(3600)
+            assert await asyncio.wait_for(fetch, 0.05) == [0]
+
+    with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        runner.run(story())
+
+
+async def test_each_advance_changes_the_timestamps_of_a_queue_topic_that_is_open_already():
+    async with Broker() as broker, broker.producer() as producer:
+        await broker.create_topic("queue", configs=INDEXED)
+        for hours in range(3):
+            written = await producer.publish("queue", b"a")
+            assert round((written.timestamp_ms / 1000 - time.time()) / 3600) == hours
+            await broker.advance_clock(3600)
 
 
 async def test_an_advance_ends_the_backoff_that_blocks_a_key_of_an_ordered_worker():
