@@ -93,3 +93,12 @@ def test_a_new_leader_delivers_the_message_that_was_damaged(repair):
         repair()
         stage.wait(LONGER_THAN_A_RETRY_S)
         assert bodies_of(client) == [b"last", b"good"]
+
+
+def test_a_purge_drops_a_damaged_message_once_the_consumers_have_left(stage, repair):
+    client = client_of_a_queue(stage, ["good"])
+    tag = client.consume("work")
+    stage.wait(1)
+    client.call("Basic.Cancel", consumer_tag=tag)
+    stage.wait(LONGER_THAN_A_RETRY_S)
+    assert client.call("Queue.Purge", queue="work").message_count == 1

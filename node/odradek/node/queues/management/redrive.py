@@ -29,7 +29,8 @@ from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
     ManageSharePartitionResponse,
 )
-from odradek.proto.kafka.record_batch import CODEC_MASK, Entry, Record, iter_headers
+from odradek.proto.kafka.record_batch import CODEC_MASK, BatchHeader, Entry, Record, compute_crc, iter_headers
+from odradek.proto.kafka.schema import Buffer
 from odradek.proto.queue_headers import DEFAULT_LANE
 
 _TIMEOUT_S: Final = 5.0
@@ -115,11 +116,23 @@ async def _fetch(share: SharePartition, topic: str, index: int, offset: int) -> 
     if answer.error_code or not batches:
         error = ErrorCode(answer.error_code or ErrorCode.OFFSET_NOT_AVAILABLE)
         raise ShareError(error, f"{topic}-{index} answers {error.name} at offset {offset}")
+    intact = _until_damage(answer.records, batches)
+    if not intact:
+        damage = f"the batch at offset {batches[0][1].base_offset} has a wrong checksum"
+        raise ShareError(ErrorCode.CORRUPT_MESSAGE, f"{topic}-{index} is damaged: {damage}")
     # A compressed letter can be a thousand times its size, so one is decoded at a time.
-    compressed = ((at, header) for at, header in batches if header.attributes & CODEC_MASK == ZSTD)
-    at, last = next(compressed, batches[-1])
+    compressed = ((at, header) for at, header in intact if header.attributes & CODEC_MASK == ZSTD)
+    at, last = next(compressed, intact[-1])
     records = await slices.run(decode_batches(answer.records[: at + last.size]))
     return records, last.last_offset + 1
+
+
+def _until_damage(data: Buffer, batches: list[tuple[int, BatchHeader]]) -> list[tuple[int, BatchHeader]]:
+    """Return the batches before the first with a wrong checksum. A copy of its letters would get a right one."""
+    for count, (at, header) in enumerate(batches):
+        if compute_crc(data, at, header.size) != header.crc:
+            return batches[:count]
+    return batches
 
 
 def _record_offset_of(letter: Record, series: int) -> int | None:
