@@ -132,7 +132,9 @@ $(VENV)/.installed: $(VENV)/.python pyproject.toml $(NATIVE)
 	$(COMPILE)
 	@touch $@
 
+# The pip that comes with Python 3.11 needs a minute longer for these packages than the locked one.
 $(VENV)/.installed-test: $(VENV)/.python pyproject.toml constraints.txt $(NATIVE)
+	$(LOCKED) $(INSTALL) pip
 	$(LOCKED) $(INSTALL) -e '.[test]'
 	$(COMPILE)
 	@touch $(VENV)/.installed $@
