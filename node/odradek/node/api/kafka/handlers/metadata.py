@@ -33,6 +33,8 @@ _UNFENCING_S: Final = 3.0
 _Broker = MetadataResponse.MetadataResponseBroker
 _Topic = MetadataResponse.MetadataResponseTopic
 _Partition = MetadataResponse.MetadataResponsePartition
+_CachedPartitions = tuple[TopicImage, Mapping[int, BrokerImage], list[_Partition]]
+"""The described partitions of a topic, after the topic and the brokers from which they were built."""
 
 
 def metadata(node: Node, context: RequestContext, request: MetadataRequest, version: int) -> Steps[Any]:
@@ -159,8 +161,7 @@ class _TopicDescriber:
         cache = self._node.described_partitions
         listener = self._context.listener
         brokers = self._image.brokers
-        partitions: list[_Partition]
-        cached = cache.get(topic.topic_id, {}).get(listener)
+        cached: _CachedPartitions | None = cache.get(topic.topic_id, {}).get(listener)
         if cached is not None:
             cached_topic, cached_brokers, partitions = cached
             if cached_topic is topic and cached_brokers is brokers:
