@@ -8,7 +8,9 @@ RECOVERY_MS = 60_000
 
 def test_a_killed_node_is_shown_as_gone_and_the_page_keeps_working(nodes, admin, new_page, faults):
     faults.expect_refused(503, 504)  # until the cluster has noticed
-    admin.purge_queue("emails", dead=True)  # new dead letters need attention too
+    # New dead letters need attention too, and so do the messages that have waited since the first test.
+    admin.purge_queue("emails", dead=True)
+    admin.purge_queue("emails")
     admin.create_topic("survivors", partition_count=3)
     lost = nodes.controller()
     other = new_page(nodes.urls[lost])
