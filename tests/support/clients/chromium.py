@@ -6,7 +6,8 @@ import shutil
 
 import pytest
 
-PROGRAMS = ("chromium", "chromium-browser", "google-chrome")
+#: The headless shell opens a profile in a third of the time, because it builds no window around the page.
+PROGRAMS = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")
 #: Without them, Chromium calls its maker's servers. Playwright adds --headless and --no-sandbox.
 FLAGS = [
     "--disable-background-networking",
