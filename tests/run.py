@@ -1,7 +1,7 @@
 """Runs a level of tests: `make test`, `make test-ci` or `make test-all`.
 
 A level has lanes that run at once, and a lane has calls of pytest that follow each other. Tests of real processes wait
-most of the time, so tests that only compute run beside them at a low priority. Only one lane hurts clusters.
+most of the time, so tests that only compute run beside them at a lower priority. Only one lane hurts clusters.
 
 All parts always run. Arguments go to each (`-k`, `-x`, ...); a part of which they leave nothing is no failure as long
 as another one has something.
@@ -23,10 +23,11 @@ from tests.support.places import ROOT
 INTERRUPTED, NO_TESTS = 2, 5
 
 CLUSTERS = ["tests/compat/cluster", "tests/amqp/test_failover.py"]
+MIGRATION = "tests/migrate"
 REAL_PROCESSES = [
     "tests/compat",
     "tests/amqp",
-    "tests/migrate",
+    MIGRATION,
     "tests/promises",
     "tests/docs",
     "tests/languages",
@@ -81,26 +82,29 @@ class Outcome(NamedTuple):
 
 
 QUICK = ["-m", "not ci and not long"]
+NOT_LONG = ["-m", "ci or not long"]
 #: The timeout includes the time to fetch a tool, or to wait for a processor.
 PATIENT = "--timeout=900"
 BESIDE = [*QUICK, *workers(), PATIENT]
 TWINS = {"ODRADEK_PURE_PYTHON": "1"}
 
 
-def thorough_lanes(chosen: list[str], of_jepsen: list[str]) -> list[list[Part]]:
+def thorough_lanes(chosen: list[str], of_jepsen: list[str], of_browser: list[str]) -> list[list[Part]]:
     chosen = [*chosen, "--no-skips", PATIENT]
+    without_migration = [one for one in OTHER_PROCESSES if one != MIGRATION]
     return [
         [
             Part("three nodes", [*chosen, *CLUSTERS]),
             Part("jepsen", [*of_jepsen, *JEPSEN]),
         ],
-        [Part("real processes", [*chosen, *OTHER_PROCESSES], first_slice=1)],
+        [Part("real processes", [*chosen, *without_migration], first_slice=1)],
         [
             Part("in process", [*chosen, *ALL_OTHERS], first_slice=2),
-            Part("browser", ["--no-skips", "tests/browser"], first_slice=2),
+            Part("migration", [*chosen, MIGRATION], first_slice=2),
+            Part("browser", [*of_browser, "--no-skips", "tests/browser"], first_slice=2),
         ],
         [
-            Part("computing", [*chosen, *COMPUTING], first_slice=3, niceness=10),
+            Part("computing", [*chosen, *COMPUTING], first_slice=3, niceness=3),
             Part("pure Python", [*chosen, *WITH_TWINS], first_slice=3, environment=TWINS),
         ],
     ]
@@ -118,8 +122,8 @@ LEVELS = {
         [Part("computing", [*BESIDE, *COMPUTING], first_slice=2 + 2 * WORKERS_MAX, niceness=3)],
     ],
     # The faults of jepsen-lite need root, which only the last level demands.
-    "test-ci": thorough_lanes(["-m", "ci"], of_jepsen=["-m", "ci or not long"]),
-    "test-all": thorough_lanes([], of_jepsen=["--no-skips"]),
+    "test-ci": thorough_lanes(["-m", "ci"], of_jepsen=NOT_LONG, of_browser=NOT_LONG),
+    "test-all": thorough_lanes([], of_jepsen=["--no-skips"], of_browser=[]),
 }
 
 

@@ -8,7 +8,7 @@ from odradek.client import TopicPartition
 from odradek.client.sync import Consumer, QueueConsumer
 
 
-@pytest.fixture(params=["console", "command"])
+@pytest.fixture(params=["console", pytest.param("command", marks=pytest.mark.long)])
 def change(request, page, tmp_path):
     """`change(button, fields, name)` fills in a dialog, and then submits it or runs its command."""
 

@@ -38,7 +38,7 @@ LOOKS = {
 }
 
 
-@pytest.mark.parametrize("look", LOOKS)
+@pytest.mark.parametrize("look", ["light", pytest.param("dark", marks=pytest.mark.long), "phone"])
 def test_every_page_opens_without_a_fault(nodes, new_page, look):
     page = new_page(nodes.urls[1 + list(LOOKS).index(look)], **LOOKS[look])
     for name, (address, texts) in PAGES.items():

@@ -167,10 +167,14 @@ def test_dead_letters_and_move_tasks_keep_their_promises_under_faults() -> None:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
-    "seed", [pytest.param("5", marks=pytest.mark.ci), pytest.param("11", marks=pytest.mark.long)]
+    ("seed", "conditions"),
+    [
+        pytest.param("1", (), marks=pytest.mark.ci),
+        pytest.param("5", (*WITH_GROUPS, *WITH_SHARE_GROUPS, *WITH_AMQP), marks=pytest.mark.long),
+        pytest.param("11", (*WITH_GROUPS, *WITH_SHARE_GROUPS, *WITH_AMQP), marks=pytest.mark.long),
+    ],
 )
-def test_a_seed_is_the_same_run_every_time(seed: str) -> None:
-    conditions = (*WITH_GROUPS, *WITH_SHARE_GROUPS, *WITH_AMQP)
+def test_a_seed_is_the_same_run_every_time(seed: str, conditions: tuple[str, ...]) -> None:
     runs = [simulate(seed, "--chaos", "3", *conditions, *more) for more in ([], ["--twice"])]
     assert len({told.rpartition("trace ")[2].split()[0] for told in runs}) == 1
 

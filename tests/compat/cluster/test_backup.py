@@ -121,7 +121,7 @@ def separate_roles(folder, brokers):
     return cluster, ",".join(listeners.values())
 
 
-@pytest.mark.ci
+@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_a_cluster_is_backed_up_under_traffic_destroyed_and_restored(tmp_path):
     cluster, folder, backups = GrpcCluster(tmp_path / "old"), tmp_path / "backups", {}

@@ -44,7 +44,6 @@ def described(cluster: Cluster, topic: str) -> dict[int, dict[str, list[int]]]:
     return found
 
 
-@pytest.mark.ci
 def test_topics(cluster: Cluster) -> None:
     name = f"java-{time.monotonic_ns()}"
     topics(cluster, "--create", "--topic", name, "--partitions", "6", "--replication-factor", "3")

@@ -24,7 +24,7 @@ from tests.support.clients.exactly_once import (
 from tests.support.clients.raw_producer import over
 from tests.support.processes.programs import PATIENCE_S, Program, repeating, wait_for
 
-pytestmark = [pytest.mark.ci, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 SEED = int(os.environ.get("ODRADEK_STREAMS_SEED", "1"))
 PARTITIONS = 3
 CHANGELOG = "wordcount-words-changelog"
@@ -154,7 +154,7 @@ def restore_from_nothing(cluster, instances, state):
     second.start()
 
 
-@pytest.mark.parametrize("protocol", PROTOCOLS)
+@pytest.mark.parametrize("protocol", ["classic", pytest.param("streams", marks=pytest.mark.ci)])
 def test_words_are_counted_once(tmp_path, protocol):
     command = toolchains.word_count(tmp_path / "classes")
 
