@@ -486,12 +486,18 @@ def test_prometheus_scrapes_the_cluster_while_a_node_is_down(docker: Engine, tmp
 
 def test_the_pods_of_the_chart_run_in_the_image_without_privileges(docker: Engine, tmp_path: Path) -> None:
     objects = chart.rendered(chart.SECURED)
-    data = chart.make_secrets(tmp_path / "secrets") | {"odradek": objects["ConfigMap", "odradek"]["data"]}
+    recovery = objects["ConfigMap", "odradek-recovery"].get("data", {})
+    data = chart.make_secrets(tmp_path / "secrets") | {"odradek-recovery": recovery}
     services = {}
     for name, pod in chart.pods_of(objects).items():
-        user, context = pod["spec"]["securityContext"], pod["spec"]["containers"][0]["securityContext"]
+        (container,) = pod["spec"]["containers"]
+        user = pod["spec"]["securityContext"]
+        context = container["securityContext"]
+        variables = chart.variables_of(name, pod)
         services[name] = chart.service_of(name, pod, data, tmp_path) | {
             "image": IMAGE,
+            # Unlike a service in a namespace, a container has its own /tmp, so the chart's command runs unchanged.
+            "entrypoint": [chart.expand(part, variables) for part in container["command"]],
             "user": f"{user['runAsUser']}:{user['runAsGroup']}",
             "read_only": context["readOnlyRootFilesystem"],
             "cap_drop": context["capabilities"]["drop"],
