@@ -6,6 +6,8 @@ from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
 from odradek.node.queues.leader.acquired import AcquiredBatches
+from odradek.node.queues.leader.reader import BatchReader
+from odradek.proto.kafka.record_batch import CONTROL, iter_headers
 
 LONGER_THAN_A_RETRY_S = 40
 
@@ -46,6 +48,28 @@ def test_a_damaged_message_stays_in_its_queue_and_holds_up_no_other(stage, repai
     assert "the batch at offset 1 has a wrong checksum" in caplog.text
 
     repair()
+    stage.wait(LONGER_THAN_A_RETRY_S)
+    assert bodies_of(client) == [b"first", b"last", b"good"]
+
+
+@pytest.mark.parametrize(("position", "value"), [(22, CONTROL), (60, 0)], ids=["control bit", "record count"])
+def test_a_batch_that_damage_makes_look_like_a_marker_is_not_finished(stage, monkeypatch, position, value):
+    client = client_of_a_queue(stage, ["first"], ["good"], ["last"])
+    split = BatchReader._split
+
+    def split_damaged(reader, data, on_ready):
+        damaged = bytearray(data)
+        for at, header in iter_headers(data):
+            if header.base_offset == 1:
+                damaged[at + position] = value
+        return split(reader, bytes(damaged), on_ready)
+
+    with monkeypatch.context() as damage:
+        damage.setattr(BatchReader, "_split", split_damaged)
+        client.consume("work", no_ack=True)
+        stage.wait(1)
+    assert bodies_of(client) == [b"first", b"last"]
+
     stage.wait(LONGER_THAN_A_RETRY_S)
     assert bodies_of(client) == [b"first", b"last", b"good"]
 
