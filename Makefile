@@ -26,7 +26,7 @@ start: $(VENV)/.installed ## run one node with its data in ./data (DATA=dir, ARG
 cluster: $(VENV)/.installed ## run three nodes on 127.0.0.1:9092-9094 with their data in ./data/cluster (DATA=dir)
 	@exec $(PY) deploy/cluster.py $(if $(DATA),--data '$(DATA)') $(ARGS)
 
-test: $(VENV)/.installed-test ## run the tests that need only Python: 2 to 5 minutes on 2 cores (ARGS="-k name")
+test: $(VENV)/.installed-test ## run the tests that need only Python: about 4 minutes on 2 older cores (ARGS="-k name")
 	$(PY) -m tests.run test $(ARGS)
 
 check: $(VENV)/.installed-test ## check format, lint, types, imports and tidiness

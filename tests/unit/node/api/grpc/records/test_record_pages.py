@@ -61,7 +61,8 @@ def freeze(client, monkeypatch):
         monkeypatch.setattr(log_service, "LEADER_TIMEOUT_S", 0.1)
         monkeypatch.setattr(client.node.router, "attempt", frozen)
 
-    freeze.node_id, freeze.attempts = other, 0
+    freeze.node_id = other
+    freeze.attempts = 0
     return freeze
 
 
