@@ -310,7 +310,10 @@ class Router:
                 async with asyncio.timeout_at(deadline):
                     return await settled(self.handle_locally(context, request, version))
             sending = self._transmit(target, context, request, version, deadline, is_direct, is_wrapped)
-            response = await (self._unless_replaced(sending, target, request) if to is None else sending)
+            # A controller that removes itself from the voters answers only after its successor was elected.
+            if to is None and api.key != ApiKey.REMOVE_RAFT_VOTER:
+                sending = self._unless_replaced(sending, target, request)
+            response = await sending
             if not is_wrapped:
                 return response
             data = await run(unwrap_response(response))
