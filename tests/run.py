@@ -24,11 +24,12 @@ INTERRUPTED, NO_TESTS = 2, 5
 
 CLUSTERS = ["tests/compat/cluster", "tests/amqp/test_failover.py"]
 MIGRATION = "tests/migrate"
+PROMISES = "tests/promises"
 REAL_PROCESSES = [
     "tests/compat",
     "tests/amqp",
     MIGRATION,
-    "tests/promises",
+    PROMISES,
     "tests/docs",
     "tests/languages",
 ]
@@ -91,20 +92,22 @@ TWINS = {"ODRADEK_PURE_PYTHON": "1"}
 
 def thorough_lanes(chosen: list[str], of_jepsen: list[str], of_browser: list[str]) -> list[list[Part]]:
     chosen = [*chosen, "--no-skips", PATIENT]
-    without_migration = [one for one in OTHER_PROCESSES if one != MIGRATION]
+    # Two folders run in other lanes, so that all lanes end at about the same time and no core idles.
+    remaining = [one for one in OTHER_PROCESSES if one not in (MIGRATION, PROMISES)]
     return [
         [
             Part("three nodes", [*chosen, *CLUSTERS]),
+            Part("promises", [*chosen, PROMISES]),
             Part("jepsen", [*of_jepsen, *JEPSEN]),
         ],
-        [Part("real processes", [*chosen, *without_migration], first_slice=1)],
+        [Part("real processes", [*chosen, *remaining], first_slice=1)],
         [
             Part("in process", [*chosen, *ALL_OTHERS], first_slice=2),
-            Part("migration", [*chosen, MIGRATION], first_slice=2),
             Part("browser", [*of_browser, "--no-skips", "tests/browser"], first_slice=2),
         ],
         [
             Part("computing", [*chosen, *COMPUTING], first_slice=3, niceness=3),
+            Part("migration", [*chosen, MIGRATION], first_slice=3),
             Part("pure Python", [*chosen, *WITH_TWINS], first_slice=3, environment=TWINS),
         ],
     ]
