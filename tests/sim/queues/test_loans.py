@@ -1,6 +1,8 @@
 """A loan hides its record for its time, and its receipt settles it at any node and with any leader."""
 
 import asyncio
+import json
+from contextlib import suppress
 
 import pytest
 from tests.sim.queues.lending import LendingQueue, values
@@ -146,17 +148,53 @@ def test_an_answer_has_only_so_many_bytes(stage, queue, monkeypatch):
     assert [(one.record.offset, one.receipt.deliveries) for one in queue.take()] == [(2, 1)]
 
 
-def test_a_damaged_record_is_not_delivered_and_takes_no_other_with_it(stage, queue, monkeypatch):
+def damage(monkeypatch):
     records = AcquiredBatches.records
     monkeypatch.setattr(
         AcquiredBatches, "records", lambda self: bytes(records(self)).replace(b"good", b"evil")
     )
+
+
+def test_a_damaged_record_is_not_delivered_and_takes_no_other_with_it(stage, queue, monkeypatch):
+    damage(monkeypatch)
     queue.send("good")
     queue.send("other")
     (other,) = queue.take(hide_s=0)
     assert (other.record.value, queue.finish(other)) == (b"other", "DONE")
+    stage.wait(31)
     with pytest.raises(QueueError, match="damaged"):
         queue.take()
+
+
+@pytest.mark.parametrize(
+    ("place", "hide_s", "is_ordered"), [("leader", 0, False), ("follower", 5, False), ("follower", 600, True)]
+)
+def test_a_damaged_record_does_not_use_up_its_receives(stage, monkeypatch, place, hide_s, is_ordered):
+    letters = LendingQueue(stage, is_ordered=is_ordered)
+    arn = f"arn:aws:sqs:us-east-1:000000000000:{letters.row.name}"
+    policy = json.dumps({"deadLetterTargetArn": arn, "maxReceiveCount": 1})
+    queue = LendingQueue(stage, is_ordered=is_ordered, attributes={"RedrivePolicy": policy})
+    queue.send("good")
+    damage(monkeypatch)
+    for _ in range(2):
+        with suppress(QueueError):
+            assert queue.take(hide_s=hide_s, at=getattr(queue, place)) == []
+        stage.wait(31)
+
+    monkeypatch.undo()
+    assert values(letters.take()) == ""
+    (loan,) = queue.take()
+    assert (loan.record.value, loan.receipt.deliveries) == (b"good", 1)
+    assert loan.receipt.first_lent_ms == loan.receipt.lent_ms
+
+
+def test_a_damaged_record_holds_up_no_take_of_single_records(stage, queue, monkeypatch):
+    damage(monkeypatch)
+    queue.send("good")
+    queue.send("other")
+    with pytest.raises(QueueError, match="damaged"):
+        queue.take(1, hide_s=0)
+    assert values(queue.take(1, hide_s=0)) == "other"
 
 
 def test_a_tenant_with_many_loans_comes_after_the_others(stage, queue):

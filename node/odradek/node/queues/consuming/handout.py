@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps
-from odradek.node.gateway.consume.subscription import ConsumeError
 from odradek.node.metadata.image import MetadataImage, TopicImage
 from odradek.node.queues.consuming.acquisition import Acquisition
 from odradek.node.queues.consuming.held import LEASE_S, HeldMessages, HeldRun, Receipt
@@ -15,8 +14,6 @@ from odradek.node.queues.consuming.outlet import DeliveredRun, EncodedRun, PartE
 from odradek.node.queues.consuming.settler import Settler
 from odradek.node.queues.consuming.trials import Trials
 from odradek.node.requests.router import after
-from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import InvalidBatchError
 
 _RUN_BYTES: Final = 80
 """What a response needs for a run besides its records and the name of its topic, at most."""
@@ -44,8 +41,8 @@ class Handout:
         self._left: list[tuple[AcquiredPart, PartEncoder]] = []
         for part in acquisition.acquired.parts:
             self._left.append((part, outlet.encoder_of(part)))
-        self.damage: ConsumeError | None = None
-        """Set if a batch could not be read. The runs before it are still returned."""
+        self.damage = ""
+        """What is wrong with a batch, if anything. Its messages are left out, and put back later."""
 
     @property
     def is_done(self) -> bool:
@@ -63,19 +60,16 @@ class Handout:
             if encoder.is_done or topic is None or after(0) >= locked_until_s:
                 self._left.pop()
                 continue
-            try:
-                encoded = yield from encoder.read(room, needs_one=not runs)
-            except InvalidBatchError as error:
-                message = f"partition {index} of topic {topic.name} is damaged: {error}"
-                self.damage = ConsumeError(ErrorCode.CORRUPT_MESSAGE, message)
-                self._left.clear()
-                break
+            encoded = yield from encoder.read(room, needs_one=not runs)
             if encoded is None:
                 break
             run = self._run_of(encoded, part, topic)
             if encoded.pieces:
                 runs.append(self._hold(run, encoded, part, topic))
                 room -= _RUN_BYTES + len(topic.name) + run.size
+            elif encoded.damage:
+                self.damage = f"partition {index} of topic {topic.name} is damaged: {encoded.damage}"
+                self._holdings.settler.put_back_later(run)
             else:
                 self._holdings.settler.skip(run)
             yield

@@ -21,13 +21,15 @@ class WorkerTerms(NamedTuple):
 
 
 class EncodedRun(NamedTuple):
-    """Consecutive offsets that were acquired together. Without `pieces`, the log has no records at them."""
+    """Consecutive offsets that were acquired together. Without `pieces` or `damage`, the log has no records at them."""
 
     first_offset: int
     length: int
     delivery_count: int
     pieces: list[bytes]
     """The records, in the protocol's encoding."""
+    damage: str = ""
+    """Why the records cannot be read, if their batch is damaged."""
 
 
 class DeliveredRun(NamedTuple):
@@ -47,9 +49,7 @@ class PartEncoder(Protocol):
     def is_done(self) -> bool: ...
 
     def read(self, room: int, *, needs_one: bool) -> Steps[EncodedRun | None]:
-        """Return the next run, with at most `room` bytes unless it `needs_one` record. None if no record fits.
-
-        Raises InvalidBatchError."""
+        """Return the next run, with at most `room` bytes unless it `needs_one` record. None if no record fits."""
 
 
 class WorkerOutlet(Protocol):

@@ -33,7 +33,7 @@ from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.options import is_ordered_alias, options_of
 from odradek.node.queues.state.acknowledgements import Answer
-from odradek.node.queues.state.queue import CUT_OFF_MS
+from odradek.node.queues.state.queue import CUT_OFF_MS, DAMAGE_RETRY_MS
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import InvalidBatchError, Record, iter_headers, record_runs
 from odradek.proto.kafka.schema import Buffer
@@ -58,8 +58,6 @@ _RECALL_S: Final = 0.05
 _FIRST_LOOK_S: Final = _RECALL_S / 64
 """The first pause in the wait for that end. It doubles up to `_RECALL_S`."""
 _IDLE_S: Final = 1.0
-_DAMAGE_RETRY_S: Final = 30.0
-"""How soon damaged messages are read again. Another replica may lead by then."""
 _CAPACITY_MAX: Final = 2**31 - 1
 
 log = logging.getLogger(__name__)
@@ -293,7 +291,7 @@ class QueueSubscription:
         A lock that ran out would count as a delivery, and the queue's delivery limit would drop the message."""
         if not self._damaged_ids:
             log.error("the topic of the queue %r is damaged: %s", self.queue.key, damage)
-            self.loop.call_later(_DAMAGE_RETRY_S, self._put_back_damaged)
+            self.loop.call_later(DAMAGE_RETRY_MS / 1000, self._put_back_damaged)
         self._damaged_ids += run.ids
         self._settler.hold(run)
 

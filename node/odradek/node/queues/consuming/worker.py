@@ -39,6 +39,7 @@ from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.members.member import QueueMember
 from odradek.node.queues.members.roster import Rosters
 from odradek.node.queues.state.acknowledgements import Answer
+from odradek.node.queues.state.queue import DAMAGE_RETRY_MS
 from odradek.node.queues.state.settings import share_settings
 from odradek.node.queues.state.suspects import RETRIAL
 from odradek.node.requests.api import Operation, Resource
@@ -151,6 +152,7 @@ class StreamWorker:
         self._retrial: Acquisition | None = None
         """An acquisition with a retrial, which waits until the worker holds nothing."""
         self._trial_check: asyncio.TimerHandle | None = None
+        self._next_damage_log_s = 0.0
 
         self._credit = settings.credit
         self._must_repeat_credit = False
@@ -390,9 +392,9 @@ class StreamWorker:
                     await self._outlet.send_messages(self.settler.take_results(), runs)
         finally:
             acquisition.claim.release()
-        if handout.damage is not None:
-            log.error("%s", handout.damage.message)
-            self.fail(handout.damage)
+        if handout.damage and after(0) >= self._next_damage_log_s:
+            self._next_damage_log_s = after(DAMAGE_RETRY_MS / 1000)
+            log.error("%s", handout.damage)
 
     async def _report(self) -> None:
         """Send the results of settlements, and a new credit once no acquisition exceeds it."""

@@ -12,7 +12,8 @@ Limits:
 
 * Loans follow the leader's wall clock, so a jump of it, or a new leader with another time, shifts their ends.
 * If an answer is lost on its way, its records stay hidden until their time is over, and that delivery counts.
-* A damaged record is lent, but left out of the answer. Only a take that gets no other record fails.
+* A damaged record is lent, but left out of the answer. Only a take that gets no other record fails. The client's node
+  then undoes that loan, and the record backs off. The loan counts if that call fails, or if another take is faster.
 * An answer has up to 4 MiB of records, or else those of one batch. So it may have fewer than the queue could give.
 * In an ordered queue, the first record of a key is lent again when its time is over, even if later ones are still lent.
 * Attempts are only in the leader's memory, up to 16 MiB for all its queues.

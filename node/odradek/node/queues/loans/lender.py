@@ -70,7 +70,9 @@ class Lender:
         else:
             now_ms = share.ports.wall_ms()
             results = [
-                rules.settle(queue, loan, hide_ms, now_ms)
+                rules.put_back_unseen(queue.open, loan, now_ms + hide_ms)
+                if request.are_unseen
+                else rules.settle(queue, loan, hide_ms, now_ms)
                 for loan, hide_ms in zip(request.loans, request.hide_ms, strict=True)
             ]
         if not are_finishes:

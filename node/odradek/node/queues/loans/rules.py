@@ -137,6 +137,16 @@ def settle(queue: ShareQueue, loan: LentRecord, hide_ms: int, now_ms: int) -> Lo
     return LoanResult.DONE
 
 
+def put_back_unseen(records: OpenRecords, loan: LentRecord, due_ms: int) -> LoanResult:
+    """Undo a loan whose record no client has got, unless it was lent again. The record backs off until `due_ms`."""
+    span = _span_of(records, loan)
+    if span is None or span.state not in (READY, BACKING_OFF) or span.deliveries != loan.deliveries:
+        return LoanResult.GONE
+    put_back(records, span)
+    records.move(span, BACKING_OFF, due_ms)
+    return LoanResult.DONE
+
+
 def finish_together(queue: ShareQueue, loans: list[LentRecord]) -> bool:
     """Finish several loans if they are exactly one lent span, and return whether they were.
 

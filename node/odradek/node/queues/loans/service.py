@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 from math import ceil
 from typing import Any, Final
 
@@ -12,7 +13,7 @@ from odradek.node.gateway.consume.reading import check_crc
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.catalog.asking import TIMEOUT_S, queue_error
 from odradek.node.queues.catalog.catalog import QueueCatalog
-from odradek.node.queues.errors import not_found, refused
+from odradek.node.queues.errors import QueueError, not_found, refused
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.loans.borrowing import OVERTIME_MS
 from odradek.node.queues.loans.forwarding import ForwardedTakes
@@ -29,6 +30,7 @@ from odradek.node.queues.loans.terms import (
     TooManyLoansError,
     TooManyWaitsError,
 )
+from odradek.node.queues.state.queue import DAMAGE_RETRY_MS
 from odradek.node.queues.state.settings import LOANS_MAX
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.node.runtime.memory_limit import MemoryClaim
@@ -87,7 +89,12 @@ class Loans:
         if len(response.batches) > _LARGE_BYTES:
             await self._await_own_turn(len(response.batches))
         if response.loans:
-            return await run_if_long(_loans_of(response, topic_id), _UNPAUSED_STEPS)
+            loans, damage = await run_if_long(_loans_of(response, topic_id), _UNPAUSED_STEPS)
+            if damage:
+                await self._put_back_damaged(queue, topic_id, response.loans, loans)
+            if damage and not loans:
+                raise refused(damage)
+            return loans
         if response.is_at_limit and not wait_ms:
             raise TooManyLoansError(f"{LOANS_MAX} messages of the queue '{queue.name}' are in progress")
         return []
@@ -106,6 +113,19 @@ class Loans:
             _RESULTS[next(results)] if change.receipt.topic_id == topic_id else LoanResult.OTHER_QUEUE
             for change in changes
         ]
+
+    async def _put_back_damaged(
+        self, queue: AmqpQueueRecord, topic_id: bytes, lent: list[LentRecord], intact: list[Loan]
+    ) -> None:
+        """Undo the loans of the records that are not intact, and keep those out of the way of others for a while."""
+        delivered = {loan.receipt.offset for loan in intact}
+        damaged = [one for one in lent if one.offset not in delivered]
+        hide_ms = [DAMAGE_RETRY_MS] * len(damaged)
+        request = SettleLoansRequest(
+            topic=queue.key, topic_id=topic_id, loans=damaged, hide_ms=hide_ms, are_unseen=True
+        )
+        with suppress(QueueError):  # the intact records are lent, so their client must get them
+            await self._ask(queue, request)
 
     async def _await_own_turn(self, size: int) -> None:
         """One write may answer many takes, and each caller needs milliseconds to decode and send a megabyte."""
@@ -183,8 +203,8 @@ def _as_lent(receipt: LoanReceipt) -> LentRecord:
     )
 
 
-def _loans_of(response: BorrowResponse, topic_id: bytes) -> Steps[list[Loan]]:
-    """Decode the lent records, without the damaged ones. Raises QueueError if no other is left."""
+def _loans_of(response: BorrowResponse, topic_id: bytes) -> Steps[tuple[list[Loan], str]]:
+    """Decode the lent records of the intact batches. Also return what is wrong with another batch, if anything."""
     lent = {one.offset: one for one in response.loans}
     loans: dict[int, Loan] = {}
     problem = ""
@@ -202,6 +222,4 @@ def _loans_of(response: BorrowResponse, topic_id: bytes) -> Steps[list[Loan]]:
                 yield
         except InvalidBatchError as error:
             problem = f"a message of the queue is damaged: {error}"
-    if problem and not loans:
-        raise refused(problem)
-    return [loans[offset] for offset in lent if offset in loans]
+    return [loans[offset] for offset in lent if offset in loans], problem

@@ -65,6 +65,8 @@ class SettleLoansRequest(Message, key=10034, versions="0", flexible="0+"):
     loans: list[LentRecord] = array(LentRecord, "0+")
     hide_ms: list[int] = array(int32, "0+")
     """For each loan, its new time or `FINISH`."""
+    are_unseen: bool = boolean("0+", tag=0)
+    """Whether no client has got the records. The loans then do not count, and the records wait for their new times."""
 
 
 class SettleLoansResponse(Message, key=10034, versions="0", flexible="0+"):

@@ -9,7 +9,7 @@ from odradek.common.slices import Steps
 from odradek.node.gateway.consume.reading import RecordReader, TakenRecords
 from odradek.node.queues.consuming.leader import AcquiredPart
 from odradek.node.queues.consuming.outlet import EncodedRun
-from odradek.proto.kafka.record_batch import iter_headers
+from odradek.proto.kafka.record_batch import InvalidBatchError, iter_headers
 
 
 class AcquiredReader:
@@ -51,12 +51,16 @@ class AcquiredReader:
         return run
 
     def _read(self, first: int, end: int, count: int, room: int, least: int) -> Steps[EncodedRun | None]:
-        """Return the records from `first` on, up to the next gap. If a gap begins there, return that."""
+        """Return the records from `first` on, up to the next gap. If a gap or damage begins there, return that."""
         found = bisect_left(self._last_offsets, first)
         batches = self._batches[self._starts[found] :] if found < len(self._starts) else b""
         while True:
             taken = TakenRecords(first, 1 if self._has_gaps else end - first, room, least)
-            is_at_end = yield from self._reader.read(None, batches, (), taken)
+            try:
+                is_at_end = yield from self._reader.read(None, batches, (), taken)
+            except InvalidBatchError as error:
+                damage_end = next(last + 1 for last in self._last_offsets[found:] if last >= taken.position)
+                return EncodedRun(first, min(damage_end, end) - first, count, [], str(error))
             if not taken.count and not is_at_end:
                 return None
             if taken.count and taken.last_offset == first + taken.count - 1:
