@@ -46,6 +46,7 @@ from odradek.node.requests.request_order import MAY_BE_LATE, RequestOrder, subje
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.error_responses import error_response_steps, with_errors
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.raft import RemoveRaftVoterRequest
 from odradek.proto.kafka.primitives import EncodeError
 from odradek.proto.kafka.schema import Message
 
@@ -310,8 +311,7 @@ class Router:
                 async with asyncio.timeout_at(deadline):
                     return await settled(self.handle_locally(context, request, version))
             sending = self._transmit(target, context, request, version, deadline, is_direct, is_wrapped)
-            # A controller that removes itself from the voters answers only after its successor was elected.
-            if to is None and api.key != ApiKey.REMOVE_RAFT_VOTER:
+            if to is None and not _deposes(request, target):
                 sending = self._unless_replaced(sending, target, request)
             response = await sending
             if not is_wrapped:
@@ -433,6 +433,11 @@ class Router:
 def _is_forwarded(api: Api) -> bool:
     """Whether a broker forwards this API to the active controller in an Envelope."""
     return api.owner is Owner.CONTROLLER and not api.is_inter_broker
+
+
+def _deposes(request: Message, controller_id: int) -> bool:
+    """Whether a request removes the active controller from the voters. That answers after its successor is elected."""
+    return isinstance(request, RemoveRaftVoterRequest) and request.voter_id == controller_id
 
 
 def _version(api: Api, version: int | None) -> int:
