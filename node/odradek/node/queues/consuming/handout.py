@@ -42,7 +42,7 @@ class Handout:
         for part in acquisition.acquired.parts:
             self._left.append((part, outlet.encoder_of(part)))
         self.damage = ""
-        """What is wrong with a batch, if anything. Its messages are left out, and put back later."""
+        """What is wrong with a batch, if anything. Its messages are left out, and put back."""
 
     @property
     def is_done(self) -> bool:
@@ -69,7 +69,7 @@ class Handout:
                 room -= _RUN_BYTES + len(topic.name) + run.size
             elif encoded.damage:
                 self.damage = f"partition {index} of topic {topic.name} is damaged: {encoded.damage}"
-                self._holdings.settler.put_back_later(run)
+                self._holdings.settler.put_back_damaged(run)
             else:
                 self._holdings.settler.skip(run)
             yield

@@ -20,13 +20,12 @@ from odradek.node.queues.consuming.outbox import SettlementOutbox
 from odradek.node.queues.consuming.settlements import MAKING_LETTERS, Settlement, Verdict
 from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.state.acknowledgements import KEEPING, Answer
+from odradek.node.queues.state.queue import DAMAGE_RETRY_MS
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.errors import ErrorCode
 
 _RENEW_PART: Final = 0.25
 """Locks are looked at after each such part of their duration or lease, and renewed if they are older than that."""
-_ASIDE_PART: Final = 1 / 3
-"""Messages that nobody holds are put back after this part of their lock or lease. If that ran out, it would count."""
 _FIRST_MENTION_S: Final = 1.0
 """A lock that is longer than its lease is renewed so soon, to have its full duration if this node dies."""
 _UNPAUSED_STEPS: Final = 32
@@ -161,12 +160,9 @@ class Settler:
         """Finish acquired offsets that have no records."""
         self._outbox.add(Settlement(gap, gap.count, Verdict(Answer.GAP)))
 
-    def put_back_later(self, run: HeldRun) -> None:
-        """Leave acquired messages locked for a while, out of the way of the others, and then put them back.
-
-        They are not held, so they take no id and no credit. The end of the session puts them back, too."""
-        due_s = run.known_s + _ASIDE_PART * min(run.lock_s, LEASE_S)
-        self._loop.call_at(due_s, self._outbox.add, Settlement(run, run.count, Verdict(Answer.PUT_BACK)))
+    def put_back_damaged(self, run: HeldRun) -> None:
+        """Undo the acquisition of messages that cannot be read. They back off, so that they hold up no others."""
+        self._outbox.add(Settlement(run, run.count, Verdict(Answer.PUT_BACK, DAMAGE_RETRY_MS)))
 
     def abandon(self, last_seen_id: int, *, is_crash: bool, delays: Iterable[tuple[range, int]] = ()) -> None:
         """Release the messages up to this id, because the consumer has ended. `delays` has ids and ms."""

@@ -11,7 +11,8 @@ Start at `queue`. A record is *untaken* until its lane's cursor passes it, then 
 | ACQUIRED    | is locked for one member  | ACCEPT                            | finished    | READY, without this   |
 |             |                           | RENEW, HOLD                       | ACQUIRED    | delivery; with the    |
 |             |                           | PUT_BACK, which counts nothing    | READY       | member if the lock    |
-|             |                           | RELEASE, ABANDON, end of the lock | READY       | has a lease           |
+|             |                           | ... with a delay                  | BACKING_OFF | has a lease           |
+|             |                           | RELEASE, ABANDON, end of the lock | READY       |                       |
 |             |                           | ... with a delay or a back-off    | BACKING_OFF |                       |
 |             |                           | ... after its last delivery       | ARCHIVING   |                       |
 |             |                           | REJECT                            | ARCHIVING   |                       |

@@ -31,7 +31,7 @@ class Answer(IntEnum):
     ACCEPT_AGAIN = 8
     """An accept that a leader may have applied already: see `accepted`."""
     PUT_BACK = 9
-    """Returns a message that no worker has seen."""
+    """Returns a message that no worker has seen. With a delay, the message backs off."""
 
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW, HOLD, ABANDON, ABANDON_SEVERAL, ACCEPT_AGAIN, PUT_BACK = Answer
@@ -108,11 +108,13 @@ def _add_own_fields(
     parsed: Acknowledgement, batch: ShareAcknowledgeRequest.AcknowledgementBatch, delay_ms_max: int
 ) -> None:
     """Add what a node's own consumers say in tagged fields. Raises ShareError."""
-    if batch.delay_ms > delay_ms_max and batch.own_type != ABANDON_SEVERAL:  # a node has chosen that delay
+    is_chosen_by_node = batch.own_type in (ABANDON_SEVERAL, PUT_BACK)
+    if batch.delay_ms > delay_ms_max and not is_chosen_by_node:
         raise invalid(f"The delay of {batch.delay_ms} ms is above odradek.queue.max.delay.ms={delay_ms_max}.")
     if KAFKA_TYPES.get(batch.own_type) == parsed.kind:
         parsed.kind = batch.own_type
-    parsed.delay_ms = min(batch.delay_ms, delay_ms_max)
+    # Without its delay, a damaged message would be read again and again.
+    parsed.delay_ms = batch.delay_ms if parsed.kind == PUT_BACK else min(batch.delay_ms, delay_ms_max)
     parsed.reason = batch.reason[:_REASON_CHARACTERS_MAX]
     parsed.claimed_count = batch.claimed_count
     parsed.claimed_epoch = batch.claimed_epoch

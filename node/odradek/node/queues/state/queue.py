@@ -587,6 +587,8 @@ class ShareQueue:
             self._fail(span, REJECTED, answer.reason, log.wall_ms)
         elif kind == PUT_BACK:
             self._undo(span)
+            if answer.delay_ms > 0:
+                self.open.move(span, BACKING_OFF, log.wall_ms + answer.delay_ms)
         else:
             self.open.remove(span)
 

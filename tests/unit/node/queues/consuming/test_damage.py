@@ -85,6 +85,15 @@ async def test_damaged_messages_use_no_credit_and_are_rarely_read_and_logged(nod
     assert caplog.text.count("the batch at offset 0 has a wrong checksum") == 1
 
 
+@on_node
+async def test_a_damaged_batch_with_more_messages_than_locks_holds_up_no_other(node, monkeypatch):
+    queue = await queue_of(node, [b"good"] * 2101, [b"last"])
+    damage(monkeypatch)
+    worker = await queue.worker()
+    await asyncio.sleep(5)
+    assert worker.values == [b"last"]
+
+
 @pytest.mark.parametrize(("position", "value"), [(22, CONTROL), (60, 0)], ids=["control bit", "record count"])
 @on_node
 async def test_a_batch_that_damage_makes_look_like_a_marker_holds_up_no_other(
