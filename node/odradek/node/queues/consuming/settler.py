@@ -19,8 +19,7 @@ from odradek.node.queues.consuming.leaders import MemberLeaders
 from odradek.node.queues.consuming.outbox import SettlementOutbox
 from odradek.node.queues.consuming.settlements import MAKING_LETTERS, Settlement, Verdict
 from odradek.node.queues.leader.ownership import PartitionId
-from odradek.node.queues.state.acknowledgements import KEEPING, Answer
-from odradek.node.queues.state.queue import DAMAGE_RETRY_MS
+from odradek.node.queues.state.acknowledgements import DAMAGE_RETRY_MS, KEEPING, Answer
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.errors import ErrorCode
 

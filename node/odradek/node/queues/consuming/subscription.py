@@ -32,8 +32,8 @@ from odradek.node.queues.consuming.watches import Watches
 from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.options import is_ordered_alias, options_of
-from odradek.node.queues.state.acknowledgements import Answer
-from odradek.node.queues.state.queue import CUT_OFF_MS, DAMAGE_RETRY_MS
+from odradek.node.queues.state.acknowledgements import DAMAGE_RETRY_MS, Answer
+from odradek.node.queues.state.queue import CUT_OFF_MS
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import InvalidBatchError, Record, iter_headers, record_runs
 from odradek.proto.kafka.schema import Buffer

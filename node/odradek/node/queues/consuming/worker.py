@@ -38,8 +38,7 @@ from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.members.member import QueueMember
 from odradek.node.queues.members.roster import Rosters
-from odradek.node.queues.state.acknowledgements import Answer
-from odradek.node.queues.state.queue import DAMAGE_RETRY_MS
+from odradek.node.queues.state.acknowledgements import DAMAGE_RETRY_MS, Answer
 from odradek.node.queues.state.settings import share_settings
 from odradek.node.queues.state.suspects import RETRIAL
 from odradek.node.requests.api import Operation, Resource

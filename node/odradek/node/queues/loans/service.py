@@ -30,7 +30,7 @@ from odradek.node.queues.loans.terms import (
     TooManyLoansError,
     TooManyWaitsError,
 )
-from odradek.node.queues.state.queue import DAMAGE_RETRY_MS
+from odradek.node.queues.state.acknowledgements import DAMAGE_RETRY_MS
 from odradek.node.queues.state.settings import LOANS_MAX
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.node.runtime.memory_limit import MemoryClaim

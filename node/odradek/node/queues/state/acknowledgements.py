@@ -45,6 +45,8 @@ KAFKA_TYPES: Final[dict[int, int]] = {
     PUT_BACK: RELEASE,
 }
 """The Kafka type that a request names beside each of the node's own answers, for leaders of earlier releases."""
+DAMAGE_RETRY_MS: Final = 30_000
+"""How soon damaged records are read again, at the latest. Another replica may lead by then."""
 _RANGES_MAX: Final = 25_000
 """More than a Kafka client can hold, unless it acquires a whole batch of tiny records. A node splits its requests."""
 _REASON_CHARACTERS_MAX: Final = 2_000
@@ -113,8 +115,9 @@ def _add_own_fields(
         raise invalid(f"The delay of {batch.delay_ms} ms is above odradek.queue.max.delay.ms={delay_ms_max}.")
     if KAFKA_TYPES.get(batch.own_type) == parsed.kind:
         parsed.kind = batch.own_type
-    # Without its delay, a damaged message would be read again and again.
-    parsed.delay_ms = batch.delay_ms if parsed.kind == PUT_BACK else min(batch.delay_ms, delay_ms_max)
+    if parsed.kind == PUT_BACK:  # a damaged message must back off, even in a topic that allows no delays
+        delay_ms_max = DAMAGE_RETRY_MS
+    parsed.delay_ms = min(batch.delay_ms, delay_ms_max)
     parsed.reason = batch.reason[:_REASON_CHARACTERS_MAX]
     parsed.claimed_count = batch.claimed_count
     parsed.claimed_epoch = batch.claimed_epoch

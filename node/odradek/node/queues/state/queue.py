@@ -66,8 +66,6 @@ LEASE_MS: Final = 30_000
 """The lock of a stream ends after so long if the stream has never mentioned it."""
 CUT_OFF_MS: Final = 10_000
 """How long a record of an ordered queue waits after its consumer has lost its node. The consumer may still run it."""
-DAMAGE_RETRY_MS: Final = 30_000
-"""How soon damaged records are read again, at the latest. Another replica may lead by then."""
 _TAKEN_AT_ONCE_MIN: Final = 32
 """A lane takes at least so many records, so that fetches of single records share the cost."""
 _FETCHES_AHEAD: Final = 8
