@@ -311,9 +311,7 @@ class Router:
                 async with asyncio.timeout_at(deadline):
                     return await settled(self.handle_locally(context, request, version))
             sending = self._transmit(target, context, request, version, deadline, is_direct, is_wrapped)
-            if to is None and not _deposes(request, target):
-                sending = self._unless_replaced(sending, target, request)
-            response = await sending
+            response = await (self._unless_replaced(sending, target, request) if to is None else sending)
             if not is_wrapped:
                 return response
             data = await run(unwrap_response(response))
@@ -425,7 +423,7 @@ class Router:
         loop = asyncio.get_running_loop()
         self._watch = loop.call_later(WATCH_S, self._time_out_replaced) if self._awaited else None
         for limit, (target, request) in list(self._awaited.items()):
-            if self.owner(request) not in (target, None):
+            if self.owner(request) not in (target, None) and not _deposes(request, target):
                 del self._awaited[limit]
                 limit.reschedule(loop.time())
 
