@@ -325,9 +325,18 @@ def drop_stdout() -> None:
 
 
 def _run(coroutine: Coroutine[Any, Any, int]) -> int:
-    import asyncio
+    """Run a command on an event loop that every signal wakes.
 
-    return asyncio.run(coroutine)
+    A plain loop sleeps through a Ctrl-C that reaches another thread, or that comes just before the loop goes to sleep.
+    asyncio sets a wakeup file descriptor only once the loop handles some signal, or on Windows."""
+    import asyncio
+    import signal
+    import threading
+
+    with asyncio.Runner() as runner:
+        if not IS_WINDOWS and threading.current_thread() is threading.main_thread():
+            runner.get_loop().add_signal_handler(signal.SIGURG, lambda: None)  # it is ignored by default too
+        return runner.run(coroutine)
 
 
 def report(error: Exception, name: str = "") -> int:

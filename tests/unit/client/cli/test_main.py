@@ -162,6 +162,26 @@ def test_ctrl_c_is_clean(server):
         assert child.stderr.read() == b""
 
 
+_INTERRUPTED_IN_ANOTHER_THREAD = """
+import asyncio, signal, sys, threading
+from odradek.client.cli.main import guarded
+
+def interrupt():
+    signal.pthread_kill(threading.get_ident(), signal.SIGINT)
+
+async def wait(options):
+    threading.Timer(0.2, interrupt).start()
+    await asyncio.Event().wait()
+
+sys.exit(guarded(wait, None))
+"""
+
+
+def test_ctrl_c_ends_a_command_whose_event_loop_sleeps_through_the_signal():
+    child = subprocess.run([sys.executable, "-c", _INTERRUPTED_IN_ANOTHER_THREAD], timeout=30, check=False)
+    assert child.returncode == exits.INTERRUPTED
+
+
 @pytest.mark.ci
 def test_a_reader_that_goes_is_no_error(server, monkeypatch):
     monkeypatch.setenv("PYTHONUNBUFFERED", "1")
