@@ -36,9 +36,10 @@ LOOKS = {
     "dark": {"color_scheme": "dark"},
     "phone": {"viewport": {"width": 375, "height": 740}, "is_mobile": True, "has_touch": True},
 }
+OTHER_LOOKS = [pytest.param(look, marks=pytest.mark.long) for look in ("dark", "phone")]
 
 
-@pytest.mark.parametrize("look", ["light", pytest.param("dark", marks=pytest.mark.long), "phone"])
+@pytest.mark.parametrize("look", ["light", *OTHER_LOOKS])
 def test_every_page_opens_without_a_fault(nodes, new_page, look):
     page = new_page(nodes.urls[1 + list(LOOKS).index(look)], **LOOKS[look])
     for name, (address, texts) in PAGES.items():

@@ -53,11 +53,19 @@ FOR_READING = [
     "docs/start/concepts.md",
     "docs/start/troubleshooting.md",
 ]
+FOLLOWED = ["README.md", *(page for page in PAGES if page not in FOR_READING)]
+#: CI has the time for the first three lessons of the course.
+LATER_LESSONS = [page for page in PAGES if re.match(r"docs/course/(0[4-9]|10)-", page)]
 
 
-@pytest.mark.ci
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("page", ["README.md", *(page for page in PAGES if page not in FOR_READING)])
+@pytest.mark.parametrize(
+    "page",
+    [
+        pytest.param(one, marks=pytest.mark.long if one in LATER_LESSONS else pytest.mark.ci)
+        for one in FOLLOWED
+    ],
+)
 def test_the_reader_of_a_page_gets_going(page: str) -> None:
     command = [sys.executable, "-m", "tests.docs.follow", page]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=280, check=False)

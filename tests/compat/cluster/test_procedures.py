@@ -166,7 +166,6 @@ def spread(nodes):
     return len(counts), max(counts.values()) - min(counts.values()) <= 1
 
 
-@pytest.mark.ci
 def test_three_nodes_grow_to_five_and_shrink_again(operator):
     operator.fill("bulk", 7, 3)
     operator.run("config set cluster follower.replication.throttled.rate=77777")
@@ -234,6 +233,7 @@ def test_three_nodes_grow_to_five_and_shrink_again(operator):
     group.close()
 
 
+@pytest.mark.ci
 def test_nodes_are_replaced(operator):
     operator.fill("bulk", 2, 3)
     factors = {"orders": 3, "bulk": 3}

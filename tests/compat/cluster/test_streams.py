@@ -154,7 +154,7 @@ def restore_from_nothing(cluster, instances, state):
     second.start()
 
 
-@pytest.mark.parametrize("protocol", ["classic", pytest.param("streams", marks=pytest.mark.ci)])
+@pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_words_are_counted_once(tmp_path, protocol):
     command = toolchains.word_count(tmp_path / "classes")
 
