@@ -87,8 +87,8 @@ def _line(copy, row):
 
 
 def with_figures(readme, page):
-    """The README with a new table under `HEADING`. Raises KeyError if the page lacks a row."""
+    """The README with a new table under `HEADING`. A row that the page does not have yet is left out."""
     rows = _rows_of(page)
-    lines = [_line(copy, rows[copy.heading, copy.what]) for copy in COPIES]
+    lines = [_line(copy, row) for copy in COPIES if (row := rows.get((copy.heading, copy.what)))]
     before, section = readme.split(HEADING)
     return before + HEADING + _TABLE.sub(_HEADER + "".join(lines), section, count=1)

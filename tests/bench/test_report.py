@@ -170,6 +170,7 @@ def test_the_method_explains_every_load():
 def test_the_readme_has_the_figures_of_the_page():
     text = report.README.read_text(encoding="utf-8")
     assert text == readme.with_figures(text, report.PAGE.read_text(encoding="utf-8"))
+    assert len(re.findall(r"^\|.* \| [\d.,]+ \| [\d.,]+ \|$", text, re.MULTILINE)) == len(readme.COPIES)
 
 
 def test_a_whole_run_fills_each_row_of_the_readme_and_marks_where_odradek_is_slower(results, write_page):
