@@ -241,11 +241,11 @@ class BatchReader:
             first = header.base_offset
             end = first + header.last_offset_delta + 1
             is_void = bool(header.attributes & CONTROL) or not header.record_count
+            if aborts and _is_aborted(header, aborts):
+                is_void = True
             # Damage can make any batch look void. It is then handed out whole, and its consumer's check refuses it.
             if is_void and compute_crc(data, at, header.size) != header.crc:
                 is_void = False
-            elif aborts and _is_aborted(header, aborts):
-                is_void = True
             has_gaps = header.record_count != end - first
             can_be_cut = not header.attributes & CODEC_MASK and (
                 not has_gaps or header.record_count <= gaps_max
