@@ -1,5 +1,6 @@
-"""For all tests: property tests are seeded, skips can be failures, and collected tests are no garbage."""
+"""For all tests: property tests are seeded, skips can be failures, a hang ends, and tests are no garbage."""
 
+import faulthandler
 import gc
 import logging
 import os
@@ -8,6 +9,7 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
+from pytest_timeout import Settings
 from tests.support.loop_syncs import watch
 
 from odradek.storage.disk.memory_disk import MemoryDisk
@@ -18,8 +20,14 @@ settings.register_profile("random", deadline=None, suppress_health_check=[Health
 settings.register_profile("seeded", settings.get_profile("random"), derandomize=True, database=None)
 settings.load_profile("seeded")
 
+#: A copy of the file descriptor of stderr, which pytest does not capture.
+REAL_STDERR = pytest.StashKey[int]()
+#: How long a test and its fixtures may take to end after their timeout.
+GRACE_S = 60
+
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.stash[REAL_STDERR] = os.dup(2)
     if config.getoption("--hypothesis-profile") != "random":
         # Hypothesis also draws constants from the modules that are imported, and those depend on the tests before.
         providers.is_local_module_file = lambda _: False
@@ -27,6 +35,18 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--no-skips", action="store_true", help="fail a test that lacks a tool, and name it")
+
+
+def pytest_timeout_set_timer(item: pytest.Item, settings: Settings) -> None:
+    """Ends the process with the stacks of all threads if a test outlives its timeout. pytest-timeout needs the GIL to
+    fail a test, and a C library that hangs may hold it."""
+    faulthandler.dump_traceback_later(
+        settings.timeout + GRACE_S, exit=True, file=item.config.stash[REAL_STDERR]
+    )
+
+
+def pytest_timeout_cancel_timer() -> None:
+    faulthandler.cancel_dump_traceback_later()
 
 
 @pytest.hookimpl(wrapper=True)

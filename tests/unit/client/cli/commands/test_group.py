@@ -64,6 +64,10 @@ def test_a_group_of_the_consumer_protocol(orders, server):
     with closing(Consumer(settings | {"bootstrap.servers": kafka})) as consumer:
         consumer.subscribe(["g-orders"])
         deadline = time.monotonic() + 20
+        # librdkafka's close() can block for ever if no poll has taken the assignment yet.
+        while not consumer.assignment():
+            assert time.monotonic() < deadline
+            consumer.poll(0.05)
         while "moved   1 partition" not in (shown := orders("group", "describe", "g-new").out):
             assert time.monotonic() < deadline, shown
             consumer.poll(0.05)
