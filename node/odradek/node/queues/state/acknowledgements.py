@@ -11,6 +11,7 @@ from typing import Any, Final
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.share import ShareAcknowledgeRequest
 from odradek.proto.kafka.request_error import RequestError
+from odradek.proto.queue_headers import MAX_TIME_MS
 from odradek.storage.partition.partition_log import PartitionLog
 
 
@@ -117,7 +118,7 @@ def _add_own_fields(
         parsed.kind = batch.own_type
     if parsed.kind == PUT_BACK:  # a damaged message must back off, even in a topic that allows no delays
         delay_ms_max = DAMAGE_RETRY_MS
-    parsed.delay_ms = min(batch.delay_ms, delay_ms_max)
+    parsed.delay_ms = min(batch.delay_ms, delay_ms_max, MAX_TIME_MS)
     parsed.reason = batch.reason[:_REASON_CHARACTERS_MAX]
     parsed.claimed_count = batch.claimed_count
     parsed.claimed_epoch = batch.claimed_epoch
