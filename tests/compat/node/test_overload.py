@@ -18,6 +18,8 @@ LIMITS = {
     "queued.max.request.bytes": f"{32 * MB}",
     "socket.request.max.bytes": f"{8 * MB}",
     "odradek.connections.max.stall.ms": "300",
+    # A Fetch reads one segment, and a response from the small first one would fit into the socket.
+    "log.segment.bytes": f"{64 * MB}",
 }
 
 
