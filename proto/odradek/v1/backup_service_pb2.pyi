@@ -557,10 +557,12 @@ class RestoreAwsResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class RestoreSettingsRequest(_message.Message):
-    __slots__ = ("resources",)
+    __slots__ = ("resources", "keep_others")
     RESOURCES_FIELD_NUMBER: _ClassVar[int]
+    KEEP_OTHERS_FIELD_NUMBER: _ClassVar[int]
     resources: _containers.RepeatedCompositeFieldContainer[ResourceSettings]
-    def __init__(self, resources: _Optional[_Iterable[_Union[ResourceSettings, _Mapping]]] = ...) -> None: ...
+    keep_others: bool
+    def __init__(self, resources: _Optional[_Iterable[_Union[ResourceSettings, _Mapping]]] = ..., keep_others: _Optional[bool] = ...) -> None: ...
 
 class RestoreSettingsResponse(_message.Message):
     __slots__ = ()

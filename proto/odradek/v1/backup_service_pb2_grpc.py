@@ -198,8 +198,8 @@ class BackupServiceServicer:
 
     def RestoreSettings(self, request, context):
         """Restores the settings of several resources, such as topics and groups, at once. A topic gets exactly the settings
-        in the request, and loses any others that were set on it. Other resources keep their current values, and gain only
-        the settings that are not set yet. The caller also needs the AlterConfigs permission on each resource.
+        in the request, and loses any others unless `keep_others` is set. Other resources keep their current values, and
+        gain only the settings that are not set yet. The caller also needs the AlterConfigs permission on each resource.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -58,9 +58,11 @@ def _first_step(wanted: CreateTopicRequest) -> CreateTopicRequest:
     return request
 
 
-async def set_topics(calls: Calls, settings: Mapping[str, Mapping[str, str]]) -> None:
-    """Give each named topic exactly these settings, in one change."""
-    request = RestoreSettingsRequest()
+async def set_topics(
+    calls: Calls, settings: Mapping[str, Mapping[str, str]], *, keep_others: bool = False
+) -> None:
+    """Give each named topic these settings, in one change. It loses all others, unless `keep_others` is set."""
+    request = RestoreSettingsRequest(keep_others=keep_others)
     for name, values in settings.items():
         request.resources.add(resource_type=TOPIC, name=name, values=values)
     if request.resources:

@@ -16,7 +16,7 @@ from typing import Final
 
 from odradek.client.backup.archive import CHUNKS_AT_ONCE, Archive, Backup, BackupError
 from odradek.client.backup.plan import RestorePlan
-from odradek.client.errors import InvalidRequestError, OdradekError, UnknownTopicError
+from odradek.client.errors import OdradekError, UnknownTopicError
 from odradek.client.filling.batches import PRODUCER_IDS, Renumbering
 from odradek.client.filling.calls import Calls, for_each
 from odradek.client.filling.epochs import highest_epoch, raise_lagging_epochs
@@ -150,26 +150,24 @@ class StandbyCatchUp:
             await reserve_producer_ids(self._calls, lacking + PRODUCER_IDS)
 
     async def _fence(self) -> None:
-        """Take all copies from the follower, which may change or delete some until then."""
-        while settings := self._fenced_settings():
-            try:
-                await set_topics(self._calls, settings)
-            except (InvalidRequestError, UnknownTopicError):
-                await self._look()
-                if self._fenced_settings() == settings:  # so the follower is not the cause
-                    raise
-            else:
-                await self._look()
-                return
+        """Take all copies from the follower, and learn what it has done until then.
 
-    def _fenced_settings(self) -> dict[str, dict[str, str]]:
-        """Return the settings that fence the follower, for each copy that it still has."""
-        settings = {}
+        The other settings stay as the follower left them, because they show whether a copy may be compacted."""
+        fences = {}
         for copy in self._copies.values():
             restore_id = copy.configs[RESTORE_ID]
             if restore_id.startswith(FOLLOWED):
-                settings[copy.name] = {**copy.configs, RESTORE_ID: FENCED + restore_id.removeprefix(FOLLOWED)}
-        return settings
+                fences[copy.name] = {RESTORE_ID: FENCED + restore_id.removeprefix(FOLLOWED)}
+        if not fences:
+            return
+        # The follower may have deleted a copy meanwhile. The controller fences the others all the same.
+        with suppress(UnknownTopicError):
+            await set_topics(self._calls, fences, keep_others=True)
+        await self._look()
+        if any(one.configs[RESTORE_ID].startswith(FOLLOWED) for one in self._copies.values()):
+            raise BackupError("not all topics were taken from the follower: run the command again")
+        assert self._state.following is not None
+        self._following = self._state.following
 
     def _find_mismatches(self) -> None:
         for name in self._copies.keys() & self._topics.keys():

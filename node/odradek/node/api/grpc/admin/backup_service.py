@@ -308,7 +308,7 @@ async def restore_settings(call: GrpcCall, request: pb.RestoreSettingsRequest) -
         configs += [
             asked.AlterableConfig(name=name, config_operation=ConfigOperation.DELETE)
             for name in call.node.image.config(one.resource_type, one.name)
-            if is_topic and name not in one.values
+            if is_topic and not request.keep_others and name not in one.values
         ]
         return asked.AlterConfigsResource(
             resource_type=one.resource_type, resource_name=one.name, configs=configs
