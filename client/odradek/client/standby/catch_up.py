@@ -28,6 +28,7 @@ from odradek.client.standby.history import CopyHistory, Mismatch
 from odradek.client.standby.sizes import oversized_copies
 from odradek.client.standby.state import (
     FollowingNote,
+    StandbyError,
     StandbyFencedError,
     StandbyState,
     backup_note,
@@ -165,7 +166,7 @@ class StandbyCatchUp:
             await set_topics(self._calls, fences, keep_others=True)
         await self._look()
         if any(one.configs[RESTORE_ID].startswith(FOLLOWED) for one in self._copies.values()):
-            raise BackupError("not all topics were taken from the follower: run the command again")
+            raise StandbyError("not all topics were taken from the follower: run the command again")
         assert self._state.following is not None
         self._following = self._state.following
 
