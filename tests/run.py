@@ -36,6 +36,7 @@ REAL_PROCESSES = [
 #: The longest tests first: the end of this part is then made of short ones.
 COMPUTING = ["tests/sim", "tests/fuzz", "tests/property", "tests/scenarios"]
 JEPSEN = ["tests/unit/jepsen", "tests/jepsen"]
+WHOLE_JEPSEN_RUN = "tests/jepsen/test_short_run.py::test_a_short_run_is_valid"
 #: tests/unit/proto/test_transcoding.py runs in both modes by itself.
 WITH_TWINS = [
     "tests/unit/proto/kafka/test_records.py",
@@ -126,8 +127,10 @@ LEVELS = {
     ],
     # The faults of jepsen-lite need root, which only the last level demands.
     "test-ci": thorough_lanes(["-m", "ci"], of_jepsen=NOT_LONG, of_browser=NOT_LONG),
-    "test-all": thorough_lanes([], of_jepsen=["--no-skips"], of_browser=[]),
+    "test-all": thorough_lanes([], of_jepsen=["--no-skips", "--deselect", WHOLE_JEPSEN_RUN], of_browser=[]),
 }
+#: What a level runs after its lanes. The clients of jepsen-lite have the lowest priority, and starve beside them.
+ALONE = {"test-all": [Part("jepsen run", ["--no-skips", WHOLE_JEPSEN_RUN])]}
 
 
 def run_part(part: Part, arguments: Sequence[str]) -> Outcome:
@@ -165,6 +168,7 @@ def main(level: str, arguments: Sequence[str]) -> int:
     began = time.monotonic()
     with ThreadPoolExecutor(len(LEVELS[level])) as pool:
         outcomes = [outcome for lane in pool.map(run_lane, LEVELS[level]) for outcome in lane]
+    outcomes += run_lane(ALONE.get(level, []))
     if interrupts:
         return INTERRUPTED
     # The report of a part that ends early is far above by now, and CI services show the end of a log.
