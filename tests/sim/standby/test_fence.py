@@ -1,13 +1,17 @@
 """The follower may change a copy after a promotion has read its settings, and before the promotion fences it."""
 
 import asyncio
+from random import Random
+from types import SimpleNamespace
 
 import pytest
 from tests.sim.standby.reading import records_of
 from tests.sim.standby.sites import Sites
-from tests.sim.standby.traffic import amqp_client
+from tests.sim.standby.traffic import Traffic, amqp_client
 
+from odradek.client.backup.plan import RestorePlan
 from odradek.client.standby import catch_up
+from odradek.client.standby.history import CopyHistory, Mismatch
 from odradek.client.standby.state import FollowingNote
 
 pytestmark = pytest.mark.ci
@@ -119,3 +123,40 @@ def test_the_follower_begins_a_later_backup(monkeypatch):
         monkeypatch.setattr(catch_up.StandbyCatchUp, "_log_mismatch", noting)
         assert promote_while_the_follower_goes_on(monkeypatch, sites, follower, older_id) == older_id
         assert begun_ids[0] == later_id
+
+
+def test_a_late_note_of_the_follower_hides_that_an_interrupted_promotion_began_a_later_backup(monkeypatch):
+    with Sites(monkeypatch, 0, {}) as sites:
+        traffic = Traffic(sites.source, Random(0))
+        traffic.transact()
+        traffic.end_transaction()
+        follower, _ = paused_at_a_new_backup(sites)
+        older_id = sites.run(sites.serve_once()).result().backup_id
+        follower.resume()
+        paused_at(monkeypatch, follower, FollowingNote, "write")
+        sites.source.wait(2)
+        sites.run(sites.serve_once()).result()
+        interrupted = sites.run(sites.promote())
+        paused_at(monkeypatch, interrupted, catch_up.StandbyCatchUp, "_set_settings")
+        interrupted.kill()
+        interrupted.result()
+        follower.resume()
+        sites.source.wait(3)
+
+        # The backup's last batches are replaced by a marker that it does not count.
+        async def last_batches(*_):
+            return [SimpleNamespace(header=SimpleNamespace(is_control=True), data=None)]
+
+        async def no_mismatch(*_):
+            return None
+
+        def is_uncounted(plan, data, header):
+            return data is None or real_is_uncounted(plan, data, header)
+
+        real_is_uncounted = RestorePlan.is_uncounted
+        monkeypatch.setattr(CopyHistory, "last_batches", last_batches)
+        monkeypatch.setattr(CopyHistory, "log_mismatch", no_mismatch)
+        monkeypatch.setattr(RestorePlan, "is_uncounted", is_uncounted)
+        repeated = sites.run(sites.promote(older_id))
+        repeated.run_until(lambda: any(Mismatch.AHEAD in one for one in sites.told))
+        assert any(Mismatch.AHEAD in one for one in sites.told)
