@@ -285,3 +285,30 @@ class Sites:
             self._calls(target), reader, backup, None, RestoreOptions(backup_id), ignore
         )
         await job.run(ignore)
+
+
+def paused_at(monkeypatch, command, owner, name):
+    """Run a command until it is about to call a function for the first time."""
+    real = getattr(owner, name)
+    calls = []
+
+    async def pausing(*arguments, **options):
+        if asyncio.get_running_loop() is command.loop and not calls:
+            calls.append(arguments)
+            command.pause()
+            await asyncio.sleep(0)
+        return await real(*arguments, **options)
+
+    monkeypatch.setattr(owner, name, pausing)
+    command.run_until(lambda: calls)
+    assert calls
+
+
+def paused_at_a_new_backup(sites):
+    """Return a follower that has reached a new backup, and the id of that."""
+    backup_id = sites.run(sites.serve_once()).result().backup_id
+    follower = sites.run(sites.follow())
+    follower.run_until(lambda: sites.reached_id == backup_id)
+    follower.pause()
+    sites.source.wait(2)
+    return follower, backup_id

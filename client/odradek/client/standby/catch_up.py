@@ -28,6 +28,7 @@ from odradek.client.standby.history import CopyHistory, Mismatch
 from odradek.client.standby.sizes import oversized_copies
 from odradek.client.standby.state import (
     FollowingNote,
+    Promotion,
     StandbyError,
     StandbyFencedError,
     StandbyState,
@@ -83,8 +84,6 @@ class StandbyCatchUp:
         self._topics = {one.name: one for one in self._source.topics}
         self._copies = {one.name: one for one in state.copies}
         self._mismatches: dict[str, Mismatch] = {}
-        self._may_be_ahead = False
-        """Whether the copies may have records of a later backup."""
         self._is_final = state.step is StandbyNote.OPENING
 
     def restore_id(self, topic: TopicSnapshot) -> RestoreId:
@@ -96,7 +95,6 @@ class StandbyCatchUp:
     async def run(self, replicas: int | None) -> None:
         """`replicas` is for new topics, and is remembered."""
         await self._prepare(replicas)
-        self._may_be_ahead = await self._latest_id() > self._backup.backup_id
         self._find_mismatches()
         if self._state.step is StandbyNote.FOLLOWING:  # a promotion has no time for it
             await self._find_oversized()
@@ -152,13 +150,6 @@ class StandbyCatchUp:
         lacking -= self._state.snapshot.next_producer_id
         if lacking > 0:
             await reserve_producer_ids(self._calls, lacking + PRODUCER_IDS)
-
-    async def _latest_id(self) -> str:
-        """Return the id of the latest backup from which the copies may have records."""
-        if self._state.step is not StandbyNote.PROMOTING:
-            return self._following.begun_id
-        # The fence does not stop a follower's note, which may have replaced that of an interrupted promotion.
-        return max([self._following.begun_id, *await self._archive.ids()])
 
     async def _fence(self) -> None:
         """Take all copies from the follower, and learn what it has done until then.
@@ -303,14 +294,24 @@ class StandbyCatchUp:
     async def _log_mismatch(self, topic: TopicSnapshot, log: FillingPartition, end: int) -> Mismatch | None:
         if mismatch := await self._history.log_mismatch(topic, log, end):
             return mismatch
-        # With a later backup, the copy may have passed a marker that this one has too, but does not count.
-        if self._may_be_ahead and self._source.last_transactions:
+        if not self._has_begun_later_backup() or end <= topic.partitions[log.index].log_start_offset:
+            return None
+        # The later backup may have left a gap where retention or compaction has removed records of this one.
+        if not self._history.is_unchanged(topic, log.index, end):
+            return Mismatch.LATER
+        # With the later backup, the copy may have passed a marker that this one has too, but does not count.
+        if self._source.last_transactions:
             batches = await self._history.last_batches(topic, log.index, end)
             if any(
                 one.header.is_control and self._plan.is_uncounted(one.data, one.header) for one in batches
             ):
                 return Mismatch.AHEAD
         return None
+
+    def _has_begun_later_backup(self) -> bool:
+        """Whether the follower or an interrupted promotion may have written records of a later backup."""
+        promotion = self._state.promotion or Promotion()
+        return max(self._following.begun_id, promotion.begun_id) > self._backup.backup_id
 
     async def _batches(self, topic: TopicSnapshot, index: int, found: LogEnd) -> AsyncIterator[Buffer]:
         """Yield the batches after a log's end. Raises _LateError before a hole that the copy must not pass."""

@@ -38,6 +38,7 @@ class Mismatch(StrEnum):
     ROLLED_BACK = "the source has taken back records or settings that the standby has"
     UNPROVEN = "its leader at the source has changed, and no longer has the standby's last records"
     AHEAD = "it has the end of a transaction that this backup lacks"
+    LATER = "a later backup has begun to fill it"
     COMPACTED = "it was compacted for a while"
     LATE = "compaction may have removed tombstones before the standby had them (delete.retention.ms)"
     OVERSIZED = "most of its copy consists of finished messages that the source has removed"

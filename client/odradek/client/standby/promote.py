@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Final
 
@@ -204,7 +204,9 @@ class Promote:
             await Promotion().write(self._calls, StandbyNote.PROMOTING)
             backup = await self._newest(await self.look())
             await check_standby(self._calls, state, backup)
-        await _promotion_of(backup).write(self._calls, StandbyNote.PROMOTING)
+        earlier = state.promotion or Promotion()
+        promotion = replace(_promotion_of(backup), begun_id=max(earlier.begun_id, backup.backup_id))
+        await promotion.write(self._calls, StandbyNote.PROMOTING)
         return backup
 
     async def _catch_up(self, backup: Backup) -> None:

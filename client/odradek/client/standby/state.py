@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, field, fields
 from typing import Self
 
 from odradek.client.backup.archive import BackupError
@@ -64,6 +64,8 @@ class Promotion(_Note):
 
     backup_id: str = ""
     time_ms: int = 0
+    begun_id: str = field(default="", compare=False)
+    """The newest backup of any attempt. `FollowingNote` cannot keep it, as a fenced follower may still write that."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
