@@ -60,7 +60,8 @@ CONFIGS = [
 
 def unpack(name, folder):
     with tarfile.open(FOLDER / f"{name}.tar.xz") as archive:
-        archive.extractall(folder, filter="data")
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # which came with Python 3.11.4
+        archive.extractall(folder)
 
 
 def store(release, folder):
