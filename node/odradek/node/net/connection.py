@@ -24,6 +24,7 @@ from odradek.node.net.inbox import Inbox
 from odradek.node.net.limits import ConnectionLimits
 from odradek.node.net.liveness import ClientLiveness, is_sending
 from odradek.node.net.outbox import DIRECT_BYTES_MAX, Outbox, Part, send_file, sendfile_socket
+from odradek.node.net.pausing import pause_again
 from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLimit
 from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.frames import FrameError, FrameReader, HttpOptionsError, keep
@@ -282,7 +283,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         if frame is None:
             self._in.reader.buffer_updated(nbytes)
             if self._pauses.muted and self.transport is not None:
-                self.transport.pause_reading()  # uvloop ignores it in `connection_made`
+                pause_again(self.transport)
             if self._in.inbox is not None:
                 self._in.inbox.on_read(nbytes)
             if nbytes >= _REST_FROM_BYTES:

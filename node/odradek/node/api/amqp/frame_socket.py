@@ -20,6 +20,7 @@ from odradek.node.api.amqp.frames import FRAME_BYTES_MAX, FRAME_HEAD, FRAME_OVER
 from odradek.node.net.listener import SocketListener
 from odradek.node.net.liveness import is_sending
 from odradek.node.net.outbox import sendfile_socket
+from odradek.node.net.pausing import pause_again
 from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim
 
 UNREAD: Final = "the client does not read"
@@ -117,7 +118,7 @@ class FrameSocket(asyncio.BufferedProtocol, ABC):
             self.pause("rest")
             self.loop.call_soon(self.resume, "rest")
         elif self.pauses and self.transport is not None:
-            self.transport.pause_reading()  # uvloop ignores it in `connection_made`
+            pause_again(self.transport)
 
     def pause_writing(self) -> None:
         self.is_choked = True

@@ -22,6 +22,7 @@ from odradek.node.aws.errors import SERVICE_UNAVAILABLE, AwsError, AwsErrorType
 from odradek.node.config.listeners import AWS_LISTENER
 from odradek.node.net.listener import SocketListener
 from odradek.node.net.liveness import is_sending
+from odradek.node.net.pausing import pause_again
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim
@@ -108,7 +109,7 @@ class AwsConnection(asyncio.BufferedProtocol):
         self._claim.moved_bytes += nbytes
         self._parser.feed(self._listener.receive_buffer[:nbytes].tobytes())
         if self._pauses:
-            self._transport.pause_reading()  # uvloop ignores it in `connection_made`
+            pause_again(self._transport)
         elif self._phase in (_HttpPhase.IDLE, _HttpPhase.RECEIVING):
             self._receive()
         elif len(self._parser.unread) > SMALL_BYTES:
