@@ -298,6 +298,30 @@ def test_no_path_of_one_machine() -> None:
     assert not found, _listed(found)
 
 
+def _possessive_groups(line: str) -> Iterator[str]:
+    """Yield each group of a regular expression that is followed by `*+`, `++` or `?+`."""
+    starts = []
+    for at, character in enumerate(line):
+        if character == "(":
+            starts.append(at)
+        elif character == ")" and starts:
+            start = starts.pop()
+            if line[at + 1 : at + 3] in ("*+", "++", "?+"):
+                yield line[start : at + 1]
+
+
+def test_a_group_with_a_possessive_quantifier_is_atomic() -> None:
+    """Before Python 3.11.5, as in Debian 12, `(?:ab)*+` keeps what a failed repetition has read (gh-106052)."""
+    found = [
+        f"{name}: {group}"
+        for name in _source_modules()
+        for line in _text(name).splitlines()
+        for group in _possessive_groups(line)
+        if not group.startswith("(?>")
+    ]
+    assert not found, _listed(found)
+
+
 def test_nothing_swallows_everything() -> None:
     bare = [
         f"{name}:{node.lineno}"

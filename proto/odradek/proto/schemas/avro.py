@@ -45,7 +45,7 @@ _KEYS_OF = {  # Java drops these from other types.
 
 def without_comments(text: str) -> str:
     """Java allows comments, and other clients do not. Lines and columns stay, for error messages."""
-    tokens = r'("(?:\\.|[^"\\])*+"?)|//[^\r\n]*|/\*(?s:.*?)(?:\*/|\Z)'
+    tokens = r'("(?>\\.|[^"\\])*+"?)|//[^\r\n]*|/\*(?s:.*?)(?:\*/|\Z)'
     return re.sub(tokens, lambda found: found[1] or re.sub(".", " ", found[0]), text)
 
 

@@ -19,7 +19,7 @@ _RE2_BYTES_MAX: Final = 64 * 1024
 _SIZE_MAX: Final = 3000
 """In RE2's instructions. At worst, each takes about half a microsecond for the longest name."""
 
-_TOKEN: Final = re.compile(r"\\Q.*?(?:\\E|\Z)|\\.|\[\^?\]?(?:\[:\^?\w+:\]|\\.|[^\]])*+\]|.", re.DOTALL)
+_TOKEN: Final = re.compile(r"\\Q.*?(?:\\E|\Z)|\\.|\[\^?\]?(?>\[:\^?\w+:\]|\\.|[^\]])*+\]|.", re.DOTALL)
 """A quotation, an escape, a class of characters, or one character."""
 _FLAGS: Final = re.compile(r"\(\?[a-zA-Z-]+\)")
 _AHEAD: Final = ("(?=", "(?!")

@@ -17,9 +17,9 @@ _ENTRY_LENGTH_MAX: Final = 256 * 1024
 _TOKEN_LENGTH_MAX: Final = 16
 """A value that is cut short makes the decoder fail at most so far before the cut, unless it is a text."""
 _COMMENT: Final = r"//[^\n]*|/\*.*?(?:\*/|\Z)"
-_TEXT: Final = r'"(?:[^"\\]|\\.)*+"?'
-_SPACE: Final = re.compile(rf"(?:[ \t\r\n]+|{_COMMENT})*+", re.DOTALL)
-_TEXT_OR_EXTRA: Final = re.compile(rf"({_TEXT})|{_COMMENT}|,(?=(?:\s+|{_COMMENT})*+[\]}}])", re.DOTALL)
+_TEXT: Final = r'"(?>[^"\\]|\\.)*+"?'
+_SPACE: Final = re.compile(rf"(?>[ \t\r\n]+|{_COMMENT})*+", re.DOTALL)
+_TEXT_OR_EXTRA: Final = re.compile(rf"({_TEXT})|{_COMMENT}|,(?=(?>\s+|{_COMMENT})*+[\]}}])", re.DOTALL)
 
 
 def read_json(text: str) -> Steps[Document]:

@@ -13,7 +13,7 @@ _PATTERN_LENGTH_MAX: Final = 4096
 _BRANCHES_MAX: Final = 100
 _INNERMOST_GROUP: Final = re.compile(r"(?<!\\)\((?:\?:)?((?![*+?])[^()]*)(?<!\\)\)(?![*+?{])")
 _BRANCH: Final = re.compile(
-    r"(?P<start>\^?)(?P<text>(?:\\[-_.:/]|[\w:/@=, -]|\.(?![*+]))*+)(?P<rest>\.[*+])?(?P<end>\$?)", re.ASCII
+    r"(?P<start>\^?)(?P<text>(?>\\[-_.:/]|[\w:/@=, -]|\.(?![*+]))*+)(?P<rest>\.[*+])?(?P<end>\$?)", re.ASCII
 )
 _BARE_DOT: Final = re.compile(r"(?<!\\)\.")
 

@@ -143,7 +143,7 @@ def _json_spellings(key: bytes | None) -> set[str]:
 
 
 def _compact(text: str) -> str:
-    return re.sub(r"""("(?:\\.|[^"\\])*+"?)|\s*([][{}:,])\s*|(\s+)""", r"\1\2\3", text.strip())
+    return re.sub(r"""("(?>\\.|[^"\\])*+"?)|\s*([][{}:,])\s*|(\s+)""", r"\1\2\3", text.strip())
 
 
 def _spellings(character: str) -> str:

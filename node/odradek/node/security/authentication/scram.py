@@ -29,7 +29,7 @@ _MORE: Final = r"(?:,[A-Za-z]+=[^,]*)*"
 _CLIENT_FIRST: Final = rf"[ny],(?:a=({_NAME}))?,(n=({_NAME}),r=({_NONCE})({_MORE}))"
 _SERVER_FIRST: Final = rf"r=({_NONCE}),s=({_BASE64}),i=([0-9]{{1,9}}){_MORE}"
 _CLIENT_FINAL: Final = rf"(c={_BASE64},r=({_NONCE}){_MORE}),p=({_BASE64})"
-_USER: Final = r"""[\s,;]*['"]?([\w-]+)=\[((?:="[^"]*"(?=[,\]])|[^\]])*+)\]['"]?[\s,;]*"""
+_USER: Final = r"""[\s,;]*['"]?([\w-]+)=\[((?>="[^"]*"(?=[,\]])|[^\]])*+)\]['"]?[\s,;]*"""
 _USER_OPTION: Final = r'\s*(name|password|saltedpassword|salt|iterations)=(?:"([^"]*)"|([^,]*))(?:,|$)'
 
 

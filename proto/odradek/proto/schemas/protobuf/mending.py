@@ -22,7 +22,7 @@ from odradek.proto.schemas.protobuf.stand_ins import (
     valid_name,
 )
 
-STRING = r""""(?:\\.|[^"\\\n])*+"?|'(?:\\.|[^'\\\n])*+'?"""
+STRING = r""""(?>\\.|[^"\\\n])*+"?|'(?>\\.|[^'\\\n])*+'?"""
 COMMENT = r"//.*|/\*(?s:.*?)(?:\*/|\Z)"
 _NUMBER = re.compile(r"(?i)0x[0-9a-f]+|(\d+\.?\d*|\.\d+)(e-?\d*)?f?")
 _WORD = r"(?P<package>\bpackage\s+)?(?P<word>[\w.][\w.-]*)"
@@ -30,9 +30,9 @@ _IMPORT = r"""\bimport\s*(?:(?:weak|option)\s*)?["'](?P<path>[^"'\n]*)["']\s*;""
 _DEFAULT = rf"default\s*=\s*(?:{STRING}|[\w.+-]+)\s*"
 _DECLARATION = (
     r"\benum\s+(?P<enum>\w+)(?=\s*\{)|(?P<brace>[{}])|>\s*\w+|(?P<name>\w++)(?=\s*=\s*-?\d)|\w+"
-    rf"|\[(?:{STRING}|[^\[\]])*+\]"
+    rf"|\[(?>{STRING}|[^\[\]])*+\]"
 )
-_ENUM = rf"(?P<head>\benum\s+(?P<enum>\w+)\s*\{{)(?P<body>(?:{COMMENT}|{STRING}|[^{{}}])*+)(?=\}})"
+_ENUM = rf"(?P<head>\benum\s+(?P<enum>\w+)\s*\{{)(?P<body>(?>{COMMENT}|{STRING}|[^{{}}])*+)(?=\}})"
 _UNKNOWN_OPTION = r'Option "(\([\w.]+\))" (?:unknown|is resolved to)'
 _SAME_JSON_NAME = r'JSON name of field "(\w+)" \S+ conflicts with the default JSON name of field "(\w+)"'
 _SAME_VALUE_NAME = r'(\w+)" is already defined|Enum name (\w+) has the same name as'
@@ -259,10 +259,10 @@ def _without_defaults(text: str) -> str:
 
 def _without_option(name: str, text: str) -> str:
     """Other registries accept an option that is not declared. It has no effect on records."""
-    plain = r""""(?:\\.|[^"\\])*+"|'[^']*+'|[^{}]"""
+    plain = r""""(?>\\.|[^"\\])*+"|'[^']*+'|[^{}]"""
     part = plain
     for _ in range(5):
-        part = rf"{plain}|\{{(?:{part})*+\}}"
-    option = rf"{re.escape(name)}[\w.()]*\s*=(?:(?![,;\]])(?:{part}))++"
+        part = rf"{plain}|\{{(?>{part})*+\}}"
+    option = rf"{re.escape(name)}[\w.()]*\s*=(?>(?![,;\]])(?:{part}))++"
     text = re.sub(rf"\boption\s*{option};|{option},", "", text)
     return re.sub(rf"\[\s*{option}\]|,\s*{option}", "", text)
