@@ -112,8 +112,13 @@ def test_another_leads_when_the_leader_is_killed_and_it_comes_back(three: Server
     assert leader is not None and three.controller() in three.nodes
     three.nodes[leader].kill()
     wait_until(lambda: three.leader_of("q/0") not in (None, leader), 60, "another leader")
+    assert three.starting() == []
     three.nodes[leader].spawn()
+    three.nodes[leader].pause()
+    assert three.starting() == [leader]
+    three.nodes[leader].resume()
     three.await_serving()
+    assert three.starting() == []
     three.await_in_sync(TOPIC, 3)
 
 

@@ -49,6 +49,8 @@ from typing import IO, Any, Literal, NamedTuple
 Type = Literal["invoke", "ok", "fail", "info"]
 NEMESIS = "nemesis"
 SO_FAR = "so-far"
+RECOVERY = "recovery"
+"""The phase that begins when the nodes listen again, if the last faults have left some starting."""
 
 
 class Event(NamedTuple):

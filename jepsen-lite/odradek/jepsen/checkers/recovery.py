@@ -20,7 +20,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from odradek.jepsen.checkers.observed import asked_sends
-from odradek.jepsen.history import NEMESIS, NEVER, Event, Operation
+from odradek.jepsen.history import NEMESIS, NEVER, RECOVERY, Event, Operation
 
 NS = 1_000_000_000
 
@@ -159,10 +159,15 @@ def stuck(operations: Iterable[Operation], events: Iterable[Event], *, patience_
     )
 
 
-def healed_at(events: Iterable[Event]) -> int | None:
-    """Return the time at which the last fault healed, or None if there was no fault or one never healed."""
+def healed_at(events: Sequence[Event]) -> int | None:
+    """Return the time at which the last fault had healed and the restarted nodes listened.
+
+    It is None if there was no fault, or one never healed."""
     stops = [fault.stop for fault in _faults(events)]
-    return None if None in stops else max((stop or 0 for stop in stops), default=None)
+    if not stops or None in stops:
+        return None
+    listening = [one.time for one in events if one.f == "phase" and one.value == RECOVERY]
+    return max(time or 0 for time in (*stops, *listening))
 
 
 def silent(queues: Iterable[str], delivered: Iterable[tuple[str, int]], events: Sequence[Event]) -> list[str]:

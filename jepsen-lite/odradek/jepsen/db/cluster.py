@@ -7,6 +7,8 @@ their own network namespaces, so network faults and the proxy do not affect thes
 from __future__ import annotations
 
 import contextlib
+import errno
+import socket
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -174,6 +176,17 @@ class ServerCluster:
         with ThreadPoolExecutor(len(asked)) as pool:
             answers = dict(zip(asked, pool.map(one, asked)))
         return {node: answer for node, answer in answers.items() if answer is not None}
+
+    def starting(self) -> list[int]:
+        """Return the nodes whose processes run, but do not listen yet."""
+        return [node for node in self.nodes if self.nodes[node].pid is not None and not self._listens(node)]
+
+    def _listens(self, node: int) -> bool:
+        with network.sockets_in(self.nodes[node].namespace):
+            probe = socket.socket()
+        with probe:
+            probe.settimeout(_ANSWER_S)
+            return probe.connect_ex(self.address_of(node)) != errno.ECONNREFUSED
 
     def view(self, topics: Sequence[str]) -> dict[int, dict[str, requests.Seen]]:
         """Return each responding broker's view of the partitions of these topics, by node and key."""

@@ -61,6 +61,7 @@ from odradek.jepsen.workloads.spec import (
 
 _WARM_UP_S, _WARM_WITHIN_S, _LOOK_S = 3.0, 60.0, 0.25
 _STARTS_WITHIN_S = 180.0  # Apache Kafka needs this on a busy machine
+_LISTENS_WITHIN_S = 10.0  # a longer start counts as recovery
 _CALM_S = 2.0  # load after healing, whose acknowledgements show that the cluster serves again
 _CALM_OF_TRANSACTIONS_S = 12.0  # their markers wait for the last partition, and each writes to only a few
 _QUIET_END_S = 12.0  # load after the last heal, longer than the patience of `recovery.unrecovered`
@@ -255,6 +256,7 @@ class Run:
         )
         faults.carry_out(self._steps)
         self._start_the_rest(nodes.nodes)
+        self._await_listeners(nodes, journal)
         now, now_ns = self._clock.now(), time.monotonic_ns()
         self._clock.sleep_until(quiet_end(self._options.seconds, now, now_ns, journal.healed_ns))
         self.recorded.troubles += [Anomaly(GAVE_UP, f"a fault failed: {what}") for what in faults.failed]
@@ -272,6 +274,15 @@ class Run:
                 self._trouble(
                     GAVE_UP, f"node {number} was down after the faults and could not be started: {error}"
                 )
+
+    def _await_listeners(self, nodes: ServerCluster, journal: Journal) -> None:
+        """Keep the start of a process out of the time for recovery, as it depends on the machine's speed."""
+        if not nodes.starting():
+            return
+        deadline = time.monotonic() + _LISTENS_WITHIN_S
+        while nodes.starting() and time.monotonic() < deadline:
+            time.sleep(_LOOK_S)
+        journal.nodes_listen()
 
     def _warm_up(self) -> None:
         """Wait until every key has acknowledged a record, and a little longer, so that faults hit a working cluster."""

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from odradek.jepsen.history import NEMESIS, Event, Writer
+from odradek.jepsen.history import NEMESIS, RECOVERY, Event, Writer
 
 
 class Journal:
@@ -18,13 +18,18 @@ class Journal:
         self._now_ns = now_ns
         self._numbers = itertools.count()
         self._lock = threading.Lock()
-        self.healed_ns: int | None = None  #: when the last fault was stopped
+        self.healed_ns: int | None = None  #: when the last fault ended
 
     def fault(self, number: int, name: str, phase: str, told: Mapping[str, object]) -> None:
         """Record a fault's `phase`: start, stop or failed."""
         if phase == "stop":
             self.healed_ns = self._now_ns()
         self._write("fault", {"fault": number, "name": name, "phase": phase, **told})
+
+    def nodes_listen(self) -> None:
+        """Record that the nodes which the last faults restarted listen again. Only that ends those faults."""
+        self.healed_ns = self._now_ns()
+        self.phase(RECOVERY)
 
     def phase(self, name: str) -> None:
         """Record the start of a phase: load, faults, healing, stopping (the load ends), final-reads or replicas."""

@@ -148,6 +148,12 @@ def test_writes_must_resume_within_ten_seconds_of_the_last_fault():
     assert stuck(pair(events), events) == ["q/1"]
 
 
+def test_the_ten_seconds_begin_when_the_restarted_nodes_listen():
+    parts = _fault(1, "kill", 10, 20), _phase("recovery", 24), _send("q/0", 19, 33.9), _send("q/1", 19, 34.1)
+    events = sorted((event for part in parts for event in part), key=lambda event: event.time)
+    assert stuck(pair(events), events) == ["q/1"]
+
+
 def test_an_outage_before_the_recovery_from_another_is_not_charged_to_that_one():
     outages = [
         _fault(number, "power-all", at, at + 1, majority=True) for number, at in enumerate((10, 14, 18))

@@ -3,11 +3,15 @@
 from pathlib import Path
 from types import SimpleNamespace
 
+import pytest
+
 from odradek.jepsen.checkers.verdict import GAVE_UP
 from odradek.jepsen.db.node import Ended
 from odradek.jepsen.db.requests import Seen
+from odradek.jepsen.history import read
 from odradek.jepsen.run import execute
 from odradek.jepsen.run.execute import Run, quiet_end
+from odradek.jepsen.run.journal import Journal
 from odradek.jepsen.run.options import Options
 
 
@@ -91,6 +95,17 @@ def test_the_load_goes_on_for_a_while_after_the_last_heal():
     healed_ns = 70_000_000_000
     assert quiet_end(60, 40.0, healed_ns + 10_000_000_000, healed_ns) == 60
     assert quiet_end(60, 65.0, healed_ns + 5_000_000_000, healed_ns) == 72
+
+
+@pytest.mark.parametrize(("looks", "phases"), [([[]], []), ([[2], [2], []], ["recovery"])])
+def test_recovery_begins_later_only_if_a_node_is_still_starting(tmp_path, looks, phases):
+    journal = Journal(tmp_path / "nemesis.jsonl", lambda: 7)
+    looks = iter(looks)
+    _run()._await_listeners(SimpleNamespace(starting=lambda: next(looks)), journal)
+    journal.close()
+    assert list(looks) == []
+    assert [event.value for event in read(tmp_path / "nemesis.jsonl")] == phases
+    assert journal.healed_ns == (7 if phases else None)
 
 
 def test_a_node_that_cannot_be_started_again_is_told():
