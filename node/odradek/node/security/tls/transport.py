@@ -16,6 +16,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from odradek.common.addresses import format_address
+from odradek.node.net.pausing import pause_again
 from odradek.node.security.tls.certificates import Certificates
 
 if TYPE_CHECKING:
@@ -264,7 +265,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             context = self._tls.server_context if self._host is None else self._tls.client_context
             self._ssl = context.wrap_bio(self._incoming, self._outgoing, self._host is None, self._host)
         self._incoming.write(received)
-        self._socket.pause_reading()
+        pause_again(self._socket)  # the connection may be muted from its start
         thread = _handshake_thread(self._tls.listener)
         self._step = asyncio.get_running_loop().run_in_executor(thread, self._ssl.do_handshake)
         self._step.add_done_callback(self._on_step)
