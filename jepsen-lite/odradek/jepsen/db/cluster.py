@@ -182,11 +182,13 @@ class ServerCluster:
         return [node for node in self.nodes if self.nodes[node].pid is not None and not self._listens(node)]
 
     def _listens(self, node: int) -> bool:
+        # The listener for clients opens only after the election and the registration, which belong to recovery.
+        port = self.ports[CONTROLLER if node in self.roles.controllers else CLIENT]
         with network.sockets_in(self.nodes[node].namespace):
             probe = socket.socket()
         with probe:
             probe.settimeout(_ANSWER_S)
-            return probe.connect_ex(self.address_of(node)) != errno.ECONNREFUSED
+            return probe.connect_ex((self.nodes[node].address, port)) != errno.ECONNREFUSED
 
     def view(self, topics: Sequence[str]) -> dict[int, dict[str, requests.Seen]]:
         """Return each responding broker's view of the partitions of these topics, by node and key."""

@@ -229,7 +229,8 @@ class _Consumer:
     def _finish(self, messages: list[_Received]) -> None:
         for message in messages:
             is_poison = self._queue == JOBS and isinstance(message.id, int) and not message.id % _POISON_EVERY
-            self._settle(message, hide_s=0 if is_poison else None)
+            if not self._settle(message, hide_s=0 if is_poison else None):
+                return  # the other handles have expired too, and trying each would look like a stuck queue
 
     def _receive(self, most: int, hide_s: int) -> list[_Received] | None:
         """Return None after an error."""
@@ -249,8 +250,10 @@ class _Consumer:
         outcome = self._client.call("sqs-receive", {"queue": self._queue, "hide_s": hide_s}, request)
         return messages if outcome == "ok" else None
 
-    def _settle(self, message: _Received, hide_s: int | None) -> None:
-        """Delete a message or change its visibility, at one node after another until one answers."""
+    def _settle(self, message: _Received, hide_s: int | None) -> bool:
+        """Delete a message or change its visibility, at one node after another until one answers.
+
+        Returns whether that succeeded."""
         value = {"queue": self._queue, "id": message.id, "count": message.receive_count}
         fields = {"QueueUrl": _url(self._queue), "ReceiptHandle": message.handle}
         f = "sqs-delete"
@@ -265,9 +268,10 @@ class _Consumer:
                 node.sqs.change_message_visibility(VisibilityTimeout=hide_s, **fields)
             return _Answer(value)
 
-        while self._client.call(f, value, request) == "info":
-            if self._stopping.is_set():
-                return
+        outcome = self._client.call(f, value, request)
+        while outcome == "info" and not self._stopping.is_set():
+            outcome = self._client.call(f, value, request)
+        return outcome == "ok"
 
 
 def _create(node: NodeClients) -> None:
