@@ -23,12 +23,11 @@ from tests.support.places import ROOT
 INTERRUPTED, NO_TESTS = 2, 5
 
 CLUSTERS = ["tests/compat/cluster", "tests/amqp/test_failover.py"]
-MIGRATION = "tests/migrate"
 PROMISES = "tests/promises"
 REAL_PROCESSES = [
     "tests/compat",
     "tests/amqp",
-    MIGRATION,
+    "tests/migrate",
     PROMISES,
     "tests/docs",
     "tests/languages",
@@ -93,8 +92,8 @@ TWINS = {"ODRADEK_PURE_PYTHON": "1"}
 
 def thorough_lanes(chosen: list[str], of_jepsen: list[str], of_browser: list[str]) -> list[list[Part]]:
     chosen = [*chosen, "--no-skips", PATIENT]
-    # Two folders run in other lanes, so that all lanes end at about the same time and no core idles.
-    remaining = [one for one in OTHER_PROCESSES if one not in (MIGRATION, PROMISES)]
+    # The promises run in another lane, so that all lanes end at about the same time and no core idles.
+    remaining = [one for one in OTHER_PROCESSES if one != PROMISES]
     return [
         [
             Part("three nodes", [*chosen, *CLUSTERS]),
@@ -108,7 +107,6 @@ def thorough_lanes(chosen: list[str], of_jepsen: list[str], of_browser: list[str
         ],
         [
             Part("computing", [*chosen, *COMPUTING], first_slice=3, niceness=3),
-            Part("migration", [*chosen, MIGRATION], first_slice=3),
             Part("pure Python", [*chosen, *WITH_TWINS], first_slice=3, environment=TWINS),
         ],
     ]

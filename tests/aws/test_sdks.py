@@ -57,7 +57,7 @@ def trust(sdk, authority):
     }[sdk]
 
 
-@pytest.mark.parametrize("sdk", [pytest.param("java", marks=pytest.mark.ci), "go", "javascript"])
+@pytest.mark.parametrize("sdk", ["java", "go", "javascript"])
 def test_an_sdk_needs_only_the_endpoints(request, aws_broker, name, sdk):
     with program_environment(aws_broker.aws_endpoint_url) as environment:
         run([*request.getfixturevalue(sdk), name, *SUBJECTS], environment)

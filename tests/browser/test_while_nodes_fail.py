@@ -1,11 +1,13 @@
 """Kills nodes while the console is open. This file runs last, because the shop is not the same afterwards."""
 
+import pytest
 from playwright.sync_api import expect
 from tests.browser.pages import assert_accessible, open_dialog, screenshot, submit
 
 RECOVERY_MS = 60_000
 
 
+@pytest.mark.long
 def test_a_killed_node_is_shown_as_gone_and_the_page_keeps_working(nodes, admin, new_page, faults):
     faults.expect_refused(503, 504)  # until the cluster has noticed
     # New dead letters need attention too, and so do the messages that have waited since the first test.

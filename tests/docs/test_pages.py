@@ -54,8 +54,8 @@ FOR_READING = [
     "docs/start/troubleshooting.md",
 ]
 FOLLOWED = ["README.md", *(page for page in PAGES if page not in FOR_READING)]
-#: CI has the time for the first three lessons of the course.
-LATER_LESSONS = [page for page in PAGES if re.match(r"docs/course/(0[4-9]|10)-", page)]
+#: CI has the time for the first lesson of the course.
+LATER_LESSONS = [page for page in PAGES if re.match(r"docs/course/(0[2-9]|10)-", page)]
 
 
 @pytest.mark.timeout(300)

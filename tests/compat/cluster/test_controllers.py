@@ -113,7 +113,7 @@ def restart(cluster: Cluster, node: int, settings: dict[str, str]) -> None:
     cluster.start([node])
 
 
-@pytest.mark.ci
+@pytest.mark.long
 def test_a_running_cluster_gets_tls_and_a_login_on_its_controller_listener(tmp_path: Path) -> None:
     """In the three rounds of docs/operate/cluster.md. The controllers move to other ports by that."""
     secure = dict(zip((1, 2, 3), quiet_ports(3), strict=True))

@@ -101,7 +101,6 @@ def test_configs_of_topics_and_brokers(cluster: Cluster) -> None:
     )
 
 
-@pytest.mark.ci
 def test_partitions_are_reassigned(cluster: Cluster, tmp_path: Path) -> None:
     topic = f"java-{time.monotonic_ns()}"
     plan = tmp_path / "plan.json"

@@ -43,9 +43,8 @@ def publish_tasks(producer, longest_s, ended):
     return keys
 
 
-@pytest.mark.parametrize(
-    "longest_s", [pytest.param(25, marks=pytest.mark.ci), pytest.param(120, marks=pytest.mark.long)]
-)
+@pytest.mark.long
+@pytest.mark.parametrize("longest_s", [25, 120])
 def test_each_task_runs_once_through_a_rolling_restart_and_a_deployment(tmp_path, longest_s):
     begun, ended = tmp_path / "begun", threading.Event()
     begun.touch()

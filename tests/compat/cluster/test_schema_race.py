@@ -16,7 +16,7 @@ from tests.support.waiting import wait_until
 from odradek.proto.schemas import SCHEMAS_TOPIC
 
 
-@pytest.mark.ci
+@pytest.mark.long
 def test_no_id_is_lost_or_given_twice(tmp_path):
     nodes = {node: Rest(f"{HOST}:{port}") for node, port in enumerate(quiet_ports(3), 1)}
     given, numbers, is_over = {node: [] for node in nodes}, count(), threading.Event()

@@ -15,7 +15,7 @@ from tests.support.processes.presets import cluster_flavour, on_kafka, replicate
 from tests.support.waiting import wait_until
 
 # The jars may have to be fetched first.
-pytestmark = [pytest.mark.ci, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 
 
 @pytest.fixture

@@ -111,13 +111,8 @@ class Trial:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(
-    "framework",
-    [
-        pytest.param(DJANGO, id="django", marks=pytest.mark.ci),
-        pytest.param(FASTAPI, id="fastapi", marks=pytest.mark.long),
-    ],
-)
+@pytest.mark.long
+@pytest.mark.parametrize("framework", [DJANGO, FASTAPI], ids=["django", "fastapi"])
 def test_each_committed_order_gets_one_invoice(framework: Framework, tmp_path: Path) -> None:
     with (
         running_postgres(tmp_path / "postgres.log") as postgres,
