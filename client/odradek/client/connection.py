@@ -27,7 +27,7 @@ from odradek.client.event_loop import check_loop
 from odradek.client.node_link import CallMetadata, ClientIdentity, NodeLink, other_cluster
 from odradek.client.rpc import RequestT, ResponseT, Rpc, rpc_of
 from odradek.client.security import Security
-from odradek.client.timeouts import time_limit
+from odradek.client.timeouts import TimeLimit
 from odradek.common.addresses import split_address
 from odradek.proto.call_metadata import LEADER_ID_KEY
 
@@ -371,7 +371,7 @@ class ClusterConnection:
         if _is_refusal(self._link(default).error):
             return None
         with suppress(TimeoutError):
-            async with time_limit(deadline_s - asyncio.get_running_loop().time()):
+            async with TimeLimit(deadline_s - asyncio.get_running_loop().time()):
                 addresses = await stand_ins(default, self._client_id, self._client.security)
             if addresses:
                 self.learn(addresses)

@@ -15,7 +15,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from odradek.client.errors import AuthenticationError
-from odradek.client.timeouts import time_limit
+from odradek.client.timeouts import TimeLimit
 from odradek.client.wrong_port import other_listener
 from odradek.common import text_files
 from odradek.common.addresses import canonical_host, format_address, split_address
@@ -145,7 +145,7 @@ class Security:
         """
         trusted = _CERTIFICATE.findall((self._loaded.pems.trusted or b"").decode()) if self.tls_ca else []
         with suppress(OSError, ValueError):
-            async with time_limit(PROBE_TIMEOUT_S):
+            async with TimeLimit(PROBE_TIMEOUT_S):
                 for one in reversed(trusted) if len(trusted) > 1 else ():
                     with suppress(ssl.SSLCertVerificationError):
                         _, writer = await self._open(address, self._trusting(one))
@@ -161,7 +161,7 @@ class Security:
         """
         context = self._loaded.context if self.tls else _new_context(verifies=False)
         try:
-            async with time_limit(PROBE_TIMEOUT_S):
+            async with TimeLimit(PROBE_TIMEOUT_S):
                 reader, writer = await self._open(
                     address, self._trusting(authority) if authority else context
                 )
@@ -186,7 +186,7 @@ class Security:
     async def why_not_grpc(self, address: str) -> str | None:
         """Explain that `address` is a Kafka, controller or HTTP port, and name the right one. None if it is not."""
         with suppress(TimeoutError):
-            async with time_limit(PROBE_TIMEOUT_S):
+            async with TimeLimit(PROBE_TIMEOUT_S):
                 # A node may have TLS for gRPC, and none on its other listeners.
                 for context in (self._loaded.context, None) if self.tls else (None,):
                     if why := await other_listener(address, partial(self._open, address, context)):

@@ -3,23 +3,29 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from types import TracebackType
 
 
-@asynccontextmanager
-async def time_limit(seconds: float | None) -> AsyncIterator[None]:
-    """Work like `asyncio.timeout`, also in a task that was cancelled before or had a TaskGroup fail.
+# Not `@asynccontextmanager`, which fails at an exception that is a frozen dataclass.
+class TimeLimit:
+    """Works like `asyncio.timeout`, also in a task that was cancelled before or had a TaskGroup fail.
 
     In such a task, Python before 3.11.3 raises CancelledError in place of TimeoutError (gh-102780)."""
-    task = asyncio.current_task()
-    assert task is not None
-    earlier_cancellations = task.cancelling()
-    limit = asyncio.timeout(seconds)
-    try:
-        async with limit:
-            yield
-    except asyncio.CancelledError as cancelled:
-        if limit.expired() and task.cancelling() <= earlier_cancellations:
-            raise TimeoutError from cancelled
-        raise
+
+    def __init__(self, seconds: float | None) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        self._task = task
+        self._earlier_cancellations = task.cancelling()
+        self._timeout = asyncio.timeout(seconds)
+
+    async def __aenter__(self) -> None:
+        await self._timeout.__aenter__()
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        await self._timeout.__aexit__(kind, error, traceback)
+        is_cancelled = self._task.cancelling() > self._earlier_cancellations
+        if kind is asyncio.CancelledError and self._timeout.expired() and not is_cancelled:
+            raise TimeoutError from error

@@ -2,10 +2,11 @@
 
 import asyncio
 from contextlib import suppress
+from dataclasses import dataclass
 
 import pytest
 
-from odradek.client.timeouts import time_limit
+from odradek.client.timeouts import TimeLimit
 
 
 async def fail_a_task_group():
@@ -20,7 +21,7 @@ async def fail_a_task_group():
 async def test_it_expires_after_a_task_group_has_failed():
     async def work():
         await fail_a_task_group()
-        async with time_limit(0):
+        async with TimeLimit(0):
             await asyncio.Event().wait()
 
     with pytest.raises(TimeoutError):
@@ -31,10 +32,20 @@ async def test_it_expires_after_a_task_group_has_failed():
 async def test_a_cancellation_passes_even_if_the_limit_expires_too(seconds):
     async def work():
         await fail_a_task_group()
-        async with time_limit(seconds):
+        async with TimeLimit(seconds):
             asyncio.get_running_loop().call_soon(asyncio.current_task().cancel)
             await asyncio.Event().wait()
 
     task = asyncio.create_task(work())
     await asyncio.wait([task])
     assert task.cancelled()
+
+
+async def test_a_frozen_exception_passes():
+    @dataclass(frozen=True)
+    class Refused(Exception):
+        pass
+
+    with pytest.raises(Refused):
+        async with TimeLimit(None):
+            raise Refused

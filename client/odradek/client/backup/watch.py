@@ -17,7 +17,7 @@ from typing import Final, Self
 
 from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import Calls
-from odradek.client.timeouts import time_limit
+from odradek.client.timeouts import TimeLimit
 from odradek.proto.progress_notes import (
     HEARTBEAT_MS,
     NOTES_MAX,
@@ -66,7 +66,7 @@ async def delete_notes(calls: Calls, notes: list[ProgressNote]) -> None:
 async def end_watch(calls: Calls, task: Task) -> None:
     """Delete a task's notes, as after a promotion. Those of copies stay for as long as a migration hides a topic."""
     with suppress(OdradekError, TimeoutError):
-        async with time_limit(_PATIENCE_S):
+        async with TimeLimit(_PATIENCE_S):
             report = await read_report(calls)
             if report is not None and not (task == Task.COPY and report.copy_topic_count):
                 await delete_notes(calls, report.of(task))
@@ -77,7 +77,7 @@ async def _write(calls: Calls, last: ProgressNote, change: _Change) -> ProgressN
 
     Returns the new note, or `last` if the cluster takes none."""
     with suppress(OdradekError, TimeoutError):
-        async with time_limit(_PATIENCE_S):
+        async with TimeLimit(_PATIENCE_S):
             report = await read_report(calls)
             if report is None or not report.takes_notes:
                 return last
@@ -166,7 +166,7 @@ class _Heartbeat:
             self._news.clear()
             await self._write()
             with suppress(TimeoutError):
-                async with time_limit(HEARTBEAT_MS / 1000):
+                async with TimeLimit(HEARTBEAT_MS / 1000):
                     await self._news.wait()
         await self._write()
 

@@ -34,7 +34,7 @@ from odradek.client.records import (
 )
 from odradek.client.security import Security
 from odradek.client.serializers import converter_of, deserialized
-from odradek.client.timeouts import time_limit
+from odradek.client.timeouts import TimeLimit
 
 Callback: TypeAlias = Callable[[Sequence[TopicPartition]], Awaitable[None] | None]
 
@@ -458,7 +458,7 @@ class Consumer(Generic[V, K]):
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiting.add(future)
         try:
-            async with time_limit(None if timeout_ms is None else timeout_ms / 1000):
+            async with TimeLimit(None if timeout_ms is None else timeout_ms / 1000):
                 await future
         except TimeoutError:
             pass

@@ -31,7 +31,7 @@ from odradek.client.queue_options import duration_ms
 from odradek.client.records import INT64_MAX, ConsumerRecord, K, QueueMessage, V, check_int, check_settings
 from odradek.client.security import Security
 from odradek.client.serializers import decoder_of
-from odradek.client.timeouts import time_limit
+from odradek.client.timeouts import TimeLimit
 from odradek.v1 import queue_service_pb2 as pb
 
 RECEIVE: Final = Rpc("QueueService/Receive", pb.ReceiveRequest, pb.ReceiveResponse)
@@ -265,7 +265,7 @@ class QueueConsumer(Generic[V, K]):
         if self._state.has_locks:
             stream.reopen_if_cancelled()
         with suppress(TimeoutError):
-            async with time_limit(_LAST_CONTACT_S):
+            async with TimeLimit(_LAST_CONTACT_S):
                 while self._state.has_locks and self._state.joined is None and stream.failure is None:
                     await self._change()
 
@@ -301,7 +301,7 @@ class QueueConsumer(Generic[V, K]):
         Raises UnknownGroupError if there is no such queue, and another OdradekError if the consumer cannot continue.
         """
         with suppress(TimeoutError):
-            async with time_limit(None if timeout_ms is None else timeout_ms / 1000):
+            async with TimeLimit(None if timeout_ms is None else timeout_ms / 1000):
                 return await self._next()
         return None
 

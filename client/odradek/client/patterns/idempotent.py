@@ -55,7 +55,7 @@ from odradek.client.patterns.worker.handlers import (
     result_of,
 )
 from odradek.client.records import ConsumerRecord, Position
-from odradek.client.timeouts import time_limit
+from odradek.client.timeouts import TimeLimit
 
 MESSAGE_ID: Final = "message_id"
 Handler: TypeAlias = Callable[[ConsumerRecord[Any, Any]], Awaitable[None] | None]
@@ -131,7 +131,7 @@ class IdempotentHandler:
     ) -> None:
         """Handle a record inside the middleware of `runner`. The key is stored only if that succeeds too."""
         if is_async(self._handler):
-            async with time_limit(None if timeout_ms is None else timeout_ms / 1000):
+            async with TimeLimit(None if timeout_ms is None else timeout_ms / 1000):
                 await self._once(record, partial(runner.call_inline, self._handler, attempt=attempt))
             return
         call = partial(runner.call, self._handler, timeout_ms=timeout_ms, attempt=attempt)

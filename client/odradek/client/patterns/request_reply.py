@@ -56,7 +56,7 @@ from odradek.client.patterns.worker.worker_lane import WorkerLane
 from odradek.client.record_checks import checked_headers
 from odradek.client.records import ConsumerRecord, Header, Headers, HeadersLike, Position
 from odradek.client.serializers import converter_of, decoder_of, serialized
-from odradek.client.timeouts import time_limit
+from odradek.client.timeouts import TimeLimit
 
 REPLY_TO: Final = "reply_to"
 REPLY_PARTITION: Final = "reply_partition"
@@ -188,7 +188,7 @@ class Requester:
             field(DEADLINE_MS, round(self._clock.now_ms() + timeout_ms)),
         ]
         try:
-            async with time_limit(timeout_ms / 1000):
+            async with TimeLimit(timeout_ms / 1000):
                 await self._writer.publish(self._topic, value, key, headers=[*given, *fields])
                 return self._decode(await promise).value
         except TimeoutError:

@@ -40,7 +40,7 @@ from odradek.client.queue_options import CheckedOptions, QueueOptions, checked_o
 from odradek.client.record_checks import Checked, CheckedList, HeadersOfList, RecordChecker
 from odradek.client.records import HeadersLike, K, RecordMetadata, V, check_int, check_settings
 from odradek.client.security import Security
-from odradek.client.timeouts import time_limit
+from odradek.client.timeouts import TimeLimit
 from odradek.proto.kafka.partitioner import Partitioner, partition_for
 from odradek.v1 import record_pb2
 
@@ -516,7 +516,7 @@ class Producer(Generic[V, K]):
         check_loop(self._loop)
         self._is_ended = True
         try:
-            async with time_limit(None if timeout_ms is None else timeout_ms / 1000):
+            async with TimeLimit(None if timeout_ms is None else timeout_ms / 1000):
                 await self.flush()
         except TimeoutError:
             pass

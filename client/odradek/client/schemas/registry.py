@@ -17,7 +17,7 @@ import h11
 
 from odradek.client.errors import AccessDeniedError, AuthenticationError, NodeUnavailableError, OdradekError
 from odradek.client.security import Security
-from odradek.client.timeouts import time_limit
+from odradek.client.timeouts import TimeLimit
 from odradek.client.wording import printable
 from odradek.proto.call_metadata import CLUSTER_ID_KEY
 
@@ -124,7 +124,7 @@ class RegistryClient:
                 elif len(answer) > _ANSWER_BYTES_MAX:
                     raise OSError("its answer is too large")
                 elif event is h11.NEED_DATA:
-                    async with time_limit(_SILENCE_S):
+                    async with TimeLimit(_SILENCE_S):
                         received = await reader.read(1 << 16)
                     if not received and not status:
                         raise OSError("it closed the connection; it may want https://, or a certificate")
@@ -139,7 +139,7 @@ class RegistryClient:
 
     async def _connect(self, url: SplitResult) -> _Link:
         tls, name = (self._tls, self._security.tls_server_name) if url.scheme == "https" else (None, None)
-        async with time_limit(_CONNECT_TIMEOUT_S):
+        async with TimeLimit(_CONNECT_TIMEOUT_S):
             port = url.port or (443 if tls else 80)
             streams = await asyncio.open_connection(url.hostname, port, ssl=tls, server_hostname=name)
         return *streams, h11.Connection(h11.CLIENT)

@@ -22,7 +22,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from odradek.client.patterns.worker.forked_children import ForkBoundary
 from odradek.client.patterns.worker.handler_threads import HandlerThreads
 from odradek.client.patterns.worker.middleware import Middleware, MiddlewareChain, built_in, work_message
-from odradek.client.timeouts import time_limit
+from odradek.client.timeouts import TimeLimit
 
 T = TypeVar("T")
 
@@ -176,7 +176,7 @@ class HandlerRunner:
         )
         self.in_thread.add(task)
         try:
-            async with _NO_LIMIT if limit_s is None else time_limit(limit_s):
+            async with _NO_LIMIT if limit_s is None else TimeLimit(limit_s):
                 await ended.wait()
             return call.result()
         except TimeoutError:
@@ -256,7 +256,7 @@ async def _completed(returned: Any, timeout_ms: int | None) -> Any:
     caller, context = asyncio.current_task(), contextvars.copy_context()
     context.run(_caller.set, caller)
     was_cancelled = _is_cancelled(caller)
-    async with _NO_LIMIT if timeout_ms is None else time_limit(timeout_ms / 1000):
+    async with _NO_LIMIT if timeout_ms is None else TimeLimit(timeout_ms / 1000):
         try:
             # In a task of its own, a handler that cancels its task does not cancel the caller.
             outcome = await asyncio.create_task(outcome_of(returned), context=context)
