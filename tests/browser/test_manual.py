@@ -25,7 +25,6 @@ def tab(site, new_page):
         server.shutdown()
 
 
-@pytest.mark.long
 def test_a_search_leads_to_the_page(tab):
     tab.goto("index.html")
     tab.get_by_role("button", name="Search").click()
@@ -34,7 +33,6 @@ def test_a_search_leads_to_the_page(tab):
     expect(tab.locator("h1")).to_contain_text("Kafka")
 
 
-@pytest.mark.long
 def test_all_diagrams_parse_and_are_drawn(site, tab):
     tab.goto("docs/start/concepts.html")
     expect(tab.locator("div.mermaid").first).to_be_visible()
