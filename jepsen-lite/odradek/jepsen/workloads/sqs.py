@@ -229,7 +229,8 @@ class _Consumer:
     def _finish(self, messages: list[_Received]) -> None:
         for message in messages:
             is_poison = self._queue == JOBS and isinstance(message.id, int) and not message.id % _POISON_EVERY
-            if not self._settle(message, hide_s=0 if is_poison else None):
+            is_settled = self._settle(message, hide_s=0 if is_poison else None)
+            if not is_settled and is_fifo(self._queue):
                 return  # the other handles have expired too, and trying each would look like a stuck queue
 
     def _receive(self, most: int, hide_s: int) -> list[_Received] | None:
