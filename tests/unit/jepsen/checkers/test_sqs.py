@@ -312,6 +312,17 @@ def test_only_a_dead_letter_may_come_twice_with_one_count(run, queue, count, fou
     assert run.found() == found
 
 
+@pytest.mark.parametrize(("outcome", "alive"), [("ok", 1), ("info", 0)])
+def test_a_queue_whose_consumer_is_busy_with_deletes_is_not_stuck(run, outcome, alive):
+    run.send("jobs", 1)
+    run.receive("jobs", 1)
+    run.fault("kill")
+    run.delete("jobs", 1, outcome)
+    run.wait(11)
+    run.note("phase", "stopping")
+    assert run.found() == ["sqs-stuck"] * (len(QUEUES) - alive)
+
+
 def test_each_queue_delivers_soon_after_the_last_fault(run):
     run.fault("kill")
     run.send("jobs", 1)

@@ -35,6 +35,7 @@ _CLOCK_LAG: Final = 3 * _SECOND
 """How long a node may take to notice that its clock is right again."""
 _DEDUPLICATION: Final = 290 * _SECOND
 """The deduplication interval, less the time by which a timestamp may lie before its arrival."""
+_SETTLING: Final = ("sqs-delete", "sqs-hide")
 _HANDLE_ERRORS: Final = ("InvalidParameterValue", "ReceiptHandleIsInvalid")
 
 
@@ -53,8 +54,12 @@ def check(events: Sequence[Event]) -> list[Anomaly]:
     delivered = [(one.queue, receive.completion.time) for one in messages for receive in one.receives]
     for queue in sorted(set(QUEUES) - {queue for queue, _ in delivered}):
         findings.add(GAVE_UP, f"{queue} delivered no message")
-    for queue in recovery.silent(QUEUES, delivered, events):
-        findings.add("sqs-stuck", f"{queue} delivered nothing within 10 s of the last fault's end")
+    # A consumer asks for no message while it works through those from before the fault.
+    settled = [(one.value["queue"], one.time) for one in events if one.f in _SETTLING and one.type == "ok"]
+    for queue in recovery.silent(QUEUES, delivered + settled, events):
+        findings.add(
+            "sqs-stuck", f"{queue} delivered and settled nothing within 10 s of the last fault's end"
+        )
     return findings.anomalies()
 
 
