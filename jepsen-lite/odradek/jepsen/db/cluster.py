@@ -178,17 +178,19 @@ class ServerCluster:
         return {node: answer for node, answer in answers.items() if answer is not None}
 
     def starting(self) -> list[int]:
-        """Return the nodes whose processes run, but do not listen yet."""
-        return [node for node in self.nodes if self.nodes[node].pid is not None and not self._listens(node)]
+        """Return the controllers whose processes run, but do not listen yet.
+
+        A broker's listeners open only after the election and its registration, which belong to recovery."""
+        running = [node for node in self.roles.controllers if self.nodes[node].pid is not None]
+        return [node for node in running if not self._listens(node)]
 
     def _listens(self, node: int) -> bool:
-        # The listener for clients opens only after the election and the registration, which belong to recovery.
-        port = self.ports[CONTROLLER if node in self.roles.controllers else CLIENT]
+        address = (self.nodes[node].address, self.ports[CONTROLLER])
         with network.sockets_in(self.nodes[node].namespace):
             probe = socket.socket()
         with probe:
             probe.settimeout(_ANSWER_S)
-            return probe.connect_ex((self.nodes[node].address, port)) != errno.ECONNREFUSED
+            return probe.connect_ex(address) != errno.ECONNREFUSED
 
     def view(self, topics: Sequence[str]) -> dict[int, dict[str, requests.Seen]]:
         """Return each responding broker's view of the partitions of these topics, by node and key."""
