@@ -23,6 +23,8 @@ from odradek.jepsen.checkers.observed import asked_sends
 from odradek.jepsen.history import NEMESIS, NEVER, RECOVERY, Event, Operation
 
 NS = 1_000_000_000
+#: How soon after the last fault a queue must deliver again.
+PATIENCE = 10 * NS
 
 
 class FaultRecovery(NamedTuple):
@@ -174,12 +176,11 @@ def silent(queues: Iterable[str], delivered: Iterable[tuple[str, int]], events: 
     """Return the queues that delivered nothing for 10 s after the last fault, if the load lasted long enough to tell.
 
     `delivered` has the queue and the time of each delivery."""
-    patience = 10 * NS
     healed = healed_at(events)
     stopped = next((one.time for one in events if one.f == "phase" and one.value == "stopping"), 0)
-    if healed is None or stopped < healed + patience:
+    if healed is None or stopped < healed + PATIENCE:
         return []
-    return sorted(set(queues) - {queue for queue, time in delivered if 0 < time - healed <= patience})
+    return sorted(set(queues) - {queue for queue, time in delivered if 0 < time - healed <= PATIENCE})
 
 
 def _by_key(operations: Iterable[Operation], events: Sequence[Event]) -> dict[str, _Sends]:

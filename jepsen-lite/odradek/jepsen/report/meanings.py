@@ -186,7 +186,7 @@ MEANINGS: Final = {
     "sqs-redrive": "An SQS message went to the dead-letter queue before or after its `maxReceiveCount` was used up.",
     "sqs-unexpected": "An SQS queue delivered a message that was not sent to it, or whose body had changed.",
     "sqs-refused": "A node blamed the client for a valid request to SQS or SNS, as if a queue or topic did not exist.",
-    "sqs-stuck": "An SQS queue delivered and settled nothing within 10 s of the last fault's end.",
+    "sqs-stuck": "An SQS queue delivered nothing within 10 s of the last fault's end.",
     "access-granted": (
         "A wrong or outdated password was accepted, or a request succeeded although its user had"
         " no permissions."

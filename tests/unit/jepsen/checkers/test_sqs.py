@@ -323,6 +323,18 @@ def test_a_queue_whose_consumer_is_busy_with_deletes_is_not_stuck(run, outcome, 
     assert run.found() == ["sqs-stuck"] * (len(QUEUES) - alive)
 
 
+@pytest.mark.parametrize("outcome", ["ok", "info"])
+def test_a_confirmed_delete_does_not_excuse_a_later_receive_without_a_message(run, outcome):
+    run.send("jobs", 1)
+    run.receive("jobs", 1)
+    run.fault("kill")
+    run.delete("jobs", 1)
+    run.end(run.begin_receive("jobs"), outcome, value=[])
+    run.wait(11)
+    run.note("phase", "stopping")
+    assert run.found() == ["sqs-stuck"] * len(QUEUES)
+
+
 def test_each_queue_delivers_soon_after_the_last_fault(run):
     run.fault("kill")
     run.send("jobs", 1)

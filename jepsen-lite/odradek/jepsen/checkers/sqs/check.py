@@ -54,13 +54,29 @@ def check(events: Sequence[Event]) -> list[Anomaly]:
     delivered = [(one.queue, receive.completion.time) for one in messages for receive in one.receives]
     for queue in sorted(set(QUEUES) - {queue for queue, _ in delivered}):
         findings.add(GAVE_UP, f"{queue} delivered no message")
-    # A consumer asks for no message while it works through those from before the fault.
-    settled = [(one.value["queue"], one.time) for one in events if one.f in _SETTLING and one.type == "ok"]
-    for queue in recovery.silent(QUEUES, delivered + settled, events):
-        findings.add(
-            "sqs-stuck", f"{queue} delivered and settled nothing within 10 s of the last fault's end"
-        )
+    for queue in recovery.silent(QUEUES, delivered, events):
+        if not _was_busy_settling(queue, messages.operations, events):
+            findings.add("sqs-stuck", f"{queue} delivered nothing within 10 s of the last fault's end")
     return findings.anomalies()
+
+
+def _was_busy_settling(queue: str, operations: Sequence[Operation], events: Sequence[Event]) -> bool:
+    """Return whether a queue confirmed a delete or a visibility change during recovery, and no receive followed.
+
+    A consumer asks for no message while it works through those from before the fault."""
+    healed = recovery.healed_at(events)
+    assert healed is not None
+    settled_at = []
+    asked_at = []
+    for operation in operations:
+        if not 0 < operation.completion.time - healed <= recovery.PATIENCE:
+            continue
+        request = operation.invoke
+        if request.f == "sqs-receive" and request.value["queue"] == queue:
+            asked_at.append(request.time)
+        elif request.f in _SETTLING and request.value["queue"] == queue and operation.type == "ok":
+            settled_at.append(operation.completion.time)
+    return max(settled_at, default=0) > max(asked_at, default=0)
 
 
 class _ClockFaults:
