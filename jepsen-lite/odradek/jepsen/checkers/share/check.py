@@ -155,6 +155,12 @@ class _SharePartition:
         visible = self._history.visible_from(record, self._group)
         may_be_lost = self._history.may_lose(self._group, self._key, record.offset)
         is_removed = record.offset < self._history.log_starts[self._key]
+        removable = _removable(record, self._history, around) if is_removed or may_be_lost else NEVER
+        gaps = [one.fetch for one in record.fates[self._group].deliveries if one.is_gap]
+        if any(fetch.completion.time < removable for fetch in gaps):
+            self._report(
+                "share-removed-early", "was gone from its batch before retention.ms had passed", record
+            )
         letters = record.fates[self._group].letters
         if record.fates[self._group].has_empty_letter and not may_be_lost:
             self._report("share-letter-wrong", "has a dead letter without its value and headers", record)
@@ -164,7 +170,7 @@ class _SharePartition:
             letters=letters,
             ready=ready,
             expires=max(visible, around.reaches(expiry_ms, sent)) if expiry_ms else NEVER,
-            removable=_removable(record, self._history, around) if is_removed else NEVER,
+            removable=removable,
             may_be_lost=may_be_lost,
             lost_fetches=self._lost_fetches[bisect_left(self._lost_fetches, (ready - around.lateness,)) :],
             reloads=self._reloads,
@@ -176,7 +182,7 @@ class _SharePartition:
 
     def _steps(self, record: SharedRecord, expiry_ms: int) -> Iterator[Step]:
         fate, around, lock = record.fates[self._group], self._around, 0
-        for fetch, count in fate.deliveries:
+        for fetch, count, _ in fate.deliveries:
             step, told = self._step(DELIVER, fetch), fetch.completion.value
             lock = told["lock_ms"] * MS
             yield step._replace(

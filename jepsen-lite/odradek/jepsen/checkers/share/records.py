@@ -55,6 +55,8 @@ class Delivery(NamedTuple):
     fetch: Operation
     number: int
     """The delivery count."""
+    is_gap: bool
+    """Its offset was acquired, but the record was no longer in its batch."""
 
 
 class Letter(NamedTuple):
@@ -176,8 +178,14 @@ class ShareHistory:
         return [operation for operation in self.all(f, group) if operation.type == "ok"]
 
     def may_lose(self, group: str, key: str, offset: int) -> bool:
-        """Return whether retention has removed an offset, and did not have to wait for the group."""
-        return offset < self.log_starts[key] and not (self._keeps_unfinished and self.groups[group].is_queue)
+        """Return whether retention may have removed an offset, and did not have to wait for the group."""
+        is_below_start = offset < self.log_starts[key]
+        if not self._keeps_unfinished:
+            return is_below_start
+        if self.groups[group].is_queue:
+            return False
+        # Compaction removes the old records that the queues have finished, also above the log start offset.
+        return is_below_start or key.rpartition("/")[0] in self.retention_ms
 
     def session_lasts_until(self, session: str) -> int:
         """Return the last time at which the session was certainly open."""
@@ -230,7 +238,7 @@ class ShareHistory:
                     else:
                         record = self._place(told, key, offset, id_, arrival_ms)
                     if record:
-                        record.fates[group].deliveries.append(Delivery(fetch, count))
+                        record.fates[group].deliveries.append(Delivery(fetch, count, is_gap=id_ is None))
         for ack in self.all("ack"):
             value = ack.invoke.value
             for offset, type_ in value["acks"] if ack.type != "fail" else ():

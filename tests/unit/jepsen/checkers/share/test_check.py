@@ -132,8 +132,8 @@ def of_one_key(**headers):
     return Story(is_ordered=True, has_dead_letters=True).send(record_key="k", **headers).send(record_key="k")
 
 
-def old(**rules):
-    return Story(retention_ms=100, is_queue=True, **rules).send().wait(200)
+def old(is_queue=True, **rules):
+    return Story(retention_ms=100, is_queue=is_queue, **rules).send().wait(200)
 
 
 def old_and_dead():
@@ -202,6 +202,8 @@ LEGAL = {
     "removed when finished": old().take("a").log_start(1),
     "removed when dead": old_and_dead().log_start(1),
     "a gap in a topic that does not wait": old(keeps=False).take("a", is_gap=True).log_start(1),
+    "a gap above the log start, for a group that is no queue": old(is_queue=False).take("a", is_gap=True),
+    "removed above the log start, for a group that is no queue": old(is_queue=False),
     "removed by a topic that does not wait": old(keeps=False).log_start(1).counts(lost=1),
     "old event with a ttl": sent(ttl_ms=100, age_ms=5_000).take("a"),
     "cancelled while delayed": sent(delay_ms=60_000).change("cancel"),
@@ -274,6 +276,8 @@ ILLEGAL = [
     ("share-unbound", bound("user.new").take("a")),
     ("share-unexpected", sent().take("a", offsets=[0, 1])),
     ("share-unexpected", old().fetch("b", is_gap=True).take("a").log_start(1)),
+    ("share-removed-early", Story(retention_ms=60_000).send().take("a", is_gap=True)),
+    ("share-lost", Story(retention_ms=60_000).send()),
     ("share-unexplained", sent().take("a", 2).take("b", 9).ack("c")),
     ("share-removed-early", Story(retention_ms=100).send(delay_ms=500).wait(300).log_start(1)),
     ("share-counts", sent().counts(ready=2).take("a")),
