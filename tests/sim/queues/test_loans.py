@@ -13,6 +13,7 @@ from odradek.node.queues.errors import QueueError
 from odradek.node.queues.leader.acquired import AcquiredBatches
 from odradek.node.queues.leader.key_reader import KeyReader
 from odradek.node.queues.leader.partition import SharePartition
+from odradek.node.queues.leader.reader import BatchReader
 from odradek.node.queues.loans import attempts, borrowing
 from odradek.node.queues.loans.terms import TooManyLoansError
 from odradek.node.queues.management.restoring import restored_state
@@ -291,6 +292,27 @@ def test_a_take_gets_the_same_records_if_their_keys_are_read_slowly(stage, order
     for record in ("a1", "b1", "b2", "c1", "a2"):
         ordered.send(record)
     assert values(ordered.take(3)) == "a1 a2 b1"
+
+
+def test_a_take_does_not_spin_while_its_records_come_from_the_disk(stage, ordered, monkeypatch):
+    ordered.send(" ".join(["a"] * 100))
+    ordered.take(100, hide_s=1)
+    ordered.send("b")  # the leader then no longer has the keys of the others in memory
+    ordered.take()
+    stage.wait(1.1)
+    batch_at = BatchReader.batch_at
+    cached_ms = stage.now_ms() + 50
+    misses = []
+
+    def batch_when_cached(*args):
+        if stage.now_ms() >= cached_ms or len(misses) == 100:  # a spin would stop the virtual time
+            return batch_at(*args)
+        misses.append(stage.now_ms())
+        return None
+
+    monkeypatch.setattr(BatchReader, "batch_at", batch_when_cached)
+    assert len(ordered.take(10)) == 10
+    assert 0 < len(misses) < 30
 
 
 def test_a_take_without_a_wait_looks_past_a_long_line(stage, ordered):

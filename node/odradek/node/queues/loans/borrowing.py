@@ -248,7 +248,13 @@ def _has_seen_all(share: SharePartition, queue: ShareQueue) -> bool:
     end = replica.high_watermark if view.queue_index is None else view.queue_index.end_offset
     if replica.is_catching_up or end < max(replica.high_watermark, replica.epoch_start_offset):
         return False
-    return share.ordering is None or share.ordering.has_read_keys(view)
+    if share.ordering is None:
+        return True
+    # One attempt ends only some of the loans that are due, and all of those may be blocked.
+    backing_off = queue.open.backing_off
+    if backing_off and backing_off[0].due_ms <= view.wall_ms:
+        return False
+    return share.ordering.has_read_keys(view)
 
 
 def _failed(failure: ShareError) -> BorrowResponse:

@@ -15,6 +15,7 @@ from bisect import bisect_left, insort
 from collections import OrderedDict
 from dataclasses import dataclass
 from hashlib import blake2b
+from itertools import filterfalse
 from typing import Final
 
 KEY_BYTES_KEPT: Final = 64
@@ -73,15 +74,22 @@ class KeyOrder:
     # -- records
 
     def admits(self, first: int, end: int) -> bool:
-        """Note that records are open, and return whether all of them may be delivered. If not, they are unread."""
+        """Note that records are open, and return whether all of them may be delivered.
+
+        If not, they are unread, so that `join` finds the first ones among them. Those that wait in a line are left to
+        `leave`: joining them again would wake a waiter that has just put them back."""
         offsets = range(first, end)
         if self._ends:
             for offset in offsets:
                 self._ends.pop(offset, None)  # it was redriven before it had left its line
         if all(map(self._is_first, offsets)):
             return True
-        self.unread.update(offsets)
+        self.unread.update(filterfalse(self._is_waiting, offsets))
         return False
+
+    def _is_waiting(self, offset: int) -> bool:
+        line = self._line_of.get(offset)
+        return line is not None and line.offsets[0] != offset
 
     def _is_first(self, offset: int) -> bool:
         if offset not in self._line_of:
