@@ -335,6 +335,18 @@ def test_a_confirmed_delete_does_not_excuse_a_later_receive_without_a_message(ru
     assert run.found() == ["sqs-stuck"] * len(QUEUES)
 
 
+@pytest.mark.parametrize(("outcome", "alive"), [("ok", 0), ("info", 1)])
+def test_a_confirmed_delete_excuses_an_earlier_receive_only_if_that_failed(run, outcome, alive):
+    run.send("jobs", 1)
+    run.receive("jobs", 1)
+    run.fault("kill")
+    run.end(run.begin_receive("jobs"), outcome, value=[])
+    run.delete("jobs", 1)
+    run.wait(11)
+    run.note("phase", "stopping")
+    assert run.found() == ["sqs-stuck"] * (len(QUEUES) - alive)
+
+
 def test_each_queue_delivers_soon_after_the_last_fault(run):
     run.fault("kill")
     run.send("jobs", 1)

@@ -63,7 +63,8 @@ def check(events: Sequence[Event]) -> list[Anomaly]:
 def _was_busy_settling(queue: str, operations: Sequence[Operation], events: Sequence[Event]) -> bool:
     """Return whether a queue confirmed a delete or a visibility change during recovery, and no receive followed.
 
-    A consumer asks for no message while it works through those from before the fault."""
+    A consumer asks for no message while it works through those from before the fault. An earlier receive may have
+    failed, but the queue must not have answered that it is empty."""
     healed = recovery.healed_at(events)
     assert healed is not None
     settled_at = []
@@ -73,6 +74,8 @@ def _was_busy_settling(queue: str, operations: Sequence[Operation], events: Sequ
             continue
         request = operation.invoke
         if request.f == "sqs-receive" and request.value["queue"] == queue:
+            if operation.type == "ok":
+                return False
             asked_at.append(request.time)
         elif request.f in _SETTLING and request.value["queue"] == queue and operation.type == "ok":
             settled_at.append(operation.completion.time)
