@@ -149,18 +149,20 @@ class _SharePartition:
         due = self._around.reaches(due_ms, record.send.invoke.time) if due_ms else 0
         return max(due, self._history.visible_from(record, self._group))
 
+    def _check_gaps(self, record: SharedRecord, removable: int) -> None:
+        gaps = [one.fetch for one in record.fates[self._group].deliveries if one.is_gap]
+        if any(fetch.completion.time < removable for fetch in gaps):
+            self._report("share-removed-early", "left its batch before retention.ms had passed", record)
+
     def _check_path(self, record: SharedRecord) -> None:
         around, sent, ready = self._around, record.send.invoke.time, self._ready(record)
         expiry_ms, latest_expiry_ms = map(record.expiry_ms, record.arrivals(around))
         visible = self._history.visible_from(record, self._group)
         may_be_lost = self._history.may_lose(self._group, self._key, record.offset)
         is_removed = record.offset < self._history.log_starts[self._key]
-        removable = _removable(record, self._history, around) if is_removed or may_be_lost else NEVER
-        gaps = [one.fetch for one in record.fates[self._group].deliveries if one.is_gap]
-        if any(fetch.completion.time < removable for fetch in gaps):
-            self._report(
-                "share-removed-early", "was gone from its batch before retention.ms had passed", record
-            )
+        may_be_compacted = self._history.may_lose_to_compaction(self._group, self._key)
+        removable = _removable(record, self._history, around) if is_removed or may_be_compacted else NEVER
+        self._check_gaps(record, removable)
         letters = record.fates[self._group].letters
         if record.fates[self._group].has_empty_letter and not may_be_lost:
             self._report("share-letter-wrong", "has a dead letter without its value and headers", record)
@@ -171,7 +173,7 @@ class _SharePartition:
             ready=ready,
             expires=max(visible, around.reaches(expiry_ms, sent)) if expiry_ms else NEVER,
             removable=removable,
-            may_be_lost=may_be_lost,
+            may_be_lost=may_be_lost or may_be_compacted,
             lost_fetches=self._lost_fetches[bisect_left(self._lost_fetches, (ready - around.lateness,)) :],
             reloads=self._reloads,
         )

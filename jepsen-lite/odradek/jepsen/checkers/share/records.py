@@ -178,14 +178,12 @@ class ShareHistory:
         return [operation for operation in self.all(f, group) if operation.type == "ok"]
 
     def may_lose(self, group: str, key: str, offset: int) -> bool:
-        """Return whether retention may have removed an offset, and did not have to wait for the group."""
-        is_below_start = offset < self.log_starts[key]
-        if not self._keeps_unfinished:
-            return is_below_start
-        if self.groups[group].is_queue:
-            return False
-        # Compaction removes the old records that the queues have finished, also above the log start offset.
-        return is_below_start or key.rpartition("/")[0] in self.retention_ms
+        """Return whether retention has removed an offset, and did not have to wait for the group."""
+        return offset < self.log_starts[key] and not (self._keeps_unfinished and self.groups[group].is_queue)
+
+    def may_lose_to_compaction(self, group: str, key: str) -> bool:
+        """Return whether the group may miss old records that the queues have finished, above the log start."""
+        return key.rpartition("/")[0] in self.retention_ms and not self.groups[group].is_queue
 
     def session_lasts_until(self, session: str) -> int:
         """Return the last time at which the session was certainly open."""
@@ -233,7 +231,7 @@ class ShareHistory:
             for key, delivered in told.value["records"].items():
                 for offset, id_, count, arrival_ms in delivered:
                     # Retention may take a record out of its batch. The consumer then acquires a gap, as in Kafka.
-                    if id_ is None and self.may_lose(group, key, offset):
+                    if id_ is None and self._may_be_gap(group, key, offset):
                         record = self.records[key].get(offset)
                     else:
                         record = self._place(told, key, offset, id_, arrival_ms)
@@ -244,6 +242,12 @@ class ShareHistory:
             for offset, type_ in value["acks"] if ack.type != "fail" else ():
                 if record := self.records[value["key"]].get(offset):
                     record.fates[value["group"]].acks.append((ack, type_))
+
+    def _may_be_gap(self, group: str, key: str, offset: int) -> bool:
+        if self.may_lose(group, key, offset):
+            return True
+        was_written = offset <= max(self.records[key], default=-1)
+        return was_written and self.may_lose_to_compaction(group, key)
 
     def _add_letters(self, event: Event) -> None:
         group = event.value["group"]

@@ -51,6 +51,16 @@ def check(history: ShareHistory, around: Surroundings, findings: Findings, group
             _check_order(history, findings, group, key)
 
 
+def _most_lost(history: ShareHistory, group: str, key: str) -> int:
+    """Return how many records retention may have removed before the group had finished them."""
+    log_start = history.log_starts[key]
+    most = log_start if history.may_lose(group, key, 0) else 0
+    if history.may_lose_to_compaction(group, key):
+        above = [record for offset, record in history.records[key].items() if offset >= log_start]
+        most += sum(not record.fates[group].deliveries for record in above)
+    return most
+
+
 def _check_counts(history: ShareHistory, around: Surroundings, findings: Findings, look: Operation) -> None:
     told = look.completion.value
     group, key = told["group"], told["key"]
@@ -72,7 +82,7 @@ def _check_counts(history: ShareHistory, around: Surroundings, findings: Finding
             first_unfinished = offset
     unanswered = (one.invoke.value for one in history.all("send") if one.type != "ok")
     most["expired"] += sum(len(sent["records"]) for sent in unanswered if sent["key"] == key)
-    most["lost"] = history.log_starts[key] if history.may_lose(group, key, 0) else 0
+    most["lost"] = _most_lost(history, group, key)
     shown = {"open": open_records(told)} | {
         name: told[name] for name in ("delayed", "dead", "expired", "lost")
     }
