@@ -1,4 +1,5 @@
 import gc
+import sys
 import weakref
 
 import pytest
@@ -65,7 +66,8 @@ def test_objects_that_python_counts_but_does_not_track_lead_to_one_pass(loop):
     # Those are empty dicts up to Python 3.13, and tuples of numbers from 3.15 on. Python 3.14 tracks both.
     are_dicts_tracked = gc.is_tracked({})
     kept = [(number,) if are_dicts_tracked else {} for number in range(2 * garbage.UNFROZEN_MAX)]
-    assert gc.get_count()[0] > len(kept) // 2
+    assert not gc.is_tracked(kept[0]) or sys.version_info[:2] == (3, 14)
+    assert gc.get_count()[0] > garbage.UNFROZEN_MAX
     loop.callback()
     assert gc.get_count()[0] < garbage.UNFROZEN_MAX, "or each tick would count the young objects"
 

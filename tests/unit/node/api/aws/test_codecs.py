@@ -1,6 +1,7 @@
 """JSON, forms and XML, against botocore's models, its serializer and its parsers."""
 
 import json
+import sys
 from base64 import b64encode
 from typing import get_type_hints
 from urllib.parse import quote_plus, urlencode
@@ -130,6 +131,12 @@ def test_a_long_value_is_decoded_in_pieces_that_cut_no_escape(shift):
     assert len(list(parse_form(form))) > 3
 
 
+# From Python 3.14 on, the size of the stack decides whether the parser reaches the end of the text.
+DEEP_JSON_REFUSAL = "MalformedInput: The body"
+if sys.version_info < (3, 14):
+    DEEP_JSON_REFUSAL += "'s JSON is nested too deeply"
+
+
 @pytest.mark.parametrize(
     ("body", "expected"),
     [
@@ -138,7 +145,7 @@ def test_a_long_value_is_decoded_in_pieces_that_cut_no_escape(shift):
         (b'{"a": ' + b"1" * 5000 + b"}", "MalformedInput: The body is not valid JSON"),
         (b'{"a": "' + b"x" * 9000, "MalformedInput: The body is not valid JSON"),
         (b"[]", "MalformedInput: The body must be a JSON object"),
-        (b"[" * 20_000, "MalformedInput: The body"),  # too deep, or unfinished if Python's stack has room
+        (b"[" * 20_000, DEEP_JSON_REFUSAL),
         (b"[" + b"[]," * 100_000, "more than 4096 parameters"),
         (b"[" + b'"",' * 9000, "more than 4096 parameters"),
         (b"", "MissingParameter: The request must contain the parameter QueueUrl."),
