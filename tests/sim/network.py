@@ -2,7 +2,7 @@
 
 The seed determines delays, stalls (a lost segment comes again after a retransmission time), how a stream of bytes is
 cut into pieces at the receiver; for datagrams (Raft's batches) also loss, repetition and reordering. Links can be cut
-in one direction or in both; machines can be cut off from their power.
+in one direction, in both, or for one port; machines can be cut off from their power.
 
 What TCP promises is kept, because the code above builds on it: bytes of a connection arrive once and in order or the
 connection breaks. What it does not promise is not given: a peer that lost its power is silent until it is back; a
@@ -161,7 +161,7 @@ class Network:
         self.weather = Weather()
         self.machines: dict[str, Machine] = {}
         self._random = random
-        self._cut: set[tuple[str, str]] = set()
+        self._cut: set[tuple[str, str, int | None]] = set()
         self._parked: list[Pipe] = []
         self._ghosts: list[SimTransport] = []
         """Ends of connections whose other end lost its power."""
@@ -173,9 +173,9 @@ class Network:
 
     # -- links
 
-    def cut(self, source: Machine, target: Machine) -> None:
-        """Nothing passes from `source` to `target` until `mend`."""
-        self._cut.add((source.address, target.address))
+    def cut(self, source: Machine, target: Machine, port: int | None = None) -> None:
+        """Nothing passes from `source` to `target`, or only to its `port`, until `mend`."""
+        self._cut.add((source.address, target.address, port))
 
     def mend(self) -> None:
         """All links work again; what TCP held back is sent again, after a while."""
@@ -188,12 +188,14 @@ class Network:
     def has_cuts(self) -> bool:
         return bool(self._cut)
 
-    def is_cut(self, source: Machine, target: Machine) -> bool:
-        return (source.address, target.address) in self._cut
+    def is_cut(self, source: Machine, target: Machine, port: int | None = None) -> bool:
+        """The whole link is cut, or the way to this `port` of `target`."""
+        link = source.address, target.address
+        return (*link, None) in self._cut or (*link, port) in self._cut
 
-    def is_silent(self, source: Machine, target: Machine) -> bool:
+    def is_silent(self, source: Machine, target: Machine, port: int | None = None) -> bool:
         """Cut, or one of the two is without power."""
-        return self.is_cut(source, target) or not (source.has_power and target.has_power)
+        return self.is_cut(source, target, port) or not (source.has_power and target.has_power)
 
     def park(self, pipe: Pipe) -> None:
         self._parked.append(pipe)
@@ -245,7 +247,7 @@ class Network:
         def syn() -> None:
             if loop.is_dead or connected.done():
                 return
-            if target is None or self.is_silent(source, target):
+            if target is None or self.is_silent(source, target, port):
                 self.scheduler.after(_SYN_RETRY_US, syn)
                 return
             server = target.servers.get(port)

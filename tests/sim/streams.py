@@ -98,7 +98,7 @@ class Pipe:
         if self._network.scheduler.now_us < self._held_until_us:
             self._network.scheduler.at(self._held_until_us, self._arrive)
             return
-        if self._network.is_cut(self._source, target.machine):
+        if self._network.is_cut(self._source, target.machine, target.local_port):
             self._network.park(self)  # still moving: `resume` calls again
             return
         self._is_moving = False

@@ -192,3 +192,19 @@ def test_datagrams_are_lost_doubled_and_overtaken() -> None:
         pair.network.send(pair.client_machine, pair.server_machine, partial(seen.append, number))
     pair.run(1)
     assert seen != sorted(seen) and 0 < len(set(seen)) < 300 and len(seen) > len(set(seen))
+
+
+def test_a_blocked_port_takes_no_bytes_and_no_connections_while_other_ports_do() -> None:
+    pair = Pair()
+    pair.connect()
+    pair.network.cut(pair.client_machine, pair.server_machine, 9093)
+    pair.client.transport.write(b"a")
+    pair.run(1)
+    pair.network.cut(pair.client_machine, pair.server_machine, 9092)
+    pair.client.transport.write(b"b")
+    pair.client = Collector()
+    connecting = pair.connect(5)
+    assert pair.accepted[0].data == b"a" and not connecting.done()
+    pair.network.mend()
+    pair.run(2)
+    assert pair.accepted[0].data == b"ab" and connecting.done()
