@@ -276,10 +276,13 @@ def test_clients_of_several_nodes_do_not_undo_each_other():
             assert len(sns("ListTagsForResource", resource_arn=TOPIC + "t").tags) == 9
 
 
-def test_a_node_without_its_lease_routes_nothing():
+def test_a_node_without_its_lease_routes_nothing_and_waits_for_the_next_one():
     with Stage(brokers=2) as stage:
         sns = StagedSns(stage)
         sns.create("t")
+        stage.node.broker._node.lease.drop()
+        sns.publish("t", "one")
+        stage.cluster.voters[0].freeze()
         stage.node.broker._node.lease.drop()
         with pytest.raises(AwsError, match="lost contact"):
             sns.publish("t", "one")

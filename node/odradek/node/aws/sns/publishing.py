@@ -18,6 +18,8 @@ from odradek.node.aws.sns.fanout import Fanout
 from odradek.node.aws.sns.message_ids import sequence_number_of
 from odradek.node.aws.sns.notifications import Notification, checked_notification
 from odradek.node.aws.sns.topic_attributes import PublishingRules, publishing_rules
+from odradek.node.partition.acknowledgements import LEASE_WAIT_MS
+from odradek.node.partition.replicas import ACKS_ALL
 
 _ENTRIES_MAX: Final = 10
 _ENTRY_ID_LENGTH_MAX: Final = 80
@@ -33,7 +35,7 @@ async def publish(call: AwsCall, request: shapes.PublishRequest) -> shapes.Publi
     arn = request.topic_arn or request.target_arn
     topic = rows.topic_name_of(arn)
     call.answer_like(arn)
-    rules = _permitted_rules(call, topic)
+    rules = await _permitted_rules(call, topic)
     notification = checked_notification(call, rules, request)
     if notification.size > rules.message_bytes_max:
         raise invalid_parameter("Message too long")
@@ -48,7 +50,7 @@ async def publish_batch(call: AwsCall, request: shapes.PublishBatchRequest) -> s
     topic = rows.topic_name_of(request.topic_arn)
     call.answer_like(request.topic_arn)
     _check_ids([entry.id for entry in entries])
-    rules = _permitted_rules(call, topic)
+    rules = await _permitted_rules(call, topic)
     notifications = await run_if_long(_checked_entries(call, rules, entries))
     if sum(one.size for one in notifications) > rules.message_bytes_max:
         text = "The length of all the messages put together is more than the limit."
@@ -97,11 +99,14 @@ def _checked_entries(
     )
 
 
-def _permitted_rules(call: AwsCall, topic: str) -> PublishingRules:
+async def _permitted_rules(call: AwsCall, topic: str) -> PublishingRules:
     permissions.require_to_publish(call, topic)
     # Other nodes wait only for live brokers to know a new subscription, so this one may have missed some.
-    if not call.queues.shares.ports.lease.is_held():
-        raise AwsError(SERVICE_UNAVAILABLE, "This node has lost contact with the cluster's controller.")
+    replicas = call.queues.shares.ports.replicas
+    if not replicas.is_lease_held:
+        await replicas.acknowledgements.next_lease(ACKS_ALL, LEASE_WAIT_MS)
+        if not replicas.is_lease_held:
+            raise AwsError(SERVICE_UNAVAILABLE, "This node has lost contact with the cluster's controller.")
     return publishing_rules(rows.existing_topic(call, topic))
 
 

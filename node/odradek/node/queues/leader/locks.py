@@ -32,7 +32,7 @@ def acknowledge(
     The caller has checked `is_led`. Raises ShareError."""
     # A successor may have delivered records that this log lacks.
     is_beyond = batches[-1].last_offset >= share.partition.log.offsets.log_end
-    if (allows_renew or is_beyond) and not share.ports.lease.is_held():
+    if is_beyond and not share.ports.lease.is_held():
         raise ShareError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
     parsed = parse_acknowledgements(batches, allows_renew, share.partition.log)
     queue = share.queue
@@ -41,14 +41,19 @@ def acknowledge(
     only_accepts = len(parsed) == 1 and parsed[0].kind == ACCEPT  # an accept needs no reading of the clock
     moment = share.log.last if only_accepts else share.log.now()
     has_claims = False
-    if member_id in share.streams.members:
-        has_claims = _acknowledge_for_stream(share, queue, member_id, parsed, moment, is_strict)
-    else:
-        queue.acknowledge(member_id, parsed, moment, is_strict=is_strict)
+    try:
+        if member_id in share.streams.members:
+            has_claims = _acknowledge_for_stream(share, queue, member_id, parsed, moment, is_strict)
+        else:
+            queue.acknowledge(member_id, parsed, moment, is_strict=is_strict)
+    except ShareError:
+        if allows_renew and not share.ports.lease.is_held():  # a successor may have the lock
+            raise ShareError(ErrorCode.NOT_LEADER_OR_FOLLOWER) from None
+        raise
     if allows_renew and all(one.kind in KEEPING for one in parsed):
         share.watch_locks(queue)
-        if not has_claims:
-            return False
+        if not has_claims:  # without the lease, only the coordinator can tell that there is no successor
+            return not share.ports.lease.is_held()
     if not only_accepts or share.fetches or share.watchers or share.empty_until_ms:
         share.after_release(queue)
     share.ownership.must_write = True

@@ -60,6 +60,19 @@ async def test_a_leader_without_its_lease_may_lack_an_acknowledged_offset(indexe
     assert await member.acknowledge((0, 0, ACCEPT)) == "NONE"
 
 
+async def test_a_leader_without_its_lease_renews_a_lock_if_the_coordinator_confirms_it(indexed, monkeypatch):
+    await make_queue(indexed)
+    await publish(indexed, {}, {})
+    member = ShareMember(indexed)
+    assert await member.offsets(1) == [0]
+    monkeypatch.setattr(Lease, "is_held", lambda _: False)
+    assert await member.acknowledge((0, 0, RENEW), is_renew_ack=True) == "NONE"
+    assert await member.acknowledge((1, 1, RENEW), is_renew_ack=True) == "NOT_LEADER_OR_FOLLOWER"
+    share = indexed.node.shares.loaded("q", (indexed.node.image.topic("t").topic_id, 0))
+    share.ownership.owner += 1  # the coordinator has another owner, as after a successor's load
+    assert await member.acknowledge((0, 0, RENEW), is_renew_ack=True) != "NONE"
+
+
 async def test_a_parked_fetch_gets_the_next_record_and_others_wait_on(any_topic):
     kafka = any_topic
     await make_queue(kafka)
