@@ -124,6 +124,9 @@ class _SimSocket:
     def dup(self) -> AbstractContextManager[_SimSocket]:
         return nullcontext(self)
 
+    def setsockopt(self, *_: int) -> None:
+        """No firewall forgets a connection here."""
+
     def listen(self) -> None:
         """The addresses of machines are their own."""
 

@@ -53,6 +53,13 @@ class Admitted(Closable, Protocol):
     def unmute(self) -> None: ...
 
 
+def keep_accepted_alive(listening: socket.socket) -> None:
+    """Turn on TCP keepalive for the sockets that a listener accepts, with the system's timing, as Kafka does.
+
+    The probes keep a firewall from forgetting an idle connection, and end the connection of a host that is gone."""
+    listening.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+
+
 class NodeConnections:
     """The connections of all listeners of a node, for the limits that apply to the whole node."""
 
@@ -139,6 +146,7 @@ class SocketListener(ConnectionOwner):
         assert self._server is not None, "bind comes first"
         for bound in self._server.sockets:
             with bound.dup() as same:
+                keep_accepted_alive(same)
                 same.listen()  # uvloop would hide a failure of listen()
         await self._server.start_serving()
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import socket
 import struct
 from contextlib import asynccontextmanager
 from itertools import count
@@ -97,6 +98,15 @@ async def closed(reader):
 
 async def came(listener, count):
     await until(lambda: listener.bytes_in >= count)
+
+
+async def test_an_accepted_socket_has_keepalive():
+    async with listening(ConnectionLimits(10, 10, -1, 1000)) as (listener, handlers):
+        _, writer = await asyncio.open_connection("127.0.0.1", listener.port)
+        await until(lambda: handlers)
+        accepted = handlers[0].connection.transport.get_extra_info("socket")
+        assert accepted.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        writer.close()
 
 
 async def test_frames_of_any_size_come_through():

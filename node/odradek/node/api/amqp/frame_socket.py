@@ -90,8 +90,7 @@ class FrameSocket(asyncio.BufferedProtocol, ABC):
         self.peer_host, self.peer_port = (transport.get_extra_info("peername") or ("", 0))[:2]
         if accepted := transport.get_extra_info("socket"):
             self.descriptor = accepted.fileno()
-            with suppress(OSError, AttributeError):  # for a client without heartbeats
-                accepted.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            with suppress(OSError, AttributeError):  # a client without heartbeats may hold messages
                 accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 60)
                 accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 10)
         if self.listener.admit(self):

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from odradek.common.addresses import format_address
 from odradek.node.api.http.sources import Sources
 from odradek.node.config.listeners import HTTP_LISTENER, cannot_listen
+from odradek.node.net.listener import keep_accepted_alive
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp
@@ -51,6 +52,7 @@ class HttpServer:
             self._on_stop.callback(server.close)
             for bound in server.sockets:
                 watched = watching.enter_context(bound.dup())  # the loop's own sockets cannot be watched
+                keep_accepted_alive(watched)
                 watched.listen(BACKLOG)
                 try:
                     loop.add_reader(watched, has_client.set)

@@ -71,6 +71,13 @@ def served(server):
     return list(server._open.connections) if hasattr(server, "_open") else []
 
 
+async def test_an_accepted_socket_has_keepalive(server, connect):
+    await connect()
+    await until(lambda: served(server))
+    accepted = served(server)[0].transport.get_extra_info("socket")
+    assert accepted.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+
+
 async def test_routes_and_methods_on_one_connection(connect):
     peer = await connect(
         request(method="HEAD") + request(method="POST", headers="content-length: 2\r\n") + b"xx"

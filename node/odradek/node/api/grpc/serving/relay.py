@@ -16,6 +16,7 @@ from weakref import WeakSet
 
 from odradek.common.addresses import format_address, is_wildcard
 from odradek.node.config.listeners import GRPC_LISTENER
+from odradek.node.net.listener import keep_accepted_alive
 from odradek.node.net.relay_socket import RelaySocket
 from odradek.node.security.tls.certificates import Certificates
 from odradek.node.security.tls.transport import TlsTransport
@@ -65,7 +66,8 @@ class TlsRelay:
                 failure = error
         if not self._sockets:
             raise failure
-        for one in self._sockets:  # accepted sockets inherit both options
+        for one in self._sockets:  # accepted sockets inherit these options
+            keep_accepted_alive(one)
             one.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, stall_ms)
             one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return port

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import socket
 import sys
 from contextlib import asynccontextmanager
 
@@ -151,6 +152,8 @@ async def test_the_relay_keeps_the_client_s_address_and_nobody_gets_past_it(ca):
             await admin.create_acls([acl])
         assert await publish(channel) == "OK"
         relay = broker._server._grpc._security.relay
+        accepted = [one.get_extra_info("socket") for one in relay._open if not one.is_closing()]
+        assert accepted and all(one.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE) for one in accepted)
         async with grpc.aio.insecure_channel(relay.address) as inner:
             assert "must come through the gRPC listener" in await publish(inner)
         await channel.close()
