@@ -320,6 +320,10 @@ class HostLoop(asyncio.BaseEventLoop):
     def run_in_executor(self, executor: Any, func: Any, *args: Any) -> NoReturn:  # type: ignore[override]
         raise NotImplementedError("a simulated process has no threads")
 
+    async def getaddrinfo(self, host: Any, port: Any, **_: Any) -> Any:
+        """Machines have no names."""
+        raise OSError(f"{host} is not known")
+
     async def create_server(
         self, protocol_factory: Any, host: Any = None, port: Any = None, **options: Any
     ) -> Any:

@@ -250,7 +250,7 @@ class Network:
         def syn() -> None:
             if loop.is_dead or connected.done():
                 return
-            if target is None or self.is_silent(source, target, port):
+            if target is None or self.is_silent(source, target, port) or self.is_cut(target, source):
                 self.scheduler.after(_SYN_RETRY_US, syn)
                 return
             server = target.servers.get(port)

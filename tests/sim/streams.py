@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import struct
+import weakref
 from collections import deque
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
@@ -23,6 +24,8 @@ _SEGMENT_BYTES_MAX = 64 * 1024
 _HIGH_WATER_BYTES = 64 * 1024
 _FIN, _RESET = b"FIN", b"RST"
 _ESTABLISHED, _CLOSE_WAIT = 1, 8
+_RETRANSMISSION_US = 200_000
+_KEEPALIVE_US = 700_000
 
 
 class Pipe:
@@ -40,6 +43,14 @@ class Pipe:
         self.is_closed = False
         self.sent_into_void = False
         self._held_until_us = 0
+
+    @property
+    def is_held(self) -> bool:
+        return bool(self._flight) and self._network.scheduler.now_us < self._held_until_us
+
+    @property
+    def is_busy(self) -> bool:
+        return bool(self._flight or self.sent_into_void)
 
     def hold(self, delay_us: int) -> None:
         """Let nothing arrive for a while."""
@@ -112,8 +123,11 @@ class Pipe:
 class _Kernel:
     """What a socket tells of its connection before the process has read it."""
 
-    def __init__(self, network: Network) -> None:
+    def __init__(self, network: Network, transport: SimTransport) -> None:
+        self._network = network
+        self._transport = weakref.proxy(transport)
         self._scheduler = network.scheduler
+        self._silent_since_us: int | None = None
         self.has_ended = False
         self.last_data_us = self._scheduler.now_us
 
@@ -123,10 +137,21 @@ class _Kernel:
     def setsockopt(self, *_: int) -> None:
         """Keepalives change nothing: a mended link resumes at once."""
 
-    def getsockopt(self, *_: int) -> bytes:
-        """TCP_INFO, with the state and the time since the last data."""
+    def getsockopt(self, _level: int, _option: int, size: int) -> bytes:
+        """TCP_INFO, with the state, the retransmissions and the time since the last data."""
         silent_ms = -((self.last_data_us - self._scheduler.now_us) // 1000)
-        return struct.pack("=B51xI", _CLOSE_WAIT if self.has_ended else _ESTABLISHED, silent_ms)
+        state = _CLOSE_WAIT if self.has_ended else _ESTABLISHED
+        return struct.pack("=BxB49xI", state, self._is_repeating(), silent_ms)[:size]
+
+    def _is_repeating(self) -> bool:
+        """A silence counts from the first time that the process asks during it."""
+        own, now_us = self._transport, self._scheduler.now_us
+        is_silent = self._network.is_silent(own.machine, own.remote, own.remote_port)
+        if not is_silent and not self._network.is_cut(own.remote, own.machine):
+            self._silent_since_us = None
+            return own.out.is_held
+        self._silent_since_us = self._silent_since_us or now_us
+        return now_us - self._silent_since_us >= (_RETRANSMISSION_US if own.out.is_busy else _KEEPALIVE_US)
 
 
 class SimTransport(asyncio.Transport):
@@ -144,7 +169,7 @@ class SimTransport(asyncio.Transport):
         self.local_port = 0
         self.remote_port = 0
         self._network = network
-        self._kernel = _Kernel(network)
+        self._kernel = _Kernel(network, self)
         self._loop = loop
         self._number = network.scheduler.number()
         self._protocol: Any = None

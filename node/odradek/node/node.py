@@ -23,11 +23,14 @@ from odradek.node.cluster.directory_reports import DirectoryReports
 from odradek.node.cluster.lease import Lease
 from odradek.node.cluster.lifecycle import BrokerHealth, BrokerLifecycle
 from odradek.node.cluster.lost_brokers import LostBrokers
+from odradek.node.cluster.service_state import ServiceState
+from odradek.node.cluster.slow_disks import SlowDisks
+from odradek.node.cluster.unreachable_peers import UnreachablePeers
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.effective_configs import EffectiveConfigs
 from odradek.node.controller.features import DATA_VERSION, DERIVED_EPOCHS_LEVEL, GROUPS_LEVEL, QUEUES_LEVEL
-from odradek.node.controller.settings import ControllerSettings
+from odradek.node.controller.settings import ControllerSettings, lease_ms
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.machine import Machine
 from odradek.node.coordinator.runtime import CoordinatorRuntime
@@ -53,6 +56,7 @@ from odradek.node.net.limits import memory_limit
 from odradek.node.net.links import Links
 from odradek.node.net.listener import NodeConnections
 from odradek.node.net.peer import Peers, login_id_of
+from odradek.node.net.reachability import Reachability
 from odradek.node.offsets_view.view import OffsetsView
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.ports import NodePorts
@@ -178,6 +182,7 @@ class Node:
         )
         self.lost_brokers = LostBrokers(lambda: self.image, self.coordinators.leaders, self._peers)
         self._make_data_path(config, log_dirs, ports, new_timer)
+        self._make_fault_detection(config, new_timer)
         self.cluster = BrokerAddresses(
             config.node_id, config.listeners, config.advertised_listeners, lambda: self.image
         )
@@ -194,9 +199,12 @@ class Node:
     ) -> None:
         """Construct the controller, the coordinators, the connections to other nodes, and the router."""
         settings, listener = ControllerSettings.of(config), config.inter_broker_listener_name
-        self.lease = Lease(config.broker_session_timeout_ms, ports.elapsed_ms, is_alone=settings.is_alone)
+        self.lease = Lease(lease_ms(config), ports.elapsed_ms, is_alone=settings.is_alone)
+        self.reachability = Reachability(settings.reachability_check_ms, self.heartbeat_now)
         handshake_id = handshake_id_of(self.incarnation_id)
-        self.dialer = Dialer(config, listener, self.certificates, login_id_of(handshake_id))
+        self.dialer = Dialer(
+            config, listener, self.certificates, self.reachability, login_id_of(handshake_id)
+        )
         private = config.process and config.process.addresses
         self._peers = Peers(
             private.get if private else BrokerEndpoints(listener, self.broker),
@@ -206,7 +214,7 @@ class Node:
         self._links = [Links(self._peers, self._may_link)]
         to_voters: ControllerRequests | Links
         to_voters = probe = ControllerRequests(
-            self._ask, lambda one: self.quorum.address_of(one), self._links[0]
+            self._ask, lambda one: self.quorum.address_of(one), self._links[0], self.reachability
         )
         self.controller = self.controller_class(
             config.node_id, self._effective, ports.random, new_timer, settings, probe
@@ -247,7 +255,7 @@ class Node:
 
     def _reach_controllers(self, config: NodeConfig) -> Links:
         """Construct the connections of a node that is only a broker to the controllers, and its view of the quorum."""
-        dialer = Dialer(config, config.controller_listener_names[0], self.certificates)
+        dialer = Dialer(config, config.controller_listener_names[0], self.certificates, self.reachability)
         dialer.prepare()
         voters: dict[int, Address] = {}
         controllers = Peers(lambda one: voters.get(one) or self._observer_address(one), dialer.connect)
@@ -333,6 +341,30 @@ class Node:
             lambda: self.node_config.replica_alter_log_dirs_bytes_per_second,
             self._on_log_moved,
         )
+
+    def _make_fault_detection(self, config: NodeConfig, new_timer: NewTimer) -> None:
+        """Construct what tells the controller of this node's sick links and disks, and what follows its decision."""
+        quorum = self.remote_quorum or self.quorum
+        self.slow_disks = SlowDisks()
+        self.unreachable_peers = UnreachablePeers(
+            config,
+            lambda: self.image,
+            lambda: quorum.voters,
+            (self._peers.resolve, quorum.address_of),
+            self.reachability,
+            self.replication.fetchers,
+        )
+        self.service_state = ServiceState(config, new_timer, lambda: bool(self.unreachable_peers.find()))
+        if self._quorum is not None:
+            self._quorum.may_coordinate = self._may_coordinate
+            self.service_state.subscribe(self._quorum.place_shards)
+
+    def _may_coordinate(self, node_id: int) -> bool:
+        """Whether a voter is in service, as far as this node knows. One that is only a controller always is."""
+        if node_id == self.node_id and self.service_state.why_out:
+            return False
+        broker = self.broker(node_id)
+        return broker is None or not broker.fenced
 
     def _make_gateway(self, ports: NodePorts) -> None:
         self.publish = PublishService(
@@ -487,6 +519,8 @@ class Node:
         self.markers.stop()
         if self.lifecycle is not None:
             self.lifecycle.stop()
+        self.service_state.stop()
+        self.reachability.stop()
         self._directory_reports.stop()
         for links in self._links:
             links.close()

@@ -1,13 +1,14 @@
 """A broker's lease: how long it may accept writes after the controller has confirmed a heartbeat.
 
 A paused or partitioned broker may be fenced without knowing it, while others lead its partitions. So it appends
-nothing, and acknowledges nothing that only its own disk has, unless a heartbeat that it *sent* less than
-`broker.session.timeout.ms` ago was confirmed. Each heartbeat carries that timeout, and the controller waits at least so
-long from its arrival before it elects other leaders. So nodes may have different settings (`controller/sessions`).
+nothing, and acknowledges nothing that only its own disk has, unless a heartbeat that it *sent* less than a lease
+ago was confirmed. Each heartbeat carries the length of the lease, and the controller waits at least so long from its
+arrival before it elects other leaders. So nodes may have different settings and releases. DECISIONS.md has the whole
+argument.
 
 Limit: KVM's clock stops while a virtual machine is paused, so the broker may acknowledge for the rest of its lease when
 it resumes. That affects only acks=1, because the other in-sync replicas follow another leader by then. Source: leases
-(Gray and Cheriton, 1989). Clocks need not agree; only their drift during one timeout matters.
+(Gray and Cheriton, 1989). Clocks need not agree; only their drift during one lease matters.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ _MARGIN_MS = 2
 
 
 class Lease:
-    """Tracks until when this broker may accept writes, which is a session timeout after its last confirmed heartbeat.
+    """Tracks until when this broker may accept writes, which is `length_ms` after its last confirmed heartbeat.
     The clock `now_ms` must be monotonic, and keep running while the process is paused or suspended."""
 
     __slots__ = ("_held_until_ms", "_now_ms", "is_alone", "length_ms", "on_renewed")

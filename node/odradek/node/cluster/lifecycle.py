@@ -1,7 +1,9 @@
 """A broker's side of its cluster membership: registration, heartbeats, unfencing and controlled shutdown.
 
 A fenced broker sends heartbeats rapidly, to be unfenced soon. An unfenced one sends them at its interval, and rapidly
-while no controller answers, to reach a new active one at once. Source: KIP-631, Kafka's BrokerLifecycleManager.
+while no controller answers, to reach a new active one at once. One that is set aside is in no hurry.
+
+Source: KIP-631, Kafka's BrokerLifecycleManager.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ from typing import NamedTuple
 
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.cluster.lease import Lease
+from odradek.node.cluster.service_state import ServiceState
 from odradek.node.config import NodeConfig
 from odradek.node.controller.settings import heartbeat_interval_ms
 from odradek.node.coordinator.shard_count import other_count
@@ -20,6 +23,7 @@ from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.controller import (
     BrokerHeartbeatRequest,
+    BrokerHeartbeatResponse,
     BrokerRegistrationRequest,
     BrokerRegistrationResponse,
 )
@@ -43,12 +47,16 @@ class BrokerHealth(NamedTuple):
 
     `offline`, `unwritable` and `slow` are the ids of log directories that failed, accept no writes for now, or lag.
     `is_metadata_stale`: this node cannot apply new metadata, so it might miss that it no longer leads a partition.
+    The other fields are those of `controller/brokers.BrokerHeartbeat`.
     """
 
     offline: list[bytes]
     unwritable: list[bytes]
     is_metadata_stale: bool = False
     slow: Sequence[bytes] = ()
+    sync_ms: int = 0
+    unreachable_nodes: Sequence[int] = ()
+    bound_clients: int = 0
 
 
 class BrokerLifecycle:
@@ -59,6 +67,7 @@ class BrokerLifecycle:
         config: NodeConfig,
         router: Router,
         lease: Lease,
+        service_state: ServiceState,
         registration: BrokerRegistrationRequest,
         health: Callable[[], BrokerHealth],
         metadata_offset: Callable[[], int],
@@ -80,6 +89,7 @@ class BrokerLifecycle:
             )
         self._router = router
         self._lease = lease
+        self._service_state = service_state
         self._registration = registration
         self._health = health
         self._metadata_offset = metadata_offset
@@ -94,8 +104,13 @@ class BrokerLifecycle:
         self._is_cut_off = False
         """Whether no heartbeat was confirmed for a whole lease."""
         self._confirmed_ms = elapsed_ms()
-        self._leaves_unconfirmed_ms = config.quorum_fetch_timeout_ms + _FAILED_MS
+        self._leaves_unconfirmed_ms = min(
+            config.quorum_fetch_timeout_ms + _FAILED_MS, config.broker_session_timeout_ms
+        )
         """A broker that stops waits for one election of a controller, no more: the voters may have stopped too."""
+        self._set_aside_id = 0
+        self.others_sync_ms = 0
+        """How long a sync usually takes on the other hosts, as the controller has said last. 0 if it is unknown."""
         self.broker_epoch = -1
 
     @property
@@ -199,8 +214,12 @@ class BrokerLifecycle:
             unwritable_log_dirs=health.unwritable,
             slow_log_dirs=list(health.slow),
             lease_ms=self._lease.length_ms,
+            sync_ms=health.sync_ms,
+            unreachable_nodes=list(health.unreachable_nodes),
+            bound_clients=health.bound_clients,
+            set_aside_id=self._set_aside_id,
         )
-        timeout_s = max(_HEARTBEAT_TIMEOUT_S_MIN, self._lease.length_ms / 2 / 1000)
+        timeout_s = max(_HEARTBEAT_TIMEOUT_S_MIN, self._config.broker_session_timeout_ms / 2 / 1000)
         try:
             answer = await self._router.attempt(self._router.own, request, after(timeout_s))
         except NoAnswerError as error:
@@ -212,36 +231,48 @@ class BrokerLifecycle:
         if error_code is not ErrorCode.NONE:
             self._on_silence(_sentence(error_code))
             return _RETRY_MS
+        is_news = answer.set_aside_id != self._set_aside_id
         if answer.is_fenced or health.is_metadata_stale:
-            if self._serving.is_set():
-                why = (
-                    "its disk cannot store the metadata"
-                    if health.is_metadata_stale
-                    else "the active controller fenced it"
-                )
-                log.warning("this node is fenced, and other nodes lead its partitions: %s", why)
-            self._serving.clear()
-            self._lease.drop()
+            self._on_fenced(answer, health)
         else:
-            self._confirmed_ms = sent_ms
-            self._lease.renew(sent_ms)
-            self._serving.set()
-            if self._is_cut_off:
-                self._is_cut_off = False
-                log.info("the active controller confirms heartbeats again: this node accepts writes")
+            self._on_confirmed(sent_ms)
+        self._set_aside_id = answer.set_aside_id  # only after the lease is dropped
+        self.others_sync_ms = answer.others_sync_ms
         if answer.should_shut_down:
             self._may_shut_down.set()
-        is_near = answer.is_fenced and not health.is_metadata_stale
+        is_near = answer.is_fenced and not health.is_metadata_stale and (is_news or not answer.set_aside_id)
         if is_near or self._wants_to_leave:
             return _SOON_MS
         # The lease counts from `sent_ms`, so a slow answer has used up a part of it.
         # Just after a multiple of the interval, the node's other timers and the host's other brokers are awake too.
         return max(0, sent_ms - sent_ms % self._interval_ms + self._interval_ms + 1 - self._elapsed_ms())
 
+    def _on_confirmed(self, sent_ms: int) -> None:
+        self._confirmed_ms = sent_ms
+        self._service_state.on_confirmed()
+        self._lease.renew(sent_ms)
+        self._serving.set()
+        if self._is_cut_off:
+            self._is_cut_off = False
+            log.info("the active controller confirms heartbeats again: this node accepts writes")
+
+    def _on_fenced(self, answer: BrokerHeartbeatResponse, health: BrokerHealth) -> None:
+        if answer.set_aside_id:
+            self._service_state.on_set_aside(answer.set_aside_reason)
+        elif self._serving.is_set():
+            why = (
+                "its disk cannot store the metadata"
+                if health.is_metadata_stale
+                else "the active controller fenced it"
+            )
+            log.warning("this node is fenced, and other nodes lead its partitions: %s", why)
+        self._serving.clear()
+        self._lease.drop()
+
     def _on_silence(self, reason: str) -> None:
         """Handle a heartbeat that the controller did not confirm. If that lasts, end a controlled shutdown and warn."""
         is_long = self._elapsed_ms() - self._confirmed_ms >= self._leaves_unconfirmed_ms
-        if self._wants_to_leave and (is_long or not self._lease.is_held()):
+        if self._wants_to_leave and is_long:
             self._has_given_up = True
             self._may_shut_down.set()
         if not self._lease.is_held():

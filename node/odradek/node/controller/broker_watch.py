@@ -18,13 +18,12 @@ from typing import Any, Final
 from odradek.node.metadata.image import BrokerImage
 from odradek.node.net.liveness import ClientLiveness
 from odradek.node.net.peer import is_listening
+from odradek.node.net.reachability import CLOSED_AFTER_S, accepts_connections
 from odradek.raft.ports import Address
 
 _TRIALS_AFTER_S: Final = (0.05, 0.2, 1, 5)
 """A broker begins to accept connections a little after it is unfenced."""
 _TRIAL_S: Final = 1
-_CLOSED_AFTER_S: Final = (0, 0.005, 0.02, 0.1)
-"""The kernel closes the sockets of a killed process one by one."""
 
 
 @dataclass(slots=True)
@@ -65,6 +64,14 @@ class BrokerWatch:
         listening = await asyncio.gather(*map(is_listening, watched.reached))
         return bool(listening) and not any(listening) and await _is_disconnected(watched)
 
+    async def has_vanished(self, broker_id: int, epoch: int, within_s: float) -> bool:
+        """Whether the listeners that were reached accept no connection now. False if none was ever reached."""
+        watched = self._watched.get(broker_id)
+        if watched is None or watched.epoch != epoch:
+            return False
+        accepting = await asyncio.gather(*(accepts_connections(one, within_s) for one in watched.reached))
+        return bool(accepting) and not any(accepting)
+
     def _on_closed(self, broker_id: int, watched: _WatchedBroker, connection: ClientLiveness) -> None:
         watched.connections.remove(connection)
         if self._watched.get(broker_id) is watched:
@@ -93,7 +100,7 @@ async def _reach(watched: _WatchedBroker, address: Address) -> None:
 
 
 async def _is_disconnected(watched: _WatchedBroker) -> bool:
-    for pause_s in _CLOSED_AFTER_S:
+    for pause_s in CLOSED_AFTER_S:
         await asyncio.sleep(pause_s)
         if not any(connection.is_connected() for connection in watched.connections):
             return True

@@ -101,6 +101,13 @@ class BrokerHeartbeat:
     lease_ms: int = 0
     unwritable_directories: Sequence[bytes] = ()
     slow_directories: Sequence[bytes] = ()
+    sync_ms: int = 0
+    """How long a sync usually takes on the broker's slowest disk, or 0 if it has too few."""
+    unreachable_nodes: Sequence[int] = ()
+    bound_clients: int = 0
+    """The connections of AMQP and SQS, whose clients may know no other node."""
+    set_aside_id: int = 0
+    """That of the last response. With it the broker says that it has dropped its lease."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +118,11 @@ class HeartbeatOutcome:
     is_caught_up: bool = False
     is_fenced: bool = True
     should_shut_down: bool = False
+    set_aside_id: int = 0
+    """Not 0 while the broker is set aside (`set_aside`)."""
+    set_aside_reason: str = ""
+    others_sync_ms: int = 0
+    """The `sync_ms` that is usual on the other hosts, or 0."""
 
 
 @dataclass(frozen=True, slots=True)

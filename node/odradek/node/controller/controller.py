@@ -99,6 +99,7 @@ class Controller:
             self._operations,
             new_timer,
             probe,
+            random,
         )
         self._balance_timer = new_timer(self._on_balance_due)
         self._balance_due_ms: int | None = None

@@ -4,9 +4,14 @@ A heartbeat that changes nothing is answered from the image; others are written 
 response renews the broker's lease (its time-limited right to act as partition leader), so follow-up ISR changes run in
 background tasks. No response renews a lease while a change that fences the broker is queued or being written.
 
-A broker is fenced when its session expires, when its connection breaks and its listener refuses a new one (a probe), or
-when its connection ends after a controlled shutdown. A new active controller probes all brokers once, because it cannot
-see their connections to the previous controller break. `broker_watch` probes the nodes that are only brokers.
+A broker is fenced
+* when its session expires, which is early if its machine has vanished (`sessions`),
+* when its connection breaks and its listener refuses a new one (a probe),
+* when its connection ends after a controlled shutdown, or
+* when its links to other nodes fail (`set_aside`).
+
+A new active controller probes all brokers once, because it cannot see their connections to the previous controller
+break. `broker_watch` probes the nodes that are only brokers.
 """
 
 from __future__ import annotations
@@ -16,10 +21,11 @@ import logging
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import replace
+from random import Random
 from typing import Any, NamedTuple
 
 from odradek.common.addresses import format_address
-from odradek.common.slices import Steps, finish, run
+from odradek.common.slices import Steps, finish, run, spawn
 from odradek.node.controller import brokers
 from odradek.node.controller.broker_watch import BrokerWatch
 from odradek.node.controller.brokers import (
@@ -32,8 +38,9 @@ from odradek.node.controller.brokers import (
 from odradek.node.controller.elections import RulesOf
 from odradek.node.controller.operations import ControllerError, OperationQueue, not_controller
 from odradek.node.controller.sessions import BrokerSession, BrokerSessions
+from odradek.node.controller.set_aside import SetAside, SickHosts
 from odradek.node.controller.settings import ControllerSettings
-from odradek.node.controller.slow_brokers import is_dispensable, with_slow_as_unwritable
+from odradek.node.controller.slow_brokers import is_dispensable, others_sync_ms, with_slow_as_unwritable
 from odradek.node.controller.state import MetadataState
 from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.metadata.records import ControllerResult
@@ -65,6 +72,7 @@ class BrokerMembership:
         operations: OperationQueue,
         new_timer: NewTimer,
         probe: ControllerRequests | None,
+        random: Random,
     ) -> None:
         self.settings = settings
         self._node_id = node_id
@@ -73,6 +81,9 @@ class BrokerMembership:
         self._operations = operations
         self._probe = probe
         self._sessions = BrokerSessions(settings.session_timeout_ms, settings.heartbeat_interval_ms)
+        self._random = random
+        self._sick = self._new_sick_hosts()
+        self._review: asyncio.Future[None] | None = None
         self._timer = RunningTimer(new_timer, self._on_due)
         self.watch = BrokerWatch(self.on_broker_lost)
         self._tasks: set[asyncio.Task[None]] = set()
@@ -100,6 +111,9 @@ class BrokerMembership:
         """Drop all sessions, tasks and waiting registrations, because this controller is no longer active."""
         self._timer.cancel()
         self._sessions.clear()
+        self._sick = self._new_sick_hosts()
+        if self._review is not None:
+            self._review.cancel()
         self._has_deferred_shrinks = False
         for task in self._tasks:
             task.cancel()
@@ -153,15 +167,31 @@ class BrokerMembership:
         broker = image.brokers.get(broker_id)
         if broker is None or broker.epoch != heartbeat.broker_epoch or self.settings.is_alone:
             return finish(self._process_heartbeat(image, heartbeat)).response
+        session = self._note_heartbeat(image, broker, heartbeat)
+        if heartbeat.slow_directories and not await self._is_dispensable(broker_id, session):
+            heartbeat = replace(heartbeat, slow_directories=())
+        if heartbeat.want_shut_down and broker.is_active:
+            if broker_id not in self._leaving or self._leaving[broker_id].done():
+                self._leaving[broker_id] = self._start(self._shut_down(broker, heartbeat, session))
+            # Committing the shutdown may take longer than the broker's lease, and it leads until then.
+            await asyncio.wait([self._leaving[broker_id]], timeout=self.settings.heartbeat_interval_ms / 1000)
+            heartbeat = replace(heartbeat, want_shut_down=False, want_fence=False)
+        outcome = await self._renew_or_refuse(broker, heartbeat, session)
+        if not heartbeat.sync_ms:
+            return outcome
+        return replace(outcome, others_sync_ms=others_sync_ms(image, self._sessions, broker_id))
+
+    def _note_heartbeat(
+        self, image: MetadataImage, broker: BrokerImage, heartbeat: BrokerHeartbeat
+    ) -> BrokerSession:
+        """Extend the broker's session, and start the background work that its heartbeat calls for."""
+        broker_id, now_ms = broker.broker_id, self._timer.monotonic_ms()
         known = self._sessions.get(broker_id)
         is_first = known is None or not known.heard
         session = self._sessions.touch(
-            broker_id,
-            broker.epoch,
-            heartbeat.metadata_offset,
-            self._timer.monotonic_ms(),
-            heartbeat.lease_ms,
+            broker_id, broker.epoch, heartbeat.metadata_offset, now_ms, heartbeat.lease_ms
         )
+        session.sync_ms = heartbeat.sync_ms
         self._timer.schedule(self._sessions.next_deadline_ms())
         if session.takeover is not None:
             self._resume_takeovers(broker_id)
@@ -174,17 +204,21 @@ class BrokerMembership:
         ):
             session.unwritable_checked_at = (image.applied_index, self._sessions.heard())
             self._start(self._leave_if_unwritable(broker_id, session))
-        if heartbeat.slow_directories and not await self._is_dispensable(broker_id, session):
-            heartbeat = replace(heartbeat, slow_directories=())
-        if heartbeat.want_shut_down and broker.is_active:
-            if broker_id not in self._leaving or self._leaving[broker_id].done():
-                self._leaving[broker_id] = self._start(self._shut_down(broker, heartbeat, session))
-            # Committing the shutdown may take longer than the broker's lease, and it leads until then.
-            await asyncio.wait([self._leaving[broker_id]], timeout=self.settings.heartbeat_interval_ms / 1000)
-            heartbeat = replace(heartbeat, want_shut_down=False, want_fence=False)
+        self._sick.on_heartbeat(image, heartbeat, is_first, now_ms)
+        if self._sick.wants_review and (self._review is None or self._review.done()):
+            self._review = spawn(self._sick.review(image, self._rules_of(image), self._timer.monotonic_ms))
+        return session
+
+    async def _renew_or_refuse(
+        self, broker: BrokerImage, heartbeat: BrokerHeartbeat, session: BrokerSession
+    ) -> HeartbeatOutcome:
+        """Carry out a heartbeat. An outcome that is not `is_fenced` renews the broker's lease."""
+        broker_id = broker.broker_id
         while True:
+            aside = self._sick.decision_for(self._state.image, broker_id)
+            if aside is not None:
+                return await self._keep_aside(aside, broker, heartbeat, session)
             outcome = await self._outcome(broker, heartbeat, session)
-            session.is_shutdown_granted = session.is_shutdown_granted or outcome.should_shut_down
             if outcome.is_fenced:
                 return outcome
             # The response renews a lease, so first confirm that this controller has not been replaced.
@@ -192,15 +226,48 @@ class BrokerMembership:
             after = self._state.image.brokers.get(broker_id)
             if after is None or after.epoch != broker.epoch or after.fenced:
                 return replace(outcome, is_fenced=True)
-            if not self._operations.is_fencing(broker_id):
+            is_set_aside = self._sick.decision_for(self._state.image, broker_id) is not None
+            if not is_set_aside and not self._operations.is_fencing(broker_id):
                 break
         if broker.fenced:
             log.info("broker %d is not fenced any longer: it may lead partitions", broker_id)
             self._warn_of_shared_addresses(after)
         return outcome
 
+    async def _keep_aside(
+        self, aside: SetAside, broker: BrokerImage, heartbeat: BrokerHeartbeat, session: BrokerSession
+    ) -> HeartbeatOutcome:
+        """Refuse the lease of a broker that is set aside, and fence the broker once its last lease has ended."""
+        lease_ms = heartbeat.lease_ms or self.settings.session_timeout_ms
+        has_lease_ended = aside.has_lease_ended(heartbeat, lease_ms, self._timer.monotonic_ms())
+        was_fenced = self._state.image.brokers.get(broker.broker_id, broker).fenced
+        is_fenced = was_fenced or has_lease_ended
+        outcome = await self._outcome(
+            broker, replace(heartbeat, want_fence=True) if is_fenced else heartbeat, session
+        )
+        if outcome.is_fenced and not was_fenced:
+            log.warning("broker %d is fenced: %s", broker.broker_id, aside.reason)
+        return replace(outcome, is_fenced=True, set_aside_id=aside.decision_id, set_aside_reason=aside.reason)
+
+    def _new_sick_hosts(self) -> SickHosts:
+        return SickHosts(self._node_id, self._heard_ms, self._is_silent, self._random)
+
+    def _is_silent(self, broker_id: int) -> bool:
+        session = self._sessions.get(broker_id)
+        return session is None or session.lease_ends_ms <= self._timer.monotonic_ms()
+
+    def _heard_ms(self, node_id: int) -> int:
+        """Return when a broker has sent its last heartbeat. For a controller, now if it answers. Otherwise -1."""
+        if node_id in self._state.image.brokers:
+            session = self._sessions.get(node_id)
+            return -1 if session is None else session.heard_ms
+        is_heard = node_id == self._node_id or self._operations.answers(node_id)
+        return self._timer.monotonic_ms() if is_heard else -1
+
     async def _is_dispensable(self, broker_id: int, session: BrokerSession) -> bool:
         image = self._state.image
+        if self._sick.aside is not None:
+            return False
         if session.dispensable_at[0] != image.applied_index:
             found = await run(is_dispensable(image, broker_id, self._rules_of(image)))
             session.dispensable_at = image.applied_index, found
@@ -230,6 +297,7 @@ class BrokerMembership:
                 fences=broker_id if brokers.asks_for_fence(broker, heartbeat) else None,
             )
             self._note_state(broker_id, session)
+        session.is_shutdown_granted = session.is_shutdown_granted or outcome.should_shut_down
         return outcome
 
     async def _shut_down(
@@ -372,6 +440,10 @@ class BrokerMembership:
 
     def _on_due(self, now_ms: int) -> int | None:
         self._resume_takeovers(None, now_ms)
+        for broker_id, session in self._sessions.pop_silent(now_ms):
+            broker = self._state.image.brokers.get(broker_id)
+            if broker is not None and not broker.fenced and broker_id != self._node_id:
+                self._start(self._probe_machine(broker_id, session))
         for broker_id, epoch in self._sessions.pop_lapsed(now_ms):
             broker = self._state.image.brokers.get(broker_id)
             if broker is not None and broker.epoch == epoch and not broker.fenced:
@@ -385,6 +457,21 @@ class BrokerMembership:
         if session_ms is not None:
             deadlines.append(session_ms)
         return min(deadlines, default=None)
+
+    async def _probe_machine(self, broker_id: int, session: BrokerSession) -> None:
+        """End the session of a silent broker with its lease, if its machine accepts no connection."""
+        heard_ms = session.heard_ms
+        check_s = self.settings.reachability_check_ms / 1000
+        has_vanished = self._probe is not None and await self._probe.has_vanished(broker_id)
+        has_vanished = has_vanished or await self.watch.has_vanished(broker_id, session.epoch, check_s)
+        if has_vanished:
+            try:
+                # To a controller that is cut off, all others seem gone. Its fences must not get into its log.
+                await self._operations.confirm_active()
+            except ControllerError:
+                has_vanished = False
+        self._sessions.on_probed(session, heard_ms, has_vanished, self._timer.monotonic_ms())
+        self._timer.schedule(self._sessions.next_deadline_ms())
 
     def _start_probe(self, broker_id: int, epoch: int) -> None:
         if broker_id not in self._probed:
@@ -426,12 +513,9 @@ class BrokerMembership:
             log.exception("broker %d could not be fenced", broker_id)
         session = self._sessions.get(broker_id)
         if is_fenced:
-            log.log(
-                logging.INFO if session is not None and session.is_shutdown_granted else logging.WARNING,
-                "broker %d is fenced: %s",
-                broker_id,
-                reason or "it sent no heartbeat within its session timeout",
-            )
+            _log_fence(broker_id, session, reason)
+        if is_fenced and reason is None:
+            self._sick.on_fenced_for_silence(broker_id, epoch)
         if session is None or session.epoch != epoch:
             return
         if is_settled:
@@ -451,6 +535,18 @@ class BrokerMembership:
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             log.error("watching brokers failed", exc_info=error)
+
+
+def _log_fence(broker_id: int, session: BrokerSession | None, reason: str | None) -> None:
+    if reason is None and session is not None and session.has_vanished:
+        reason = "its lease has ended, and its machine accepts no connection"
+    level = logging.INFO if session is not None and session.is_shutdown_granted else logging.WARNING
+    log.log(
+        level,
+        "broker %d is fenced: %s",
+        broker_id,
+        reason or "it sent no heartbeat within its session timeout",
+    )
 
 
 def _is_restart(known: BrokerImage, wanted: BrokerImage) -> bool:

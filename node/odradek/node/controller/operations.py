@@ -93,6 +93,11 @@ class OperationQueue:
     def leader_id(self) -> int | None:
         return None if self._log is None else self._log.leader_id
 
+    def answers(self, node_id: int) -> bool:
+        """Whether another controller has lately responded to this one, which is active."""
+        members = () if self._log is None else self._log.status().members
+        return any(member.node_id == node_id and member.answers for member in members)
+
     def require_active(self) -> None:
         if not self.is_active:
             raise not_controller()

@@ -4,7 +4,10 @@ After a confirmed heartbeat, a broker may act as a leader for the length of its 
 each heartbeat. Its session lasts for this controller's timeout, and at least as long as that lease. So no other broker
 is elected while this one may still acknowledge writes, whatever the settings of the two nodes are.
 
-A new active controller gives every broker a fresh session. That session outlasts any lease from the previous
+The rest of the session is patience with a busy process. So after half a lease without a heartbeat, the controller
+probes the broker's machine. If that accepts no connection, the session ends with the lease.
+
+A new active controller gives every broker a fresh session and a fresh lease. That outlasts any lease from the previous
 controller, which renewed leases only before this election (a quorum confirmed each), and only for a length that is
 stored in the metadata. An older broker that reports no lease gets this controller's timeout.
 
@@ -32,6 +35,11 @@ class BrokerSession:
 
     epoch: int
     lapses_ms: int
+    lease_ends_ms: int = 0
+    """No lease that any controller has granted to the broker lasts beyond this time."""
+    probe_ms: int | None = None
+    """When to probe the broker's machine, unless a heartbeat arrives. None while a probe runs, or could not help."""
+    has_vanished: bool = False
     heard_ms: int = -1
     metadata_offset: int = -1
     is_connection_gone: bool = False
@@ -42,6 +50,8 @@ class BrokerSession:
     """The log index and the set of live brokers at the last attempt to remove its unwritable replicas from ISRs."""
     dispensable_at: tuple[int, bool] = (-1, False)
     """A log index, and whether the ISRs could then do without this broker (`slow_brokers`)."""
+    sync_ms: int = 0
+    """How long a sync usually takes on the broker's slowest disk, or 0."""
     is_shutdown_granted: bool = False
     is_being_fenced: bool = False
     takeover: tuple[bytes, int] | None = None
@@ -78,7 +88,9 @@ class BrokerSessions:
         """Start fresh sessions for the unfenced `brokers`, given as (broker id, epoch, lease length)."""
         self.clear()
         for broker_id, epoch, lease_ms in brokers:
-            self._by_broker[broker_id] = BrokerSession(epoch, now_ms + max(self._timeout_ms, lease_ms))
+            session = BrokerSession(epoch, 0)
+            self._extend(session, now_ms, lease_ms)
+            self._by_broker[broker_id] = session
 
     def clear(self) -> None:
         self._by_broker.clear()
@@ -99,11 +111,37 @@ class BrokerSessions:
         if session is None or session.epoch != epoch:
             session = BrokerSession(epoch, 0)
             self._by_broker[broker_id] = session
-        session.lapses_ms = now_ms + max(self._timeout_ms, lease_ms)
+        self._extend(session, now_ms, lease_ms)
         session.heard_ms = now_ms
         session.metadata_offset = metadata_offset
         session.is_connection_gone = False
         return session
+
+    def _extend(self, session: BrokerSession, now_ms: int, lease_ms: int) -> None:
+        lease_ms = lease_ms or self._timeout_ms
+        session.lapses_ms = now_ms + max(self._timeout_ms, lease_ms)
+        session.lease_ends_ms = now_ms + lease_ms
+        session.probe_ms = now_ms + lease_ms // 2 if lease_ms < self._timeout_ms else None
+        session.has_vanished = False
+
+    def pop_silent(self, now_ms: int) -> list[tuple[int, BrokerSession]]:
+        """Return the brokers whose machines are to be probed now. Each is returned once, until `on_probed`."""
+        silent = []
+        for broker_id, session in sorted(self._by_broker.items()):
+            if session.probe_ms is not None and session.probe_ms <= now_ms:
+                session.probe_ms = None
+                silent.append((broker_id, session))
+        return silent
+
+    def on_probed(self, session: BrokerSession, heard_ms: int, has_vanished: bool, now_ms: int) -> None:
+        """Apply the result of a probe that began when the broker was last heard at `heard_ms`."""
+        if session.heard_ms != heard_ms:
+            return
+        if has_vanished:
+            session.has_vanished = True
+            session.lapses_ms = session.lease_ends_ms
+        else:
+            session.probe_ms = now_ms + self._heartbeat_ms
 
     def heard(self) -> frozenset[int]:
         """Return the brokers that have contacted this controller, and whose connection has not broken since."""
@@ -114,9 +152,11 @@ class BrokerSessions:
         )
 
     def next_deadline_ms(self) -> int | None:
-        """Return when the next broker session expires unless a heartbeat arrives, or None without sessions."""
+        """Return when the next session expires or is probed unless a heartbeat arrives, or None without sessions."""
         sessions = self._by_broker.values()
-        return min((session.lapses_ms for session in sessions if not session.is_being_fenced), default=None)
+        deadlines = [session.lapses_ms for session in sessions if not session.is_being_fenced]
+        deadlines += [session.probe_ms for session in sessions if session.probe_ms is not None]
+        return min(deadlines, default=None)
 
     def pop_lapsed(self, now_ms: int) -> list[tuple[int, int]]:
         """Return (broker id, epoch) of the expired sessions. Each is returned once, for the caller to fence."""

@@ -11,7 +11,19 @@ from dataclasses import replace
 from odradek.common.slices import Steps
 from odradek.node.controller.brokers import BrokerHeartbeat
 from odradek.node.controller.elections import RulesOf
+from odradek.node.controller.sessions import BrokerSessions
 from odradek.node.metadata.image import PARTITIONS_PER_STEP, MetadataImage
+
+
+def others_sync_ms(image: MetadataImage, sessions: BrokerSessions, broker_id: int) -> int:
+    """Return how long a sync usually takes on the other hosts, by their last heartbeats. 0 if none has said."""
+    host_id = image.host_of(broker_id)
+    times_ms = []
+    for other in image.brokers.values():
+        session = sessions.get(other.broker_id)
+        if other.host_id != host_id and session is not None and session.sync_ms:
+            times_ms.append(session.sync_ms)
+    return sorted(times_ms)[len(times_ms) // 2] if times_ms else 0
 
 
 def is_dispensable(image: MetadataImage, broker_id: int, rules_of: RulesOf) -> Steps[bool]:

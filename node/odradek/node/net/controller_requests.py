@@ -17,6 +17,7 @@ from odradek.node.net.peer import (
     encode_request,
     is_listening,
 )
+from odradek.node.net.reachability import Reachability
 from odradek.proto.kafka.schema import Message
 from odradek.raft.ports import Address, CannotBeAskedError, NotAskedError
 
@@ -31,10 +32,12 @@ class ControllerRequests:
         ask: Callable[[int, bytes, int], Awaitable[bytes]],
         address_of: Callable[[int], Address | None],
         brokers: Links,
+        reachability: Reachability,
     ) -> None:
         self._ask = ask
         self._address_of = address_of
         self._brokers = brokers
+        self._reachability = reachability
 
     async def request(self, node_id: int, message: Message, version: int, timeout_ms: int) -> Message:
         """Send a Kafka request to a controller and return the response. Raises ConnectionError or TimeoutError."""
@@ -48,6 +51,15 @@ class ControllerRequests:
         return await slices.run(decode_response(answer, api_key_of(message), version))
 
     async def is_listening(self, node_id: int) -> bool:
-        """Probe a node's controller listener, as its others may be unreachable. False only if it refuses to connect."""
+        """Probe a node's controller listener, as its others may be unreachable. False only if its process is gone.
+
+        A firewall may refuse new connections too, but leaves the old ones open."""
         address = self._address_of(node_id)
-        return address is None or await is_listening(address)
+        if address is None or await is_listening(address):
+            return True
+        return not await self._reachability.has_closed_all(address)
+
+    async def has_vanished(self, node_id: int) -> bool:
+        """Whether a node's controller listener accepts no connection. False for a node without one."""
+        address = self._address_of(node_id)
+        return address is not None and not await self._reachability.accepts(address)

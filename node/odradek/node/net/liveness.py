@@ -1,4 +1,4 @@
-"""Asks the kernel whether a client is still connected, and whether it still reads its responses.
+"""Asks the kernel whether the other side of a connection is still there, and whether it still reads.
 
 The event loop cannot detect either. It reports a close only after all earlier bytes, and not while reading is paused.
 Linux reports a socket as writable only when a third of its buffer is free, which may be more than a megabyte.
@@ -17,6 +17,8 @@ from typing import Final
 
 _RECEIVED: Final = Struct("=B51xI")  # tcpi_state, tcpi_last_data_recv
 _SENT: Final = Struct("=24xI16xI96xI")  # tcpi_unacked, tcpi_last_data_sent, tcpi_notsent_bytes
+_REPEATED: Final = Struct("=2xBB")  # tcpi_retransmits, tcpi_probes
+_TCP_THIN_LINEAR_TIMEOUTS: Final = 16
 _ESTABLISHED: Final = 1
 _KERNEL_TICK_MS: Final = 10
 _SILENT_S: Final = 8
@@ -86,13 +88,20 @@ def is_established(transport: asyncio.BaseTransport) -> bool:
 def break_when_silent(sock: socket.socket | None) -> None:
     """Have Linux end a connection whose other host has not answered for `_SILENT_S`. That of a paused process answers.
 
-    TCP doubles its pauses, so after a long outage the connection would stay silent for up to as long again."""
+    TCP doubles its pauses, so after a long outage the connection would stay silent for up to as long again. With few
+    packets in flight, the first six pauses stay short, so that a lossy link delays no heartbeat for long."""
     if sock is not None and sys.platform == "linux":
         with suppress(OSError):  # it is closed already
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _SILENT_S // 2)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000 * _SILENT_S)
+            sock.setsockopt(socket.IPPROTO_TCP, _TCP_THIN_LINEAR_TIMEOUTS, 1)
+
+
+def is_repeating(sock: socket.socket | None) -> bool:
+    """Whether a retransmission or a keepalive probe of the socket still has no acknowledgement. False if unknown."""
+    return any(tcp_info(sock, _REPEATED) or ())
 
 
 def is_sending(sock: socket.socket | None, within_s: float) -> bool:

@@ -129,6 +129,10 @@ class PeerConnection(asyncio.BufferedProtocol):
         """The event-loop time until which the connection may be reused. After it, its SASL session may have expired."""
 
     @property
+    def transport(self) -> asyncio.Transport | None:
+        return self._transport
+
+    @property
     def is_open(self) -> bool:
         return self._transport is not None and not self._transport.is_closing()
 

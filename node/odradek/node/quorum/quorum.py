@@ -125,6 +125,8 @@ class LocalQuorum:
         self._loading: ShardLoading | None = None
         self._announced_id: int | None = None
         """The active controller that was last logged."""
+        self.may_coordinate: Callable[[int], bool] = lambda node_id: True
+        """Whether a voter may lead coordinator shards: it is not a fenced broker."""
         self.balance_interval_s = _BALANCE_INTERVAL_S
         self.settled_after_s = _SETTLED_S
         self.patience_s = _PATIENCE_S
@@ -446,7 +448,15 @@ class LocalQuorum:
         if self.voter_changes is not None and self.metadata.is_leader:
             self.voter_changes.add_learners(self._registered)
         self._announce_controller()
-        shard_leaders.balance(self._config.node_id, self._shards, self._is_settled)
+        self.place_shards()
+
+    def place_shards(self) -> None:
+        """Start to move this node's coordinator shards to their preferred leaders, or all away if it is fenced."""
+        node_id = self._config.node_id
+        if self.may_coordinate(node_id):
+            shard_leaders.balance(node_id, self._shards, self._is_settled)
+        else:
+            shard_leaders.give_up(node_id, self._shards, self._may_take_over)
 
     def _announce_controller(self) -> None:
         leader_id = self.metadata.status().leader_id
@@ -476,7 +486,10 @@ class LocalQuorum:
             follow(self.metadata, group)
 
     def _is_settled(self, node_id: int) -> bool:
-        return self.peers.back_for_s(node_id) >= self.settled_after_s
+        return self.may_coordinate(node_id) and self.peers.back_for_s(node_id) >= self.settled_after_s
+
+    def _may_take_over(self, node_id: int) -> bool:
+        return self.may_coordinate(node_id) and node_id in self.peers.reachable
 
 
 def _host_settings(config: NodeConfig, ports: NodePorts) -> HostSettings:

@@ -191,6 +191,10 @@ class RemoteQuorum:
         """The ids of the voters, from the settings and from the controllers' last responses."""
         return frozenset(node_id for node_id in self._addresses if node_id >= 0)
 
+    def address_of(self, node_id: int) -> Address | None:
+        """Where this node polls a controller; None for any other node."""
+        return self._addresses.get(node_id)
+
     def _note_voters(self, response: PollControllerResponse, dialled: Address) -> None:
         """Update the voters' addresses from a poll response. Configured ones stay; only the active controller drops
         any."""

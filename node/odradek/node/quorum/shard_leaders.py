@@ -1,4 +1,4 @@
-"""Spreads the leaders of the coordinator shards over the voters, and hands leadership over at a shutdown.
+"""Spreads the leaders of the coordinator shards over the voters, and moves them off a fenced or stopping node.
 
 The preferred leader of shard i is voter i modulo their number. A shard moves there only when that voter is caught up
 and has been reachable for a while, because each move makes clients look for their coordinator again.
@@ -26,6 +26,25 @@ def balance(node_id: int, shards: Sequence[RaftGroup], is_settled: Callable[[int
             group.transfer_leadership(preferred).add_done_callback(_log_failed_transfer)
     if moves:
         log.info("moving coordinators of consumer groups: shard %s", ", ".join(moves))
+
+
+def give_up(node_id: int, shards: Sequence[RaftGroup], may_take_over: Callable[[int], bool]) -> None:
+    """Start to move each coordinator shard that this fenced node leads to another voter that answers.
+
+    The successor need not be caught up, because Raft completes its log during the transfer."""
+    moves: list[str] = []
+    for number, group in enumerate(shards):
+        if not group.is_leader:
+            continue
+        others = group.membership.incoming - {node_id}
+        answering = [one.node_id for one in group.status().members if one.node_id in others and one.answers]
+        successors = sorted(filter(may_take_over, answering))
+        if successors:
+            successor = successors[number % len(successors)]
+            moves.append(f"{number} to node {successor}")
+            group.transfer_leadership(successor).add_done_callback(_log_failed_transfer)
+    if moves:
+        log.info("this node is fenced, and gives up its coordinators: shard %s", ", ".join(moves))
 
 
 async def hand_over(node_id: int, groups: Sequence[RaftGroup]) -> None:

@@ -10,6 +10,7 @@ from odradek.common.addresses import format_address
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.net.peer import LOGIN_CLIENT_ID, PeerConnection
+from odradek.node.net.reachability import Reachability
 from odradek.node.security.authentication.sasl import LoginError
 from odradek.node.security.authentication.sasl_client import SaslClient
 from odradek.node.security.tls import transport as tls
@@ -27,9 +28,15 @@ class Dialer:
     """Opens connections to one listener of other nodes, with its TLS and its login."""
 
     def __init__(
-        self, config: NodeConfig, listener: str, certificates: Certificates, login_id: str = LOGIN_CLIENT_ID
+        self,
+        config: NodeConfig,
+        listener: str,
+        certificates: Certificates,
+        reachability: Reachability | None = None,
+        login_id: str = LOGIN_CLIENT_ID,
     ) -> None:
-        """`login_id` is the client id of the SASL requests."""
+        """`reachability` watches the connections. `login_id` is the client id of the SASL requests."""
+        self._reachability = reachability
         self._login_id = login_id
         self._config = config
         self._security = config.security_of(listener)
@@ -44,10 +51,7 @@ class Dialer:
 
     async def connect(self, connection: PeerConnection, address: Address) -> None:
         """Connects, does the TLS handshake and logs in. Raises OSError, also if the login is refused."""
-        if self._security.uses_tls:
-            await tls.connect(self._certificates, self._security.name, connection, *address)
-        else:
-            await asyncio.get_running_loop().create_connection(lambda: connection, *address)
+        await self._open(connection, address)
         if not self._security.uses_sasl:
             return
         try:
@@ -62,6 +66,19 @@ class Dialer:
             reason = f"this node cannot log in to {format_address(*address)}{settings}: {error}"
             self._refusals.warn(reason, "%s", reason)
             raise ConnectionError(reason) from None
+
+    async def _open(self, connection: PeerConnection, address: Address) -> None:
+        try:
+            if self._security.uses_tls:
+                await tls.connect(self._certificates, self._security.name, connection, *address)
+            else:
+                await asyncio.get_running_loop().create_connection(lambda: connection, *address)
+        except (OSError, asyncio.CancelledError):  # the caller's timeout cancels
+            if self._reachability is not None:
+                self._reachability.on_failed(address)
+            raise
+        if self._reachability is not None and connection.transport is not None:
+            self._reachability.on_connected(address, connection.transport)
 
 
 async def log_in(connection: PeerConnection, login: SaslClient, client_id: str = LOGIN_CLIENT_ID) -> None:

@@ -77,7 +77,7 @@ class ControllerListeners:
                 raise cannot_listen(configured.address, "listeners", error) from None
         if self.listeners:
             dialled = config.controller_listener_names[0]
-            self._connections.dialer = Dialer(config, dialled, node.certificates)
+            self._connections.dialer = Dialer(config, dialled, node.certificates, node.reachability)
             if not config.is_alone:
                 self._connections.dialer.prepare()
 

@@ -16,7 +16,6 @@ from typing import Final
 from odradek.common.addresses import is_wildcard
 from odradek.node.cluster.lifecycle import BrokerHealth, BrokerLifecycle, RegistrationRefusedError
 from odradek.node.cluster.registration import registration_request
-from odradek.node.cluster.slow_disks import SlowDisks
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.controller.operations import TIMEOUT_MS, ControllerError
 from odradek.node.coordinator.config import settings_to_register
@@ -122,8 +121,9 @@ async def register_broker(
             config,
             node.router,
             node.lease,
+            node.service_state,
             request,
-            partial(_health, node, SlowDisks()),
+            partial(_health, node),
             applied_index,
             node.elapsed_ms,
             lambda: (own := node.broker(node.node_id)) is not None and own.epoch == node.broker_epoch(),
@@ -214,9 +214,25 @@ def warn_of_stranded_partitions(image: MetadataImage, former: frozenset[int]) ->
         )
 
 
-def _health(node: Node, slow_disks: SlowDisks) -> BrokerHealth:
-    slow = slow_disks.check(node.log_dirs.dirs, node.monotonic_ms())
-    return node.health()._replace(slow=[one for path, one in node.directory_ids.items() if path in slow])
+def _health(node: Node) -> BrokerHealth:
+    """Take the measurements for a heartbeat."""
+    assert node.lifecycle is not None, "it sends the heartbeats"
+    now_ms = node.monotonic_ms()
+    slow = node.slow_disks.check(node.log_dirs.dirs, now_ms, node.lifecycle.others_sync_ms)
+    node.unreachable_peers.check_fetchers(now_ms, is_set_aside=node.service_state.is_set_aside)
+    unreachable = sorted(node.unreachable_peers.find())
+    return node.health()._replace(
+        slow=[one for path, one in node.directory_ids.items() if path in slow],
+        sync_ms=node.slow_disks.usual_ms,
+        unreachable_nodes=unreachable,
+        bound_clients=_bound_clients(node) if unreachable else 0,
+    )
+
+
+def _bound_clients(node: Node) -> int:
+    of_amqp = 0 if node.loaded_amqp is None else len(node.loaded_amqp.clients)
+    of_aws = 0 if node.aws_listener is None else node.aws_listener.connection_count
+    return of_amqp + of_aws
 
 
 def _has_others(node: Node) -> bool:

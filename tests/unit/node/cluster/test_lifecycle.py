@@ -1,14 +1,17 @@
 """A broker's life as its controller sees it: what is sent, and when the node serves."""
 
 import asyncio
+from functools import partial
 
 import pytest
 
 from odradek.node.cluster import lifecycle as module
 from odradek.node.cluster.lease import Lease
 from odradek.node.cluster.lifecycle import BrokerHealth, BrokerLifecycle, RegistrationRefusedError
+from odradek.node.cluster.service_state import ServiceState
 from odradek.node.config import NodeConfig
 from odradek.node.requests.router import NoAnswerError
+from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.controller import (
     BrokerHeartbeatResponse,
@@ -69,6 +72,7 @@ def made(controller, settings=None, shortened_topics=()):
         config,
         controller,
         lease,
+        ServiceState(config, partial(DeadlineTimer, asyncio.get_running_loop()), lambda: False),
         registration,
         lambda: OBSTACLES,
         lambda: 5,
@@ -279,10 +283,10 @@ async def test_heartbeats_are_frequent_enough_for_the_lease(
     assert len(caplog.records) == warnings
 
 
-async def test_a_slow_answer_is_awaited_for_half_the_lease_and_shortens_the_next_pause():
+async def test_a_slow_answer_is_awaited_for_half_the_session_and_shortens_the_next_pause():
     controller, now_ms = Controller(), [0]
     lifecycle, _ = made(controller, {"broker.heartbeat.interval.ms": "250"})
     lifecycle._elapsed_ms = lambda: now_ms[-1]
     controller.on_heartbeat = lambda: now_ms.append(200)
     assert await lifecycle._beat_once() == 51
-    assert 20 < controller.timeout_s < 31
+    assert 2 < controller.timeout_s < 3.26

@@ -25,7 +25,11 @@ class Listeners:
 
     def __init__(self):
         self.refusing = set()
+        self.vanished = set()
         self.asked = []
+
+    async def has_vanished(self, broker_id):
+        return broker_id in self.vanished
 
     async def is_listening(self, broker_id):
         self.asked.append(broker_id)

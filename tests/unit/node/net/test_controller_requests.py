@@ -8,6 +8,7 @@ from tests.support.descriptors import no_descriptors
 
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.peer import PeerNotReachedError, PeerUnavailableError
+from odradek.node.net.reachability import Reachability
 from odradek.proto.kafka.headers import decode_request_header
 from odradek.proto.kafka.messages.controller import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 from odradek.raft.ports import CannotBeAskedError, NotAskedError
@@ -36,10 +37,12 @@ class Others:
         return None if self._port is None else ("127.0.0.1", self._port)
 
 
+def requests_to(others):
+    return ControllerRequests(others.ask, others.address_of, others, Reachability(100, lambda: None))
+
+
 async def heartbeat(others):
-    answer = await ControllerRequests(others.ask, others.address_of, others).request(
-        2, BrokerHeartbeatRequest(), 1, 100
-    )
+    answer = await requests_to(others).request(2, BrokerHeartbeatRequest(), 1, 100)
     assert isinstance(answer, BrokerHeartbeatResponse)
     return answer.error_code
 
@@ -72,13 +75,11 @@ async def test_a_node_is_gone_only_if_its_controller_listener_refuses():
     server = await asyncio.start_server(lambda reader, writer: writer.close(), "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     there = Others(port=port)
-    assert await ControllerRequests(there.ask, there.address_of, there).is_listening(2)
+    assert await requests_to(there).is_listening(2)
     with no_descriptors():
-        assert await ControllerRequests(there.ask, there.address_of, there).is_listening(2), (
-            "it could not be asked"
-        )
+        assert await requests_to(there).is_listening(2), "it could not be asked"
     server.close()
     await server.wait_closed()
-    assert not await ControllerRequests(there.ask, there.address_of, there).is_listening(2)
+    assert not await requests_to(there).is_listening(2)
     unknown = Others()
-    assert await ControllerRequests(unknown.ask, unknown.address_of, unknown).is_listening(2)
+    assert await requests_to(unknown).is_listening(2)

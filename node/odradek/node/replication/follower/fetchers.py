@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.replication.follower.fetcher_kinds import FetcherKind
-from odradek.node.replication.follower.follower import FollowerPorts, LeaderFetchers
+from odradek.node.replication.follower.follower import FollowerPorts, LeaderFetchers, ReplicaFetcher
 from odradek.node.replication.follower.session_handler import FetchState
 
 
@@ -56,6 +56,13 @@ class ReplicaFetchers:
         if not len(source):
             source.stop()
             self._sources = {key: one for key, one in self._sources.items() if one is not source}
+
+    def waiting(self, *, only_main: bool) -> Iterator[ReplicaFetcher]:
+        """Yield the fetchers that wait for a response of their leader."""
+        for source in self._sources.values():
+            for fetcher in [source.by_kind[FetcherKind.MAIN]] if only_main else source.by_kind:
+                if fetcher.is_waiting:
+                    yield fetcher
 
     def limit_max_wait(self, wait_ms_max: int | None) -> None:
         """Limit `max_wait_ms` of all fetchers while many partitions are about to be added. None lifts the limit."""

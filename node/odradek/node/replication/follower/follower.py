@@ -148,12 +148,25 @@ class ReplicaFetcher:
         self._is_stopped = False
         self._is_busy = False
         """Whether a request, its response or a pause is under way. Each ends with `_resume`."""
+        self._is_unanswered = False
+        """Whether the last Fetch has no response yet, or has failed."""
+        self._responses = 0
         self._timer: asyncio.Handle | None = None
         self._applying: asyncio.Future[None] | None = None
         self._finding_ranges: asyncio.Task[None] | None = None
 
     def __len__(self) -> int:
         return len(self._states)
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the fetcher waits for its leader, and not for this node's disk or a throttle."""
+        return self._is_busy and self._is_unanswered
+
+    @property
+    def progress(self) -> tuple[int, int]:
+        """A value that changes whenever bytes of a response arrive."""
+        return self._responses, self._claim.size
 
     def follow(
         self, partition: LocalPartition, followed: FetchState, first: Steps[ApplyResult] | None = None
@@ -279,6 +292,7 @@ class ReplicaFetcher:
                 return
             max_bytes = ports.config.response_bytes_max if self._pace is None else self._pace.next_bytes()
             request = fetch_request(wanted, ports.node_id, broker_epoch, ports.config, max_bytes)
+            self._is_unanswered = True
             self._channel.send(request, self._on_response)
             if self._is_main and wanted.max_wait_ms > HAND_OVER_MS:
                 source.after_main = {}
@@ -326,7 +340,10 @@ class ReplicaFetcher:
                 other._fetch()
         if isinstance(answer, Exception):
             self._on_failure(answer)
-        elif (rest := slices.begin(self._take_response(answer), 0)) and not rest.done():
+            return
+        self._is_unanswered = False
+        self._responses += 1
+        if (rest := slices.begin(self._take_response(answer), 0)) and not rest.done():
             self._applying = rest
             self._claim.hold(len(answer))
 

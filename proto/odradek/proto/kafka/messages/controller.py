@@ -125,6 +125,10 @@ class BrokerHeartbeatRequest(Message, key=63, versions="0-2", flexible="0+"):
     lease_ms: int = int32("0+", tag=10000)
     unwritable_log_dirs: list[bytes] = array(uuid, "0+", tag=10001)
     slow_log_dirs: list[bytes] = array(uuid, "0+", tag=10002)
+    sync_ms: int = int32("0+", tag=10003)
+    unreachable_nodes: list[int] = array(int32, "0+", tag=10004)
+    bound_clients: int = int32("0+", tag=10005)
+    set_aside_id: int = int64("0+", tag=10006)
 
 
 class BrokerHeartbeatResponse(Message, key=63, versions="0-2", flexible="0+"):
@@ -133,6 +137,9 @@ class BrokerHeartbeatResponse(Message, key=63, versions="0-2", flexible="0+"):
     is_caught_up: bool = boolean("0+")
     is_fenced: bool = boolean("0+", default=True)
     should_shut_down: bool = boolean("0+")
+    set_aside_id: int = int64("0+", tag=10000)
+    set_aside_reason: str = string("0+", tag=10001)
+    others_sync_ms: int = int32("0+", tag=10002)
 
 
 class AllocateProducerIdsRequest(Message, key=67, versions="0", flexible="0+"):

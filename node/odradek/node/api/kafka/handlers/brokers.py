@@ -56,6 +56,10 @@ async def broker_heartbeat(
         lease_ms=request.lease_ms,
         unwritable_directories=request.unwritable_log_dirs,
         slow_directories=request.slow_log_dirs,
+        sync_ms=request.sync_ms,
+        unreachable_nodes=request.unreachable_nodes,
+        bound_clients=request.bound_clients,
+        set_aside_id=request.set_aside_id,
     )
     outcome = await node.controller.heartbeat(heartbeat)
     if not outcome.error and node.feed.is_observed_by(request.broker_id):
@@ -65,6 +69,9 @@ async def broker_heartbeat(
         is_caught_up=outcome.is_caught_up,
         is_fenced=outcome.is_fenced,
         should_shut_down=outcome.should_shut_down,
+        set_aside_id=outcome.set_aside_id,
+        set_aside_reason=outcome.set_aside_reason,
+        others_sync_ms=outcome.others_sync_ms,
     )
 
 

@@ -1,0 +1,96 @@
+"""Finds the host to blame for the links that brokers report as broken in their heartbeats.
+
+A node that is down or has vanished cannot be reached either, and that must not count against the brokers that say so.
+So a link is *broken* only if both of its ends have been heard by the controller well after the first report.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from odradek.node.controller.brokers import BrokerHeartbeat
+from odradek.node.metadata.image import MetadataImage
+
+SETTLE_MS: Final = 750
+"""In this time a broker withdraws a report that was out of date, and the other brokers add theirs."""
+RETURN_MS: Final = 2_000
+"""A broker that returns, and the others, get this much longer to find that they reach each other again."""
+
+
+class BrokenLink(NamedTuple):
+    """The broker `source` cannot reach the node `target`."""
+
+    source: int
+    target: int
+
+    def __str__(self) -> str:
+        return f"node {self.source} cannot reach node {self.target}"
+
+
+@dataclass(slots=True)
+class _Report:
+    """What one broker has said last. `since_ms` has the nodes that it cannot reach."""
+
+    since_ms: dict[int, int] = field(default_factory=dict)
+    bound_clients: int = 0
+
+
+class BrokenLinks:
+    """The reports of all brokers, in the memory of the active controller."""
+
+    def __init__(self, controller_id: int) -> None:
+        self._controller_id = controller_id
+        self._reports: dict[int, _Report] = {}
+
+    def __bool__(self) -> bool:
+        return bool(self._reports)
+
+    def on_heartbeat(self, heartbeat: BrokerHeartbeat, counts: Callable[[int], bool], now_ms: int) -> None:
+        """Replace a broker's report. `counts` is false for a node that is known to be down, or is starting."""
+        source = heartbeat.broker_id
+        before = self._reports.pop(source, _Report())
+        report = _Report(bound_clients=heartbeat.bound_clients)
+        for target in heartbeat.unreachable_nodes:
+            if counts(source) and counts(target):
+                report.since_ms[target] = before.since_ms.get(target, now_ms)
+            else:
+                report.since_ms[target] = now_ms + RETURN_MS
+        if report.since_ms:
+            self._reports[source] = report
+
+    def reported(self, counts: Callable[[int], bool]) -> Iterator[BrokenLink]:
+        """Yield the reported links between nodes that count, also those whose ends have not been heard since."""
+        for source, report in sorted(self._reports.items()):
+            for target in report.since_ms:
+                if counts(source) and counts(target):
+                    yield BrokenLink(source, target)
+
+    def broken(self, counts: Callable[[int], bool], heard_ms: Callable[[int], int]) -> list[BrokenLink]:
+        """Return the links whose ends are both alive. `heard_ms` says when the controller has last heard a node."""
+        broken = []
+        for link in self.reported(counts):
+            settled_ms = self._reports[link.source].since_ms[link.target] + SETTLE_MS
+            if heard_ms(link.source) >= settled_ms and heard_ms(link.target) >= settled_ms:
+                broken.append(link)
+        return broken
+
+    def suspects(
+        self, image: MetadataImage, broken: list[BrokenLink], counts: Callable[[int], bool]
+    ) -> list[int]:
+        """Return the hosts that are an end of every broken link, the best one to do without first."""
+        if not broken:
+            return []
+        hosts = {broker.host_id for broker in image.brokers.values()}
+        for link in broken:
+            hosts &= {image.host_of(link.source), image.host_of(link.target)}
+        reported = list(self.reported(counts))
+
+        def cost(host_id: int) -> tuple[int, bool, int, int]:
+            accusers = {image.host_of(one.source) for one in reported if image.host_of(one.target) == host_id}
+            reports = [one for source, one in self._reports.items() if image.host_of(source) == host_id]
+            bound_clients = sum(report.bound_clients for report in reports)
+            return -len(accusers), host_id == self._controller_id, bound_clients, host_id
+
+        return sorted(hosts, key=cost)
