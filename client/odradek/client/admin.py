@@ -80,7 +80,6 @@ from odradek.client.queue_descriptions import (
 from odradek.client.queue_rules import checked_rules, explaining_old_nodes
 from odradek.client.records import Position, TopicPartition, check_int, isolation_of
 from odradek.client.security import Security
-from odradek.common.addresses import format_address
 from odradek.v1 import cluster_service_pb2 as cluster_pb
 from odradek.v1 import config_service_pb2 as config_pb
 from odradek.v1 import group_service_pb2 as group_pb
@@ -626,9 +625,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
 
     async def discover_nodes(self) -> None:
         """Learn the addresses of all live nodes, so that later calls work even if the `bootstrap` nodes are down."""
-        nodes = (await self.get_cluster()).nodes
-        listeners = [one for node in nodes if node.alive for one in node.listeners if one.name == "GRPC"]
-        self._connection.learn(format_address(one.host, one.port) for one in listeners)
+        self._connection.learn_nodes(await self._call(cluster_pb.GetClusterRequest()))
 
     async def add_voter(self, node_id: int) -> None:
         """Make a running controller a voter, which takes part in electing the active controller. The cluster must allow

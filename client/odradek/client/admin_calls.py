@@ -44,10 +44,11 @@ class AdminCalls:
         )
 
     async def _call_once(self, request: Any) -> Any:
-        """Make a call that is not idempotent, such as CreateTopic, without a retry after a broken connection. If there
-        are several nodes, a GetCluster first finds one that answers."""
-        if len(self._connection.addresses) > 1:
-            await self._call(cluster_pb.GetClusterRequest())
+        """Make a call that is not idempotent, such as CreateTopic, without a retry after a broken connection.
+
+        If there are several nodes, or the connection may have broken while idle, a GetCluster first tests it."""
+        if len(self._connection.addresses) > 1 or self._connection.cluster_id:
+            await self._call(cluster_pb.GetClusterRequest(identity_only=True))
         method = rpc_of(type(request))
         return await self._connection.call(method, request, timeout_ms=self._timeout_ms, is_repeatable=False)
 

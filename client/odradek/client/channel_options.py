@@ -1,4 +1,4 @@
-"""The options of the client's gRPC channels.
+"""The options of the client's gRPC channels, besides those of `keepalive`.
 
 No option governs reconnecting or DNS, because `node_link` opens a new channel for each connection."""
 
@@ -6,7 +6,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from odradek.client import forking
 from odradek.client.proxies import may_use_proxy
 
 SETUP_TIMEOUT_MS: Final = 10_000
@@ -17,14 +16,6 @@ CHANNEL_OPTIONS: Final = (
     ("grpc.max_send_message_length", -1),
     # Despite its name, this is the timeout of an attempt to connect.
     ("grpc.min_reconnect_backoff_ms", SETUP_TIMEOUT_MS),
-    # Only pings reveal a node whose machine is gone, or whose process is stopped: a connection to it ends after 12 s.
-    # gRPC awaits the answer to a ping for `ping_timeout_ms`, and by default stops pinging when it has no data to send.
-    ("grpc.keepalive_time_ms", 8_000),
-    ("grpc.keepalive_timeout_ms", forking.KEEPALIVE_TIMEOUT_MS),
-    ("grpc.http2.ping_timeout_ms", 4_000),
-    ("grpc.http2.max_pings_without_data", 0),
-    # An idle connection is pinged too, so that a NAT keeps it, and the next call does not wait on a dead one.
-    ("grpc.keepalive_permit_without_calls", 1),
     # gRPC's own retries would send a call on a new connection, which may lead to another node.
     ("grpc.enable_retries", 0),
     # Clients of one process do not share connections: large answers of one would hold up those of another.

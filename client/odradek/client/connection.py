@@ -2,7 +2,7 @@
 
 The first node that answers at a bootstrap address decides the cluster. Each new connection is checked against that
 cluster id, and each call carries it, so that a node of another cluster refuses the call. Every failure is raised as an
-`OdradekError`.
+`OdradekError`. A node that has lately refused a call is chosen only if no other is connected.
 """
 
 from __future__ import annotations
@@ -28,8 +28,9 @@ from odradek.client.node_link import CallMetadata, ClientIdentity, NodeLink, oth
 from odradek.client.rpc import RequestT, ResponseT, Rpc, rpc_of
 from odradek.client.security import Security
 from odradek.client.timeouts import TimeLimit
-from odradek.common.addresses import split_address
+from odradek.common.addresses import format_address, split_address
 from odradek.proto.call_metadata import LEADER_ID_KEY
+from odradek.v1.cluster_service_pb2 import GetClusterRequest, GetClusterResponse
 
 if TYPE_CHECKING:
     from odradek.client.node_link import Stream
@@ -46,6 +47,8 @@ _CAUSES_MAX: Final = 4
 """The most warnings about one address within that time."""
 _LAST_CHANCE_S: Final = 1.0
 """How long the nodes of a cluster have to answer before the client follows its bootstrap address to another."""
+_DISCOVERY_TIMEOUT_MS: Final = 2_000
+_GET_CLUSTER: Final = rpc_of(GetClusterRequest)
 _BROKEN: Final = ("UNAVAILABLE", "DEADLINE_EXCEEDED")
 _RETRY_BACKOFF_MS: Final = 50
 _RETRY_BACKOFF_MAX_MS: Final = 1_000
@@ -152,6 +155,11 @@ class ClusterConnection:
         """Replace the addresses that were learnt from metadata with those of the nodes that are alive now."""
         self._learnt = tuple(addresses)
 
+    def learn_nodes(self, cluster: GetClusterResponse) -> None:
+        """Learn the gRPC addresses of the nodes that are alive."""
+        listeners = [one for node in cluster.nodes if node.alive for one in node.listeners]
+        self.learn(format_address(one.host, one.port) for one in listeners if one.name == "GRPC")
+
     @property
     def preferred(self) -> str:
         """The address that the next call tries first: one that has answered before, if any has."""
@@ -166,9 +174,14 @@ class ClusterConnection:
         self._preferred = addresses[(at + 1) % len(addresses)]
 
     def explain(self) -> str:
-        """Return a suffix for timeout messages that lists the unreachable addresses with the reasons; "" if none."""
-        links = self._links.values()
-        return "".join(f"; no answer from {link.address}: {link.fault}" for link in links if link.fault)
+        """Return a suffix for timeout messages that says which addresses do not serve, and why; "" if all do."""
+        text = ""
+        for link in self._links.values():
+            if link.fault:
+                text += f"; no answer from {link.address}: {link.fault}"
+            elif refusal := link.refusal:
+                text += f"; {link.address} has refused a call: {refusal}"
+        return text
 
     # -- calls
 
@@ -322,9 +335,15 @@ class ClusterConnection:
         link = self._links.get(address)
         if link is None:
             self._loop = asyncio.get_running_loop()
-            link = NodeLink(address, self._client, self._on_fault, is_given=address in self._bootstrap)
+            is_given = address in self._bootstrap
+            link = NodeLink(
+                address, self._client, self._on_fault, is_given=is_given, is_any_ready=self._is_any_ready
+            )
             self._links[address] = link
         return link
+
+    def _is_any_ready(self) -> bool:
+        return _ready_one(self._links.values()) is not None
 
     async def _link_to_leader(self, node_id: int, address: str, deadline_s: float) -> NodeLink:
         direct = self._link(address)
@@ -348,12 +367,14 @@ class ClusterConnection:
     async def _any_link(self, deadline_s: float) -> NodeLink:
         """Return a connected link, and prefer it from now on. An address that is slow to connect holds up no other."""
         preferred = self._link(self._preferred)
-        if preferred.is_ready:
+        if preferred.is_ready and preferred.refusal is None:
             return preferred
-        addresses = self.addresses
-        at = addresses.index(self._preferred) if self._preferred in addresses else 0
-        links = [self._link(address) for address in addresses[at:] + addresses[:at]]
+        links = self._candidates()
         found = await self._first_ready(links, deadline_s)
+        if found is not None and found.refusal is not None and not self._learnt:
+            await self._ask_for_nodes(found, deadline_s)
+            links = self._candidates()
+            found = await self._first_ready(links, deadline_s)
         if found is None and (successor := self._successor()) and _after(0) < deadline_s:
             self._follow(successor)
             links = [self._link(address) for address in self._bootstrap]
@@ -364,6 +385,19 @@ class ClusterConnection:
             raise self._why_none_is_ready(links)
         self._preferred = found.address
         return found
+
+    def _candidates(self) -> list[NodeLink]:
+        """Return the links of all addresses, beginning with the preferred one. Nodes that refuse calls come last."""
+        addresses = self.addresses
+        at = addresses.index(self._preferred) if self._preferred in addresses else 0
+        links = [self._link(address) for address in addresses[at:] + addresses[:at]]
+        return sorted(links, key=lambda link: link.refusal is not None)
+
+    async def _ask_for_nodes(self, link: NodeLink, deadline_s: float) -> None:
+        """Learn the other nodes from one that refuses calls. Its metadata is stale, but addresses seldom change."""
+        until_s = min(deadline_s, _after(_DISCOVERY_TIMEOUT_MS))
+        with suppress(OdradekError):
+            self.learn_nodes(await self._send(link, _GET_CLUSTER, GetClusterRequest(), until_s, ""))
 
     async def _stand_in(self, deadline_s: float) -> NodeLink | None:
         """Connect to another node of the cluster on this machine, whose node at the default address is down."""

@@ -14,10 +14,11 @@ from pathlib import Path
 from typing import Final
 from weakref import WeakSet
 
+from odradek.client.keepalive import PATIENT_TCP_TIMEOUT_MS, TCP_TIMEOUT_MS
 from odradek.common import text_files
 
-KEEPALIVE_TIMEOUT_MS: Final = 4_001
-"""gRPC copies this option of a channel to TCP_USER_TIMEOUT. It hides its sockets, so the odd value marks them."""
+_MARKS: Final = (TCP_TIMEOUT_MS, PATIENT_TCP_TIMEOUT_MS)
+"""gRPC hides its sockets, so these odd values of TCP_USER_TIMEOUT mark those of the clients."""
 _GRPC_SHUTDOWN_S: Final = 0.25
 """How long a fork waits after the last channel has closed. gRPC stops its native threads in the background, with no way
 to wait for them, and a child that is forked meanwhile inherits their locks and hangs."""
@@ -140,7 +141,7 @@ def _drop_connections() -> None:
                 # Without SOCK_NONBLOCK, a default timeout would make the socket non-blocking, for the parent too.
                 one = socket.socket(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK, fileno=descriptor)
                 try:
-                    if one.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == KEEPALIVE_TIMEOUT_MS:
+                    if one.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) in _MARKS:
                         # gRPC still has the number, so no other file may get it.
                         os.dup2(unconnected.fileno(), descriptor, inheritable=False)
                 finally:

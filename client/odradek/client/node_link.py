@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 import grpc
@@ -19,7 +19,9 @@ import grpc.aio
 from odradek.client import forking, wrong_port
 from odradek.client.channel_options import SETUP_TIMEOUT_MS, options_for
 from odradek.client.errors import AuthenticationError, OdradekError, from_rpc, unavailable
+from odradek.client.keepalive import Keepalive
 from odradek.client.proxies import proxy_advice
+from odradek.client.refusals import REFUSED, Refusals
 from odradek.client.rpc import Rpc, rpc_of
 from odradek.client.security import Security
 from odradek.common.windows import let_grpc_outlive_this_loop
@@ -64,6 +66,7 @@ class ClientIdentity:
     client_id: str
     security: Security
     cluster_id: str = ""
+    refusals: Refusals = field(default_factory=Refusals)
 
     def metadata(self, cluster_id: str) -> CallMetadata:
         """Return the metadata of a call for this cluster, or for any if the id is empty. Raises AuthenticationError."""
@@ -74,10 +77,11 @@ class ClientIdentity:
 class _Channel:
     """A gRPC channel that counts its calls, so that those under way can finish when a node shuts down gracefully."""
 
-    def __init__(self, security: Security, address: str, authority: str | None) -> None:
+    def __init__(self, security: Security, address: str, authority: str | None, keepalive: Keepalive) -> None:
         forking.before_channel()
         let_grpc_outlive_this_loop()
-        self.grpc = security.open_channel(address, options_for(address), authority)
+        options = options_for(address) + keepalive.next_options(_now_s())
+        self.grpc = security.open_channel(address, options, authority)
         forking.on_channel_opened(self.grpc)
         self.calls = 0
         self._callables: dict[str, Any] = {}
@@ -103,7 +107,8 @@ class _Channel:
 class NodeLink:
     """Connects to one address on demand. `is_given`: the user has named the address.
 
-    `on_fault` gets the link and the cause whenever the node cannot be reached."""
+    `on_fault` gets the link and the cause whenever the node cannot be reached. `is_any_ready` tells whether any
+    link of the client is connected."""
 
     def __init__(
         self,
@@ -112,11 +117,14 @@ class NodeLink:
         on_fault: Callable[[NodeLink, str], None],
         *,
         is_given: bool,
+        is_any_ready: Callable[[], bool] = lambda: False,
     ) -> None:
         self.address = address
         self.is_given = is_given
         self._client = client
         self._on_fault = on_fault
+        self._is_any_ready = is_any_ready
+        self._keepalive = Keepalive()
         self._channel: _Channel | None = None
         self._ended: list[_Channel] = []
         """Channels whose connections have ended. The next attempt closes those that have no calls."""
@@ -141,6 +149,11 @@ class NodeLink:
         if self._channel is not None and self._channel.grpc.get_state() is not grpc.ChannelConnectivity.READY:
             self.disconnect()
         return self._channel is not None
+
+    @property
+    def refusal(self) -> str | None:
+        """Why the node that last answered here has lately refused a call; None if it has not."""
+        return self._client.refusals.recent(self.node.answered_by, _now_s()) if self.has_answered else None
 
     def disconnect(self) -> None:
         """Start no more calls on the current connection."""
@@ -195,11 +208,16 @@ class NodeLink:
         # UNAVAILABLE comes from gRPC itself; a node that answers gives one of Kafka's error names.
         if error.reason in ("UNAVAILABLE", OTHER_CLUSTER):
             self.disconnect()
+            self._keepalive.on_broken(error.message, _now_s())
             self._on_fault(self, error.message)
+        elif error.reason == REFUSED:
+            if self.is_given and self.refusal is not None:
+                self.disconnect()  # behind a load balancer, the next connection may reach another node
+            self._client.refusals.note(self.node.answered_by, error.message, _now_s())
         return self._with_address(error)
 
     def _with_address(self, error: OdradekError) -> OdradekError:
-        is_about_address = error.reason in ("UNAVAILABLE", "DEADLINE_EXCEEDED", OTHER_CLUSTER)
+        is_about_address = error.reason in ("UNAVAILABLE", "DEADLINE_EXCEEDED", REFUSED, OTHER_CLUSTER)
         if is_about_address and self.address not in error.message:
             error.message = f"{self.address}: {error.message}"
         return error
@@ -219,7 +237,7 @@ class NodeLink:
         """Connect, for a caller that has other addresses. Waits only briefly, and not at all after a failure."""
         if self.is_ready:
             return True
-        now_s = asyncio.get_running_loop().time()
+        now_s = _now_s()
         if self.error is None:
             attempt = self.connect()
             if (left_s := self._attempt_s + HEAD_START_S - now_s) > 0:
@@ -236,7 +254,8 @@ class NodeLink:
             await self._connect_trusting(None)
         except OdradekError as error:
             self.error = error.with_traceback(None)
-            self._attempt_s = asyncio.get_running_loop().time()
+            self._attempt_s = _now_s()
+            self._keepalive.on_attempt_failed(error.message, _now_s(), do_others_answer=self._is_any_ready())
         await self._close_ended()
 
     async def _close_ended(self) -> None:
@@ -246,7 +265,7 @@ class NodeLink:
 
     async def _connect_trusting(self, authority: str | None) -> None:
         """Open a channel, and keep it if its node is of the client's cluster. Raises OdradekError."""
-        channel = _Channel(self._client.security, self.address, authority)
+        channel = _Channel(self._client.security, self.address, authority, self._keepalive)
         self._ended.append(channel)  # until the node has proved to be the right one
         try:
             node = await self._identify(channel)
@@ -334,3 +353,7 @@ class NodeLink:
 def other_cluster(message: str) -> OdradekError:
     """Build the retriable error for a call that was not sent, because its node is of another cluster."""
     return unavailable(message, OTHER_CLUSTER)
+
+
+def _now_s() -> float:
+    return asyncio.get_running_loop().time()

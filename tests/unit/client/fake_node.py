@@ -39,6 +39,8 @@ class FakeNode:
         self.stream = None
         self.client_ids = []
         self.port = 0
+        self.max_ping_strikes = 0
+        """How many early pings end a connection. A real node accepts any number, which is 0."""
         self._server = None
 
     @property
@@ -57,7 +59,8 @@ class FakeNode:
         await self.stop()
 
     async def start(self):
-        server = grpc.aio.server(options=[("grpc.so_reuseport", 0)])
+        options = [("grpc.so_reuseport", 0), ("grpc.http2.max_ping_strikes", self.max_ping_strikes)]
+        server = grpc.aio.server(options=options)
         services = {}
         for name, request in _REQUESTS.items():
             service, method = name.split("/")

@@ -87,6 +87,10 @@ class ProducerMetadata:
         self._stale[topic] = None
         return None
 
+    def has_live_leader(self, topic: str, partition: int) -> bool:
+        known = self._topics.get(topic)
+        return known is not None and known.leaders.get(partition) in self._addresses
+
     def led_partitions(self, topic: str) -> list[int]:
         """Return the partitions of a topic that have a leader, or all of them if none has one."""
         known = self._topics[topic]

@@ -9,16 +9,18 @@ import asyncio
 import logging
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 from odradek.client.connection import ClusterConnection, Rpc
 from odradek.client.encoding import BatchIdentity
-from odradek.client.errors import AccessDeniedError, InvalidRecordError, OdradekError, from_proto
+from odradek.client.errors import AccessDeniedError, InvalidRecordError, OdradekError, from_proto, from_reason
 from odradek.client.event_loop import steady_ms
 from odradek.client.producer.accumulator import ProduceCall, RecordAccumulator
 from odradek.client.producer.batches import ProducerBatch
 from odradek.client.producer.metadata import ProducerMetadata
 from odradek.client.producer.queue_topics import METADATA, QueueTopics
+from odradek.client.producer.slow_calls import CallInFlight, SlowCalls
 from odradek.v1 import log_service_pb2 as pb
 from odradek.v1 import record_pb2
 
@@ -55,6 +57,7 @@ class Sender:
         self._connection = connection
         self._accumulator = accumulator
         self._cluster = cluster
+        self._slow_calls = SlowCalls(cluster, connection.avoid)
         self._queues = queues
         self._acks = acks
         self._codec = codec
@@ -103,7 +106,8 @@ class Sender:
         self._accumulator.unreachable = self._connection.explain()
         self.notice_replacement()
         for call in self._accumulator.drain(now_ms):
-            self._spawn(self._produce(call, self._cluster.address_of(call.node_id), self._cluster_id))
+            self._start(call, now_ms)
+        self._slow_calls.check(now_ms)
         topics = self._cluster.due(now_ms)
         if topics:
             self._spawn(self._look_up(topics))
@@ -113,6 +117,11 @@ class Sender:
         self._set_timer(now_ms)
         if self._accumulator.freed_bytes != freed:
             self._on_progress()
+
+    def _start(self, call: ProduceCall, now_ms: int) -> None:
+        sent = CallInFlight(call, self._cluster.address_of(call.node_id), now_ms)
+        self._slow_calls.add(sent)
+        self._spawn(self._produce(sent, self._cluster_id))
 
     def notice_replacement(self) -> None:
         """Forget what the cluster has said, if another one has replaced it."""
@@ -125,7 +134,11 @@ class Sender:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        deadlines = [self._accumulator.next_deadline(now_ms), self._cluster.next_deadline()]
+        deadlines = [
+            self._accumulator.next_deadline(now_ms),
+            self._cluster.next_deadline(),
+            self._slow_calls.next_deadline(),
+        ]
         known = [deadline for deadline in deadlines if deadline is not None]
         if known:
             # Add 1 ms: deadlines are in whole ms, and a timer that fired slightly early would find nothing due.
@@ -153,8 +166,8 @@ class Sender:
         self._loop.call_exception_handler({"message": "the producer failed", "exception": error})
         self._on_progress()
 
-    async def _produce(self, call: ProduceCall, address: str, cluster_id: str) -> None:
-        batches = call.batches
+    async def _produce(self, sent: CallInFlight, cluster_id: str) -> None:
+        batches = sent.call.batches
         outcomes: list[OdradekError | pb.ProducedPartition]
         try:
             request = pb.ProduceRequest(
@@ -169,14 +182,7 @@ class Sender:
                     record_batch=await self._encode(batch),
                     needs_queue=self._queues is not None and self._queues.is_needed_by(batch),
                 )
-            response = await self._connection.call_leader(
-                call.node_id,
-                address,
-                PRODUCE,
-                request,
-                timeout_ms=min(REQUEST_TIMEOUT_MS, call.timeout_ms),
-                cluster_id=cluster_id,
-            )
+            response = await self._call_leader(sent, request, cluster_id)
             outcomes = list(response.partitions)
             if len(outcomes) != len(batches):
                 text = f"the node answered {len(batches)} batches with {len(outcomes)} outcomes"
@@ -187,7 +193,8 @@ class Sender:
             ours = OdradekError("CLIENT_ERROR", repr(error))
             ours.__cause__ = error
             outcomes = [ours] * len(batches)
-        self._accumulator.on_call_ended(call.node_id)
+        self._slow_calls.discard(sent)
+        self._accumulator.on_call_ended(sent.call.node_id)
         now_ms = steady_ms()
         for batch, outcome in zip(batches, outcomes, strict=True):
             if isinstance(outcome, OdradekError):
@@ -196,6 +203,25 @@ class Sender:
                 self._refused(batch, outcome, now_ms)
             else:
                 self._accumulator.on_success(batch, outcome.base_offset, outcome.log_append_time_ms)
+
+    async def _call_leader(
+        self, sent: CallInFlight, request: pb.ProduceRequest, cluster_id: str
+    ) -> pb.ProduceResponse:
+        call = sent.call
+        try:
+            async with asyncio.timeout(None) as limit:
+                sent.abandon = partial(limit.reschedule, 0)
+                return await self._connection.call_leader(
+                    call.node_id,
+                    sent.address,
+                    PRODUCE,
+                    request,
+                    timeout_ms=min(REQUEST_TIMEOUT_MS, call.timeout_ms),
+                    cluster_id=cluster_id,
+                )
+        except TimeoutError:
+            text = f"node {call.node_id} was replaced as leader before it answered"
+            raise from_reason("NOT_LEADER_OR_FOLLOWER", text) from None
 
     async def _encode(self, batch: ProducerBatch) -> bytes:
         if self._codec and batch.size > _OFF_LOOP_BYTES and batch.encoded is None:
