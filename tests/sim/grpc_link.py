@@ -79,19 +79,9 @@ class _ServedCall(CallEnd):
         self.close()
 
 
-class _InOrder(dict):
-    """A set whose order does not depend on addresses, so that a seed repeats."""
-
-    add = dict.setdefault
-
-    def discard(self, item):
-        self.pop(item, None)
-
-
 async def open_call(node, method, request=None):
     """Begin a call, which without a request is a stream. Raises OSError."""
     if node.is_started and _PORT not in node.machine.servers:
-        node.broker._node.consume._consumers = _InOrder()
         node.machine.listen(partial(_ServedCall, node), None, _PORT, True)
     async with asyncio.timeout(1):
         _, end = await asyncio.get_running_loop().create_connection(CallEnd, node.machine.address, _PORT)

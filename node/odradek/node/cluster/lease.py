@@ -45,9 +45,5 @@ class Lease:
         self._held_until_ms = 0
         self.on_renewed()
 
-    def lapsed_ms(self) -> int:
-        """How long ago the lease has ended, or 0."""
-        return 0 if self.is_alone else max(0, self._now_ms() - self._held_until_ms)
-
     def is_held(self) -> bool:
         return self.is_alone or self._now_ms() < self._held_until_ms

@@ -66,6 +66,9 @@ class FrameHandler(Protocol):
     def unanswered(self) -> int:
         """The number of received requests that have no response yet. Responses are sent in order."""
 
+    def awaits_controller(self) -> bool:
+        """Whether the next response is that of a request for the active controller."""
+
     def cost(self, head: memoryview, size: int) -> tuple[int, str]:
         """Return the bytes to reserve, and the kind of queue to wait in, for a request that begins with `head`."""
 
@@ -404,6 +407,11 @@ class KafkaConnection(asyncio.BufferedProtocol):
         """Stop reading requests. Those already being handled still get their responses."""
         self._pauses.stopping = True
         self._set_reading()
+
+    def send_away(self) -> None:
+        """Close the connection, unless an admin client waits on it: that is to get its request's own error."""
+        if self._handler is not None and not self._handler.awaits_controller():
+            self.close()
 
     def end_rest(self) -> None:
         self._pauses.resting = False

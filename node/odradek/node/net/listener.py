@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Callable, Set
 from contextlib import suppress
 from itertools import islice
-from typing import Any, Protocol
+from typing import Any, Final, Protocol, cast
 
 from odradek.common.addresses import format_address
 from odradek.node.net.connection import ConnectionOwner, FrameHandler, KafkaConnection
@@ -24,6 +24,8 @@ from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.headers import decode_request_header
 from odradek.storage.disk.descriptors import refusal
 
+STAY_S: Final = 2.0
+"""How long a reader may stay at a node that is out of service. Without a quorum, no other node would serve it."""
 _RATE_WAIT_MS_MAX = 10_000
 """The longest delay of a new connection by the rate limit. Beyond it clients would give up, so it is refused."""
 _CANDIDATES = 100
@@ -174,6 +176,15 @@ class SocketListener(ConnectionOwner):
     def close_connections(self) -> None:
         for connection in list(self._connections):
             connection.close()
+
+    def send_clients_away(self, reason: str) -> None:
+        """Close the connections of clients, but not of nodes, that have had their stay. Kafka's protocol cannot tell
+        them the reason. The listeners of other protocols override this."""
+        due_ms = (asyncio.get_running_loop().time() - STAY_S) * 1000
+        for connection in cast("list[KafkaConnection]", self.connections):
+            is_client = connection in self._counted and connection not in self._node.claims
+            if is_client and connection.connected_ms <= due_ms:
+                connection.send_away()
 
     def abort_connections(self) -> None:
         for connection in list(self._connections):

@@ -39,6 +39,11 @@ class AmqpListener(ProtocolListener):
             connection.pause_while("start", lambda: not self.is_serving)
         return connection
 
+    def send_clients_away(self, reason: str) -> None:
+        for connection in cast("list[AmqpConnection]", self.connections):
+            if connection.is_open:  # one that is still in its handshake is refused at the end of that
+                connection.force_close(reason)
+
     async def stop(self) -> None:
         self.stop_accepting()
         if self.node.loaded_amqp is not None:

@@ -50,6 +50,10 @@ class AwsListener(ProtocolListener):
 
         return AwsConnection(self.node, self)
 
+    def send_clients_away(self, reason: str) -> None:
+        for connection in cast("list[AwsConnection]", self.connections):
+            connection.send_away(reason)
+
     async def stop(self) -> None:
         """Give the running actions some time to end, and close all connections."""
         self.stop_accepting()

@@ -164,6 +164,7 @@ class Server:
         self._controller_listeners: ControllerListeners | None = None
         self._limited_by = config
         self._node.controller.subscribe(self._on_image)
+        self._node.service_state.subscribe(self._send_clients_away)
         self._routes = self._node.router.routes()
         if self._definitions is not None:
             self._routes[ApiKey.METADATA] = self._definitions.held(self._routes[ApiKey.METADATA])
@@ -543,6 +544,18 @@ class Server:
         return timer
 
     # -- failures
+
+    def _send_clients_away(self) -> None:
+        """Make the clients of all protocols look for another node. It runs each second while this is out of service.
+
+        The node cannot tell whether it is cut off or the cluster has no quorum. So it still admits operators, and
+        readers for `net/listener.STAY_S` at a time, and refuses only work that needs the cluster."""
+        reason = self._node.service_state.why_out
+        self._node.consume.send_clients_away(reason)
+        for listener in self._all_listeners:
+            listener.send_clients_away(reason)
+        for server in filter(None, (self._grpc, self._internal_grpc)):
+            server.send_clients_away(reason)
 
     def _check_disks(self, now_ms: int) -> int:
         """Notice a log directory that hangs. A single node sends no heartbeats, and maintenance waits for the disk."""

@@ -33,8 +33,6 @@ CHANNELS_MAX: Final = 2047
 HEARTBEAT_S: Final = 60
 HANDSHAKE_S = 10.0
 _CLOSE_OK_S: Final = 2.0
-_LAPSED_LEASE_MS: Final = 5_000
-"""After so long without its lease a node sends its clients away, because another node may serve them."""
 _TICK_S_MAX: Final = 5.0
 _CAPABILITIES: Final = (
     "authentication_failure_close",
@@ -217,8 +215,8 @@ class AmqpConnection(ClientLink):
     async def _open(self, vhost: str) -> None:
         if not vhost:
             raise AmqpError(ReplyCode.NOT_ALLOWED, "the virtual host is empty: write / as %2F in a URL")
-        if self.node.lease.lapsed_ms() > _LAPSED_LEASE_MS:
-            raise unavailable("this node has no contact with the cluster's controller")
+        if why_out := self.node.service_state.why_out:
+            raise unavailable(why_out)
         connection_id = self.service.queues.new_id()
         context = RequestContext(
             self._client_name,
@@ -249,11 +247,7 @@ class AmqpConnection(ClientLink):
             self._sent_s = now_s
         self.is_active = self.has_sent = False
         self._set_timer(min(interval_s / 4 or _TICK_S_MAX, _TICK_S_MAX), self._tick)
-        if self._is_ending:
-            pass
-        elif self.node.lease.lapsed_ms() > _LAPSED_LEASE_MS:
-            self.force_close("this node has no contact with the cluster's controller")
-        elif interval_s and now_s - self._heard_s > 2 * interval_s:
+        if interval_s and not self._is_ending and now_s - self._heard_s > 2 * interval_s:
             self._warn(f"it has missed two heartbeats of {interval_s} s")
             self.abort()
         if interval_s and now_s - self._sent_s >= interval_s / 5 and not self.is_choked:

@@ -141,8 +141,18 @@ class AwsConnection(asyncio.BufferedProtocol):
         if self._phase is not _HttpPhase.ANSWERING:
             self.close()
         elif self._exchange is not None and self._exchange.action == "ReceiveMessage":
-            response = self._exchange.interrupted_receive()
-            self._end_with(response.head(is_last=True) + response.body)
+            self._interrupt(self._exchange, "this node is stopping")
+
+    def send_away(self, reason: str) -> None:
+        """End the running action. Also close a connection in an SDK's pool, where it would use up a retry."""
+        if self._phase is _HttpPhase.ANSWERING and self._exchange is not None:
+            self._interrupt(self._exchange, reason)
+        elif self._phase is _HttpPhase.IDLE and self._peer is not None:
+            self.close()
+
+    def _interrupt(self, exchange: AwsExchange, reason: str) -> None:
+        response = exchange.interrupted(reason)
+        self._end_with(response.head(is_last=True) + response.body)
 
     def is_logged_in_as(self, principal: str) -> bool:
         return principal == (self.principal if self._peer is None else self._peer.context.principal)
@@ -274,6 +284,8 @@ class AwsConnection(asyncio.BufferedProtocol):
         self.task = None
         self._exchange = None
         self._phase = _HttpPhase.SENDING
+        if self._node.service_state.why_out:
+            self._is_last = True
         self._write(response.head(is_last=self._is_last) + response.body)
         if self._is_choked:
             self._await_reader(len(response.body))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import re
 from dataclasses import dataclass
@@ -49,6 +50,8 @@ _QUEUE_PATH: Final = re.compile(rb"/[0-9]{12}/[^/]+")
 _WITHOUT_QUEUE: Final = ("CreateQueue", "ListQueues")
 """AWS refuses these forms at a queue's URL."""
 _UNPAUSED_STEPS: Final = 32
+_EMPTY_POLL_S: Final = 1.0
+"""How long a node that is out of service holds a long poll at most, whose client repeats it without a pause."""
 _XML_BYTES_PER_CHARACTER: Final = 12
 """An escape has up to six bytes, which are in memory twice while the parts are joined."""
 
@@ -136,12 +139,16 @@ class AwsExchange:
             return replies.form_error_in_json(error, self._request_id)
         return replies.xml_error(error, self._service.xml_namespace, self._request_id)
 
-    def interrupted_receive(self) -> HttpResponse:
-        """Return the response to a receive whose node stops.
+    @property
+    def _is_long_poll(self) -> bool:
+        return self._receive is not None and bool(self._receive.parameters.wait_time_seconds)
 
-        A long poll gets no messages, because Celery's worker exits at an error. SDKs repeat any other receive."""
-        if self._receive is None or not self._receive.parameters.wait_time_seconds:
-            return self.refusal(AwsError(SERVICE_UNAVAILABLE, "This node is stopping."))
+    def interrupted(self, reason: str) -> HttpResponse:
+        """Return the response to a request whose node stops or is out of service.
+
+        A long poll gets no messages, because Celery's worker exits at an error. SDKs repeat any other request."""
+        if not self._is_long_poll:
+            return self.refusal(AwsError(SERVICE_UNAVAILABLE, f"{reason[:1].upper()}{reason[1:]}."))
         self._node.aws_requests[self._service.name, self.action, "ok"] += 1
         empty = ReceiveMessageResult()
         return self._json_result(empty) or finish(self._xml_steps(empty))
@@ -172,6 +179,10 @@ class AwsExchange:
         asked = action.parameters
         if self.action == "ReceiveMessage":
             self._receive = action
+        if why_out := self._node.service_state.why_out:
+            if self._is_long_poll:
+                await asyncio.sleep(_EMPTY_POLL_S)
+            return self.interrupted(why_out)
         result = await (run_audited(handler, call, asked) if is_audited(call) else handler(call, asked))
         self._node.aws_requests[self._service.name, self.action, "ok"] += 1
         return self._json_result(result) or await self._xml_result(result)

@@ -106,6 +106,10 @@ class ConsoleApp:
                 response = self._refusal(request, refused(ErrorCode.UNKNOWN_SERVER_ERROR, FAULT))
             for name, value in files.SECURITY_HEADERS.items():
                 response.headers.setdefault(name, value)
+            if (
+                self._node.service_state.why_out
+            ):  # a load balancer may give the next connection to another node
+                response.headers["connection"] = "close"
             await response(scope, receive, send)
 
     async def _route(self, request: Request, until_sent: ExitStack) -> Response:

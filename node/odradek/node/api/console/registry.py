@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from http import HTTPStatus
 from itertools import chain
-from typing import Final
+from typing import Final, TypeVar
 
 from starlette.requests import Request
 from starlette.responses import Response
@@ -30,7 +32,12 @@ from odradek.proto.schemas.schema import MAX_SIZE, SchemaError
 _MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
 _MISDIRECTED: Final = HTTPStatus.MISDIRECTED_REQUEST * 100 + 1
 _BODY_BYTES_MAX: Final = 4 * MAX_SIZE
+_PATIENCE_S: Final = 3.0
+"""Longer than a request waits for the leader before it is answered from memory (`schemas/topic`)."""
+_LOOK_AGAIN_S: Final = 1.0
 _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
+
+T = TypeVar("T")
 
 
 async def serve(node: Node, logins: HttpLogins, request: Request, until_sent: ExitStack) -> Response:
@@ -49,7 +56,7 @@ async def serve(node: Node, logins: HttpLogins, request: Request, until_sent: Ex
         call.body = await _body(request, transfer)
         if transfer.now_s() - admitted_s > LATE_REQUEST_S:
             await logins.admit(request, node.registry_access)
-        result = await call.answer(route.serve)
+        result = await _unless_out_of_service(node, call.answer(route.serve))
     except RegistryError as error:
         return _error(node, request, error.code, str(error))
     except SchemaError as error:
@@ -63,6 +70,32 @@ async def serve(node: Node, logins: HttpLogins, request: Request, until_sent: Ex
     response = _response(request, result if isinstance(result, str) else _encode(result), HTTPStatus.OK)
     transfer.claim.hold(len(response.body))
     return response
+
+
+async def _unless_out_of_service(node: Node, answer: Awaitable[T]) -> T:
+    """Return the answer. If it takes long and the node is out of service, raise RegistryError, after which a client
+    tries its next URL."""
+    loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle
+    why_out = ""
+
+    def look(again: Callable[..., None]) -> None:  # a closure that names itself is a reference cycle
+        nonlocal timer, why_out
+        if why_out := node.service_state.why_out:
+            limit.reschedule(0)
+        else:
+            timer = loop.call_later(_LOOK_AGAIN_S, again, again)
+
+    timer = loop.call_later(_PATIENCE_S, look, look)
+    try:
+        async with asyncio.timeout(None) as limit:
+            return await answer
+    except TimeoutError:
+        if not why_out:
+            raise
+        raise RegistryError(Code.TIMED_OUT, f"The registry is not available: {why_out}") from None
+    finally:
+        timer.cancel()
 
 
 def error_response(node: Node, request: Request, refusal: StatusError) -> Response:

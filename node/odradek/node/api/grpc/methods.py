@@ -37,6 +37,7 @@ class GrpcCall(ClientCall):
     `is_forwarded`: the caller is a node of an earlier release, which forwards gRPC calls during a rolling upgrade.
     `is_internal`: the call came to `odradek.grpc.internal.listener`.
     `is_for_other_leader`: the client cannot reach the leader of the call's partitions, and asks this node to forward.
+    `needs_service`: the server ends the call if the node goes out of service, and then sets `why_sent_away`.
     A method that streams records sets `on_throttle` to learn when its client exceeds a quota, and when that ends.
     """
 
@@ -46,9 +47,11 @@ class GrpcCall(ClientCall):
         "is_forwarded",
         "is_internal",
         "is_login_over",
+        "needs_service",
         "node",
         "on_throttle",
         "request_bytes",
+        "why_sent_away",
     )
 
     def __init__(
@@ -69,7 +72,15 @@ class GrpcCall(ClientCall):
         self.is_internal = is_internal
         self.is_for_other_leader = is_for_other_leader
         self.is_login_over = False
+        self.needs_service = False
+        self.why_sent_away = ""
         self.on_throttle: Callable[[bool], None] | None = None
+
+    def require_service(self) -> None:
+        """Raise StatusError if the node is out of service, and else have the call end as soon as it is."""
+        if why_out := self.node.service_state.why_out:
+            raise refused(ErrorCode.BROKER_NOT_AVAILABLE, why_out)
+        self.needs_service = True
 
     def internal_endpoint(self, node_id: int) -> ListenerEndpoint | None:
         """Return the gRPC address of a broker for a client of the internal listener, and None for other clients."""

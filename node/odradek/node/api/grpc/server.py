@@ -2,6 +2,7 @@
 
 Besides the services of `odradek.v1` it offers reflection and `grpc.health.v1` (per service, and "" for the node).
 A bug in a method fails only its call (INTERNAL). At a stop, waiting calls get UNAVAILABLE before connections close.
+So do the calls that need the cluster (`GrpcCall.require_service`) when the node goes out of service.
 """
 
 from __future__ import annotations
@@ -39,6 +40,7 @@ KEEPALIVE_MS: Final = 10_000
 """The server pings a connection that is silent for this long, and closes it after as long again."""
 CALLS_MAX: Final = 50_000
 """The most concurrent calls, streams included. Further ones are refused with RESOURCE_EXHAUSTED."""
+_LOOK_AGAIN_S: Final = 0.25
 
 T = TypeVar("T")
 
@@ -63,7 +65,10 @@ class GrpcServer:
         self._server: grpc.aio.Server | None = None
         self._health = health.aio.HealthServicer()
         self._is_stopping = False
-        self._calls: set[asyncio.Task[Any]] = set()
+        self._calls: dict[asyncio.Task[Any], GrpcCall | None] = {}
+        """The tasks that serve calls, each with its call while the method runs."""
+        self._reporting: asyncio.Task[None] | None = None
+        """Keeps the health at NOT_SERVING while the node is out of service."""
         self._streams: dict[_Stream, None] = {}
         self.host = ""
         self.port = 0
@@ -114,14 +119,34 @@ class GrpcServer:
         await self._server.start()
         if self._security.relay:
             await self._security.relay.start()
+        await self._set_health(health_pb2.HealthCheckResponse.SERVING)
+
+    def send_clients_away(self, reason: str) -> None:
+        """End the calls that need the cluster. `gateway/consume/service` ends the streams that have a consumer."""
+        for task, call in self._calls.items():
+            if call is not None and call.needs_service and not call.why_sent_away:
+                call.why_sent_away = reason
+                task.cancel()
+        if self._server is not None and (self._reporting is None or self._reporting.done()):
+            self._reporting = asyncio.get_running_loop().create_task(self._report_out_of_service())
+
+    async def _report_out_of_service(self) -> None:
+        await self._set_health(health_pb2.HealthCheckResponse.NOT_SERVING)
+        while self._node.service_state.why_out:  # noqa: ASYNC110  no event announces the end
+            await asyncio.sleep(_LOOK_AGAIN_S)
+        await self._set_health(health_pb2.HealthCheckResponse.SERVING)
+
+    async def _set_health(self, status: int) -> None:
         for name in ("", *(servicer.service for servicer in self._servicers)):
-            await self._health.set(name, health_pb2.HealthCheckResponse.SERVING)
+            await self._health.set(name, status)
 
     async def stop(self) -> None:
         """Let calls end, then close every connection and the port."""
         server, self._server = self._server, None
         if server is None:
             return
+        if self._reporting is not None:
+            self._reporting.cancel()
         if self._security.relay:
             self._security.relay.stop_accepting()
         await self._health.enter_graceful_shutdown()
@@ -154,10 +179,10 @@ class GrpcServer:
         """Serve one call. Returns its response, or aborts the call with a status."""
         task = asyncio.current_task()
         assert task is not None
-        self._calls.add(task)
+        self._calls[task] = None
         call = None
         try:
-            call = await self._call(context)
+            call = self._calls[task] = await self._call(context)
             stream = _Stream(self._memory, self._security, method, call, context)
             if method.type is MethodType.UNARY:  # it is short, and the next call has its own login
                 return await stream.serve()
@@ -167,18 +192,20 @@ class GrpcServer:
             finally:
                 del self._streams[stream]
         except StatusError as refusal:
+            self._calls[task] = None
             await _abort(task, context, refusal)
         except asyncio.CancelledError:
-            if not self._is_stopping:
+            reason = "this node is shutting down" if self._is_stopping else call and call.why_sent_away
+            if not reason:
                 raise  # the client has cancelled, or is gone
-            await _abort(task, context, refused(ErrorCode.BROKER_NOT_AVAILABLE, "this node is shutting down"))
+            await _abort(task, context, refused(ErrorCode.BROKER_NOT_AVAILABLE, reason))
         except Exception as error:
             if isinstance(error, grpc.aio.InternalError) or context.cancelled() or context.done():
                 return None  # gRPC's way of saying that the client is gone
             log.exception("/%s/%s failed", service, method.name)
             await _abort(task, context, refused(ErrorCode.UNKNOWN_SERVER_ERROR, FAULT))
         finally:
-            self._calls.discard(task)
+            del self._calls[task]
             if call is not None and call.claim.size:  # gRPC sends the response later in this task
                 task.add_done_callback(lambda _: call.claim.release())
             elif call is not None:

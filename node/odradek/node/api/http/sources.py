@@ -2,9 +2,10 @@
 
 They are read on the event loop, also before the node has joined its cluster and while it leaves.
 
-A node is ready when it has joined its cluster, was not fenced at the last heartbeat, and the controller has confirmed a
-heartbeat within a session: the same conditions allow it to acknowledge records. A node that waits for a quorum is
-alive, because a restart would not help. A node that is only a controller is ready while it knows the active one.
+A node is ready when it has joined its cluster, was not fenced at the last heartbeat, and is in service
+(`cluster/service_state`). The lease does not count, because it lapses during an election. A node that waits for a
+quorum is alive, because a restart would not help. A node that is only a controller is ready while it knows the active
+one.
 The first process of `--processes` is ready only while all others are too, so that one check covers the host.
 
 A node with a disk that hangs is not ready, but alive: it would hang again after a restart. A node with a full disk is
@@ -83,6 +84,6 @@ class Sources:
         elif not self.node.config.is_broker:
             if self.node.controller.active_controller_id is None:
                 problems.append("the quorum has no active controller")
-        elif not self.node.lease.is_held():
-            problems.append("no active controller has confirmed a heartbeat within broker.session.timeout.ms")
+        elif why_out := self.node.service_state.why_out:
+            problems.append(f"the node is out of service: {why_out}")
         return problems

@@ -130,6 +130,9 @@ class SaslGate:
     def unanswered(self) -> int:
         return self._session.unanswered() + (self._held is not None) + (self._raw_step is not None)
 
+    def awaits_controller(self) -> bool:
+        return self._session.awaits_controller()
+
     def cost(self, head: memoryview, size: int) -> tuple[int, str]:
         return self._session.cost(head, size) if self._login else (size, "login")
 

@@ -28,7 +28,7 @@ from odradek.node.api.kafka.throttle import Throttle
 from odradek.node.net.connection import KafkaConnection, PeerError, Shortcut
 from odradek.node.net.peer import CLIENT_ID, HANDSHAKE_PREFIX
 from odradek.node.quotas.buckets import Quotas, QuotaType
-from odradek.node.requests.api import CloseConnection, Outcome, Route, answer_of, settled
+from odradek.node.requests.api import CloseConnection, Outcome, Owner, Route, answer_of, settled
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.runtime.memory_limit import MemoryClaim
@@ -123,6 +123,11 @@ class KafkaSession:
 
     def unanswered(self) -> int:
         return len(self._replies) + (self._held is not None)
+
+    def awaits_controller(self) -> bool:
+        if not self._replies or self._replies[0].is_of_shortcut:  # that is a Produce, and has no route
+            return False
+        return self._replies[0].route.api.owner is Owner.CONTROLLER
 
     def cost(self, head: memoryview, size: int) -> tuple[int, str]:
         """Return a request's memory cost and the queue where it waits for memory. Nodes never queue behind clients."""

@@ -32,9 +32,12 @@ async def check_aliveness(call: ManagementCall) -> ShortAnswer:
 
 
 def _why_not_serving(node: Node) -> str:
-    if node.config.is_broker:
-        return "" if node.lease.is_held() else "no active controller has confirmed this node's heartbeat"
-    return "the quorum has no active controller" if node.controller.active_controller_id is None else ""
+    if not node.config.is_broker:
+        return "the quorum has no active controller" if node.controller.active_controller_id is None else ""
+    is_unfenced = node.lease.is_alone or (node.lifecycle is not None and node.lifecycle.is_serving)
+    if not is_unfenced or node.service_state.why_out:
+        return "no active controller has confirmed this node's heartbeat"
+    return ""
 
 
 def _alarm(node: Node) -> str:

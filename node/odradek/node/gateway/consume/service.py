@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Coroutine, Iterator, Set
+from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
 from odradek.common.slices import Limiter, Steps, run, spawn
 from odradek.node.gateway.consume.subscription import ConsumeError
+from odradek.node.net.listener import STAY_S
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -36,6 +38,16 @@ class ServedConsumer(Protocol):
     def clear(self) -> Steps[None]: ...
 
 
+@dataclass(slots=True)
+class _Stay:
+    """A stream's time at this node."""
+
+    began_s: float
+    limit: asyncio.Timeout
+    """Ends a stream that was sent away, if its consumer still waits for another node or for its client."""
+    why_sent_away: str = ""
+
+
 class ConsumeService:
     """Runs the node's stream consumers, tells them of metadata changes, and closes them when their streams end.
 
@@ -43,7 +55,7 @@ class ConsumeService:
     """
 
     def __init__(self) -> None:
-        self._consumers: set[ServedConsumer] = set()
+        self._consumers: dict[ServedConsumer, _Stay] = {}
         self._closing: set[asyncio.Task[None]] = set()
         self._in_grace: set[asyncio.Task[Any]] = set()
         """The tasks of `_closing` that wait for a static member to reconnect."""
@@ -64,7 +76,19 @@ class ConsumeService:
         """Run a consumer until its stream ends. Raises ConsumeError. It is cancelled if the client disconnects."""
         if self._is_stopping:
             raise ConsumeError(ErrorCode.BROKER_NOT_AVAILABLE, "this node is shutting down")
-        self._consumers.add(consumer)
+        stay = self._consumers[consumer] = _Stay(after(0), asyncio.timeout(None))
+        try:
+            async with stay.limit:
+                await self._run(consumer, stay)
+        except TimeoutError:
+            if not stay.why_sent_away:
+                raise
+            raise ConsumeError(ErrorCode.BROKER_NOT_AVAILABLE, stay.why_sent_away) from None
+        finally:
+            del self._consumers[consumer]
+        await run(consumer.clear())
+
+    async def _run(self, consumer: ServedConsumer, stay: _Stay) -> None:
         try:
             await consumer.run(self._waking)
             if not await consumer.close("the consumer closed its stream", leaves=True):
@@ -81,15 +105,21 @@ class ConsumeService:
             try:
                 await consumer.commit_before_error()
             finally:
-                leaves = is_own and not self._is_stopping
+                comes_back = self._is_stopping or (consumer.is_static_member and bool(stay.why_sent_away))
+                leaves = is_own and not comes_back
                 self._close_later(consumer, consumer.close("the stream failed", leaves=leaves))
             raise
         except BaseException:
             self._close_later(consumer, self._on_broken(consumer))
             raise
-        finally:
-            self._consumers.discard(consumer)
-        await run(consumer.clear())
+
+    def send_clients_away(self, reason: str) -> None:
+        """End the streams that have had their stay at this node, which is out of service, as `stop` does."""
+        for consumer, stay in self._consumers.items():
+            if not stay.why_sent_away and after(0) >= stay.began_s + STAY_S:
+                stay.why_sent_away = reason
+                stay.limit.reschedule(after(STOP_TIMEOUT_S))
+                consumer.fail(ConsumeError(ErrorCode.BROKER_NOT_AVAILABLE, reason))
 
     def on_image(self, changed: Set[str]) -> None:
         """Notify the consumers that these topics were created, deleted or changed."""

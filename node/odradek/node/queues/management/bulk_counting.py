@@ -114,7 +114,7 @@ class _Counter:
     def count_each(self, asked: list[_AskedQueue | None], counts: list[_QueueCount]) -> Steps[None]:
         for queue in asked:
             count = None
-            if queue is not None and self._ports.lease.is_held():
+            if queue is not None:
                 with suppress(ShareError, DecodeError):
                     count = yield from self._count(queue)
             counts.append(count or _UNKNOWN)

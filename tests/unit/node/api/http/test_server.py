@@ -100,8 +100,10 @@ async def test_health_gives_the_first_reason_and_only_a_failure_asks_for_a_resta
     peer = await connect()
     assert await peer.get("/healthz/ready") == (200, "ok\n")
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(type(node.lease), "is_held", lambda _: False)
+        assert await peer.get("/healthz/ready") == (200, "ok\n"), "a lease lapses during an election too"
         for part, name, value, word in (
-            (type(node.lease), "is_held", lambda _: False, "heartbeat"),
+            (node.service_state, "why_out", "it has no contact", "out of service: it has no contact"),
             (broker._server, "_is_joined", False, "joined"),
             (node, "lifecycle", SimpleNamespace(is_serving=False), "fenced"),
         ):

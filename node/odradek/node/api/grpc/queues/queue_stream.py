@@ -42,6 +42,7 @@ _OUTCOMES: Final = {number: name for name, number in pb.Outcome.items() if numbe
 
 async def serve(call: GrpcCall, stream: Stream) -> None:
     """Serve one Receive stream until it ends. Raises StatusError."""
+    call.require_service()
     first = await first_request(stream)
     if not first.HasField("join"):
         raise invalid("the first request must have join, with the name of the queue")

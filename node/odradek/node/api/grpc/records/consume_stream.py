@@ -72,6 +72,8 @@ async def serve(call: GrpcCall, stream: Stream) -> None:
             "credit is 0: grant some in the first request, for example 1000; the node sends no records without"
         )
     _check_credit(first)
+    if subscription.group_id:
+        call.require_service()
     node, counts_bytes, publish = call.node, first.credit_bytes > 0, None
     if first.subscribe.exactly_once:
         publish = node.publish
@@ -112,6 +114,7 @@ async def serve_consumer(
 ) -> None:
     """Run the consumer of a Consume or Receive stream, while `read` passes it the requests. Raises StatusError."""
     call.on_throttle = consumer.throttle
+    call.needs_service = False  # `ConsumeService` ends the stream, so that the consumer can hand over
     # A separate task reads the client's requests, so that they take effect while a write to the client blocks.
     reading = asyncio.get_running_loop().create_task(_read_or_fail(read, consumer))
     try:

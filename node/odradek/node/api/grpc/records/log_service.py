@@ -77,6 +77,7 @@ def timestamp_of(position: record_pb2.Position) -> int:
 
 
 async def produce(call: GrpcCall, request: ProduceBatches) -> pb.ProduceResponse:
+    call.require_service()
     non_empty(request.partitions, "partitions")
     asked = ProduceRequest(acks=acks_of(request.acks), timeout_ms=call.timeout_ms())
     asked.transactional_id = (
@@ -134,7 +135,9 @@ def _invalid_records(answer: ProduceResponse.PartitionProduceResponse) -> list[p
 
 
 async def fetch(call: GrpcCall, request: pb.FetchRequest) -> bytes:
-    """Serve a Fetch call, and return its response already encoded."""
+    """Serve a Fetch call, and return its response already encoded.
+
+    A node that is out of service returns the records that it has, and refuses the call instead of waiting for more."""
     if request.max_wait_ms < 0 or request.min_bytes < 0 or request.max_bytes < 0:
         raise invalid("max_wait_ms, min_bytes and max_bytes must not be negative")
     bytes_max = TIGHT_BYTES_MAX if call.node.memory.is_tight else RESPONSE_BYTES_MAX
@@ -154,14 +157,25 @@ async def fetch(call: GrpcCall, request: pb.FetchRequest) -> bytes:
         ask = call.forward_to_leader
         # The leader's response must be back before this node gives up.
         asked.max_wait_ms = min(asked.max_wait_ms, call.timeout_ms() // 2)
+    why_out = call.node.service_state.why_out
+    if why_out and not call.is_for_other_leader:
+        asked.max_wait_ms = 0
+    else:
+        call.require_service()
     response = await fetch_within_limit(ask, asked, call.claim, RESPONSE_COPIES)
     check(response.error_code)
+    if why_out and request.max_wait_ms and _is_empty(response):
+        raise refused(ErrorCode.BROKER_NOT_AVAILABLE, why_out)
     partitions = (
         (_fetched(call, topic.topic, one), one.records or b"")
         for topic in drained(response.responses)
         for one in drained(topic.partitions)
     )
     return await run_if_long(encode_fetched(partitions), FEW)
+
+
+def _is_empty(response: FetchResponse) -> bool:
+    return not any(one.records or one.error_code for topic in response.responses for one in topic.partitions)
 
 
 def _to_fetch(one: pb.FetchPartition) -> FetchRequest.FetchTopic:
@@ -364,6 +378,7 @@ def _to_list(request: pb.ListOffsetsRequest) -> Steps[list[ListOffsetsRequest]]:
 
 
 async def init_producer_id(call: GrpcCall, request: pb.InitProducerIdRequest) -> pb.InitProducerIdResponse:
+    call.require_service()
     fresh = await call.handle_locally(InitProducerIdRequest(transactional_id=None))
     check(fresh.error_code)
     return pb.InitProducerIdResponse(producer_id=fresh.producer_id, producer_epoch=fresh.producer_epoch)

@@ -24,6 +24,7 @@ MESSAGE_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
 async def publish(call: GrpcCall, request: pb.PublishRequest | pb.PublishStreamRequest) -> pb.PublishResponse:
+    call.require_service()
     deadline = after(call.timeout_ms() / 1000)
     try:
         async with call.node.publish.in_order(request.topic, request.producer_name):
@@ -48,6 +49,7 @@ async def publish_stream(call: GrpcCall, stream: Stream) -> pb.PublishStreamResp
     warning = ""
     ranges: dict[int, pb.PublishedRange] = {}
     try:
+        call.require_service()
         while (request := await stream.read()) is not None:
             if first is None:
                 first = pb.PublishStreamRequest(

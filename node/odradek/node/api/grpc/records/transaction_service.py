@@ -32,6 +32,7 @@ _STATES: Final = {state.title: getattr(pb, f"TRANSACTION_STATE_{state.name}") fo
 
 
 def _requests(call: GrpcCall) -> TransactionRequests:
+    call.require_service()
     return TransactionRequests(call.node.router, call.context, call.give_up_s)
 
 

@@ -29,11 +29,13 @@ def report_offsets(
                 response.shards.append(response.LedShard(number=shard.index, groups=groups))
     if request.omits_topics or not node.config.is_broker:
         return response
+    if node.service_state.why_out:  # other nodes may lead its partitions by now
+        return response
     topics = node.image.topics_by_id
     for topic in filter(None, map(topics.get, request.topic_ids or topics)):
         led = response.LedTopic(topic_id=topic.topic_id)
         for index, partition in enumerate(topic.partitions):
-            is_led = partition.leader == node.node_id and node.lease.is_held()
+            is_led = partition.leader == node.node_id
             if is_led and (offsets := (yield from _offsets(node, topic.name, index, partition))):
                 led.partitions.append(index)
                 led.log_start_offsets.append(offsets[0])

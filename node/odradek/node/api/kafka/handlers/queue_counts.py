@@ -12,6 +12,7 @@ from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     CountQueuesRequest,
+    CountQueuesResponse,
     ReadShareGroupsRequest,
     ReadShareGroupsResponse,
 )
@@ -19,6 +20,9 @@ from odradek.proto.kafka.messages.between_nodes import (
 
 def count_queues(node: Node, context: RequestContext, request: CountQueuesRequest, version: int) -> Any:
     """A large request loads no logs while thousands wait for that, which would take seconds."""
+    if node.service_state.why_out:  # other nodes may lead its queues by now
+        unknown = CountQueuesResponse.QueueCount(is_known=False)
+        return CountQueuesResponse(counts=[unknown] * len(request.topic_ids))
     upkeep = node.queues.upkeep.declared
     is_large = len(request.topic_ids) > FRESH_QUEUES_MAX
     if is_large:
