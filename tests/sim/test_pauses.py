@@ -6,10 +6,12 @@ from functools import partial
 import pytest
 from tests.sim.disk import DiskHealth
 from tests.sim.setup_and_end import create_topics
+from tests.sim.streams import Pipe
 from tests.sim.wal_watch import WalWatch
 from tests.sim.world import World
 
 from odradek.common.running_clock import RunningClock
+from odradek.node.net.controller_requests import ControllerRequests
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.storage.validation.batch_validator import validate_steps
 
@@ -204,6 +206,72 @@ def test_the_refusal_of_an_address_that_never_answered_fences_no_broker(start):
     world.network.reset_some(victim.machine, active.machine, 1)
     world.run(1)
     assert not active.broker._node.broker(victim.node_id).fenced
+
+
+def unreachable(node):
+    return node.broker._node.unreachable_peers.find()
+
+
+def fenced(world):
+    return [one.broker_id for one in controller(world).broker._node.image.brokers.values() if one.fenced]
+
+
+def test_a_paused_process_is_reachable_and_a_vanished_machine_is_not(start):
+    world = start()
+    active = controller(world)
+    victim = next(node for node in world.cluster.nodes if node is not active)
+    victim.freeze()
+    world.run(4)
+    assert not unreachable(active) and not fenced(world)
+    victim.thaw()
+    world.run(0.5)
+    victim.cut_power()
+    world.run(2)
+    assert list(unreachable(active)) == fenced(world) == [victim.node_id]
+    victim.start()
+    world.until(lambda: victim.is_started and not unreachable(active), 5, "it is reachable again")
+
+
+@pytest.mark.ci
+def test_a_firewall_that_refuses_connections_ends_no_lease_early(start, monkeypatch):
+    """As with `iptables -j REJECT`: old connections are silent, and new ones are refused."""
+    world = start()
+    active = controller(world)
+    victim = next(node for node in world.cluster.nodes if node is not active)
+    is_listening = ControllerRequests.is_listening
+    probes = []
+
+    async def probe(self, node_id):
+        probes.append(await is_listening(self, node_id))
+        return probes[-1]
+
+    monkeypatch.setattr(ControllerRequests, "is_listening", probe)
+    victim.machine.servers.clear()
+    active.machine.loop.call_soon(active.broker._node.on_broker_lost, victim.node_id)
+    world.run(0.5)
+    assert probes == [True] and not fenced(world)
+
+
+@pytest.mark.ci
+def test_a_leader_whose_large_packets_are_lost_is_set_aside(start, monkeypatch):
+    """As with a wrong MTU: connections can be made, and heartbeats pass."""
+    world = start()
+    producer = writer(world)
+    sick = leader(world)
+    others = [node.machine for node in world.cluster.nodes if node is not sick]
+    write = Pipe.write
+
+    def write_or_stall(pipe, data):
+        is_to_follower = pipe._source is sick.machine and pipe._target.machine in others
+        if is_to_follower and pipe._target.remote_port == 9092 and len(data) > 120:
+            pipe.hold(10**9)
+        write(pipe, data)
+
+    monkeypatch.setattr(Pipe, "write", write_or_stall)
+    world.until(lambda: fenced(world) == [sick.node_id], 10, "the leader is set aside")
+    before = producer.acknowledged
+    world.run(3)
+    assert producer.acknowledged > before and sick.node_id not in orders(world).isr
 
 
 def slow_down(*nodes):

@@ -76,16 +76,12 @@ class BrokenLinks:
                 broken.append(link)
         return broken
 
-    def suspects(
-        self, image: MetadataImage, broken: list[BrokenLink], counts: Callable[[int], bool]
-    ) -> list[int]:
-        """Return the hosts that are an end of every broken link, the best one to do without first."""
-        if not broken:
-            return []
-        hosts = {broker.host_id for broker in image.brokers.values()}
-        for link in broken:
-            hosts &= {image.host_of(link.source), image.host_of(link.target)}
+    def suspects(self, image: MetadataImage, counts: Callable[[int], bool]) -> list[int]:
+        """Return the hosts that are an end of every reported link, the best one to do without first."""
         reported = list(self.reported(counts))
+        hosts = {broker.host_id for broker in image.brokers.values()}
+        for link in reported:
+            hosts &= {image.host_of(link.source), image.host_of(link.target)}
 
         def cost(host_id: int) -> tuple[int, bool, int, int]:
             accusers = {image.host_of(one.source) for one in reported if image.host_of(one.target) == host_id}

@@ -129,7 +129,7 @@ class SickHosts:
         """Admit the host that is set aside, or set one aside, as the reports and the partitions now say."""
         counts = self._counter(image)
         broken = self._links.broken(counts, self._heard_ms)
-        suspects = self._links.suspects(image, broken, counts)
+        suspects = self._links.suspects(image, counts) if broken else []
         if self.aside is not None:
             yield from self._review_aside(self.aside, image, rules_of, suspects, clock())
             return
@@ -164,7 +164,7 @@ class SickHosts:
             record.last_fault_ms = max(record.last_fault_ms, now_ms)
         elif need.for_min_isr:
             self._admit("its links work, and a partition needs its replica")
-        elif now_ms >= record.admission_ms:
+        elif self._heard_ms(host_id) >= record.admission_ms:
             self._admit(f"its links have worked for {WAITS_MS[record.level] // 1000} s")
 
     def _on_return(

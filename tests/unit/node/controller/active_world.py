@@ -76,7 +76,7 @@ class SteppedLog:
 class ActiveWorld:
     """Node 1 is the active controller; `await start()` registers and unfences brokers 1, 2 and 3."""
 
-    def __init__(self, settings=None):
+    def __init__(self, settings=None, session_timeout_ms=2_000):
         self.clock = ManualClock()
         self.listeners = Listeners()
         config = NodeConfig({"min.insync.replicas": "2", **(settings or {})})
@@ -85,7 +85,9 @@ class ActiveWorld:
             EffectiveConfigs(config),
             Random(7),
             self.clock.new_timer,
-            replace(ControllerSettings.of(NodeConfig()), is_alone=False, session_timeout_ms=2_000),
+            replace(
+                ControllerSettings.of(NodeConfig()), is_alone=False, session_timeout_ms=session_timeout_ms
+            ),
             self.listeners,
         )
         self.log = SteppedLog(self.controller.machine)

@@ -17,7 +17,8 @@ ROWS = (
         doc="Whether the controller moves each partition's leadership back to its preferred replica, the first in"
         " its list of replicas."),
     Row("broker.heartbeat.interval.ms", "INT", "250", ">=1", SUPPORTED,
-        doc="How often a broker sends a heartbeat to the controller (Apache Kafka: 2000)."),
+        doc="How often a broker sends a heartbeat to the controller (Apache Kafka: 2000). A machine that does not"
+        " answer at all is taken out of service after six intervals, and no sooner than after 1.5 s."),
     Row("broker.id", "INT", "-1", "", SUPPORTED,
         doc="Older name of node.id. If both are set, they must be equal."),
     Row("broker.rack", "STRING", None, "", SUPPORTED,

@@ -1,0 +1,213 @@
+"""The active controller fences a vanished broker with its lease, and sets aside one end of broken links."""
+
+import pytest
+from tests.unit.node.controller.active_world import ActiveWorld
+
+LEASE_MS = 1_500
+
+
+class Brokers:
+    """Three brokers that send heartbeats, report `broken` links, and echo the decision unless they are `old`."""
+
+    def __init__(self, world):
+        self.world = world
+        self.broken = set()
+        self.silent = set()
+        self.old = set()
+        self.clients = {}
+        self.echoes = {}
+        self.leased_until_ms = {}
+        self.now_ms = 0
+
+    def cut(self, one, other):
+        self.broken |= {(one, other), (other, one)}
+
+    async def run_ms(self, ms):
+        """Returns the fenced brokers. None is fenced while it holds a lease."""
+        for _ in range(ms // 250):
+            self.world.clock.advance(250)
+            self.now_ms += 250
+            await self.world.settle()
+            for broker_id in sorted({1, 2, 3} - self.silent):
+                await self._beat(broker_id)
+            for broker_id in self.world.fenced():
+                assert self.leased_until_ms.get(broker_id, 0) <= self.now_ms
+        return self.world.fenced()
+
+    async def _beat(self, broker_id):
+        outcome = await self.world.beat(
+            broker_id,
+            lease_ms=LEASE_MS,
+            unreachable_nodes=[target for source, target in self.broken if source == broker_id],
+            bound_clients=self.clients.get(broker_id, 0),
+            set_aside_id=self.echoes.get(broker_id, 0),
+        )
+        if not outcome.is_fenced:
+            self.leased_until_ms[broker_id] = self.now_ms + LEASE_MS
+        if broker_id not in self.old:
+            self.echoes[broker_id] = outcome.set_aside_id
+            if outcome.is_fenced:
+                self.leased_until_ms[broker_id] = 0
+
+
+@pytest.fixture
+async def brokers():
+    world = await ActiveWorld(session_timeout_ms=6_500).start()
+    await world.create([2, 3, 1], [3, 1, 2])
+    made = Brokers(world)
+    await made.run_ms(500)
+    return made
+
+
+async def test_a_vanished_machine_is_fenced_when_its_lease_ends(brokers):
+    brokers.silent = brokers.world.listeners.vanished = {2}
+    brokers.broken = {(1, 2), (3, 2)}
+    assert await brokers.run_ms(1_250) == []
+    assert await brokers.run_ms(250) == [2]
+
+
+async def test_a_silent_process_keeps_its_session_and_the_reports_about_it_fence_no_other(brokers):
+    brokers.silent = {2}
+    brokers.broken = {(3, 2)}
+    assert await brokers.run_ms(6_250) == []
+    assert await brokers.run_ms(250) == [2]
+    assert await brokers.run_ms(5_000) == [2]
+
+
+async def test_a_machine_that_vanishes_during_a_pause_is_noticed(brokers):
+    brokers.silent = {2}
+    await brokers.run_ms(3_000)
+    brokers.world.listeners.vanished = {2}
+    assert await brokers.run_ms(500) == [2]
+
+
+async def test_a_new_controller_waits_a_whole_lease(brokers):
+    brokers.silent = brokers.world.listeners.vanished = {2}
+    await brokers.run_ms(500)
+    await brokers.world.take_over()
+    assert await brokers.run_ms(1_250) == []
+    assert await brokers.run_ms(250) == [2]
+
+
+async def test_a_vanished_broker_of_an_earlier_release_keeps_its_long_lease(brokers):
+    await brokers.world.beat(2, lease_ms=6_500)
+    brokers.silent = brokers.world.listeners.vanished = {2}
+    assert await brokers.run_ms(6_250) == []
+    assert await brokers.run_ms(250) == [2]
+
+
+@pytest.mark.parametrize(
+    ("broken", "clients", "fenced"),
+    [
+        ({(2, 3), (3, 2)}, {}, [2]),
+        ({(2, 3), (3, 2)}, {2: 4, 3: 1}, [3]),
+        ({(1, 3), (3, 1)}, {}, [3]),
+        ({(2, 3)}, {}, [3]),
+        ({(2, 1), (3, 1)}, {}, [1]),
+        ({(3, 1), (3, 2)}, {}, [3]),
+        ({(1, 2), (2, 3), (3, 1)}, {}, []),
+    ],
+    ids=["cut", "fewer clients", "not the controller", "the accused", "port", "outgoing", "all"],
+)
+async def test_the_host_at_the_end_of_all_broken_links_is_fenced(brokers, broken, clients, fenced):
+    brokers.broken = broken
+    brokers.clients = clients
+    assert await brokers.run_ms(1_750) == fenced
+    assert await brokers.run_ms(15_000) == fenced
+
+
+async def test_a_report_that_is_soon_withdrawn_fences_no_broker(brokers):
+    for _ in range(5):
+        brokers.cut(2, 3)
+        assert await brokers.run_ms(750) == []
+        brokers.broken.clear()
+        assert await brokers.run_ms(250) == []
+
+
+async def test_a_broker_of_an_earlier_release_is_fenced_a_lease_after_its_last(brokers):
+    brokers.old = {3}
+    brokers.broken = {(2, 3)}
+    assert await brokers.run_ms(2_250) == []
+    assert await brokers.run_ms(750) == [3]
+
+
+async def test_each_relapse_makes_the_host_wait_longer_until_it_restarts(brokers):
+    for wait_ms in 10_000, 30_000:
+        brokers.cut(2, 3)
+        assert await brokers.run_ms(2_000) == [2]
+        brokers.broken.clear()
+        assert await brokers.run_ms(wait_ms - 500) == [2]
+        assert await brokers.run_ms(1_500) == []
+        await brokers.world.propose(3, 1, 2)
+        await brokers.world.propose(3, 1, 2, number=1)
+    brokers.cut(2, 3)
+    assert await brokers.run_ms(2_000) == [2]
+    brokers.broken.clear()
+    brokers.world.controller.on_broker_lost(2)
+    await brokers.world.register(2, incarnation=1)
+    brokers.echoes.clear()
+    assert await brokers.run_ms(500) == []
+
+
+async def test_a_broker_that_vanishes_again_waits_until_its_link_has_worked_for_a_while(brokers):
+    async def vanish():
+        brokers.silent = brokers.world.listeners.vanished = {2}
+        assert await brokers.run_ms(2_000) == [2]
+        brokers.silent = brokers.world.listeners.vanished = set()
+
+    await vanish()
+    assert await brokers.run_ms(500) == []
+    for _ in range(3):
+        await vanish()
+        assert await brokers.run_ms(9_000) == [2]
+    assert await brokers.run_ms(2_000) == []
+
+
+async def test_the_host_is_admitted_when_another_fails(brokers):
+    brokers.broken = {(1, 2), (3, 2)}
+    assert await brokers.run_ms(2_000) == [2]
+    brokers.silent = brokers.world.listeners.vanished = {3}
+    assert await brokers.run_ms(2_000) == [3]
+    assert await brokers.run_ms(10_000) == [3]
+
+
+async def test_the_right_host_replaces_a_wrong_choice(brokers):
+    brokers.broken = {(3, 2)}
+    assert await brokers.run_ms(2_000) == [2]
+    brokers.broken = {(3, 2), (3, 1)}
+    for _ in range(16):
+        assert len(await brokers.run_ms(250)) < 2
+        if brokers.world.fenced() == []:
+            await brokers.world.propose(3, 1, 2)
+    assert brokers.world.fenced() == [3]
+
+
+async def test_the_last_holder_of_a_partition_stays_and_the_other_end_goes():
+    world = await ActiveWorld({"min.insync.replicas": "1"}, session_timeout_ms=6_500).start()
+    await world.create([2, 3, 1])
+    await world.propose(2)
+    brokers = Brokers(world)
+    brokers.cut(2, 3)
+    assert await brokers.run_ms(2_000) == [3]
+
+
+async def test_a_cluster_without_replicas_sets_no_host_aside():
+    world = await ActiveWorld(session_timeout_ms=6_500).start()
+    await world.create([2], [3])
+    brokers = Brokers(world)
+    brokers.cut(2, 3)
+    assert await brokers.run_ms(5_000) == []
+
+
+async def test_a_new_controller_keeps_the_host_aside(brokers):
+    brokers.broken = {(3, 2)}
+    assert await brokers.run_ms(2_000) == [2]
+    await brokers.world.take_over()
+    for _ in range(60):
+        assert await brokers.run_ms(250) == [2]
+
+
+async def test_a_broker_learns_the_sync_time_of_the_slower_other_host(brokers):
+    await brokers.world.beat(1, sync_ms=2)
+    await brokers.world.beat(2, sync_ms=40)
+    assert (await brokers.world.beat(3, sync_ms=300)).others_sync_ms == 40
