@@ -12,6 +12,7 @@ OTHERS = {
     "standby": "standby",
     "sqs": "sqs",
     "fifo-failover": "fifo_failover",
+    "machines": "machine_faults",
     "page": "report",
 }
 

@@ -87,6 +87,16 @@ Each cluster has three brokers and default settings.
 {facts}
 {tables}
 """
+_MACHINES = """
+Each cluster has three nodes with default settings, and the fault hits the node that leads the partition or the quorum
+queue. The network drops packets in silence, so no connection is reset. The gap is the longest time in which no node
+acknowledges a write. It is the cluster's own gap, to which a client's timeouts [can add](operate/failures.md). No
+system lost an acknowledged write. Figures are {rounds}. The
+[method](benchmark-method.md#vanished-machines-and-cut-links) has the details.
+
+{facts}
+{tables}
+"""
 _GROUPS = f"""
 Both brokers have a heartbeat interval of {groups.HEARTBEAT_S} s in place of 5 s, and a session timeout of
 {groups.SESSION_S} s in place of 45 s. A group notices a killed member only after that timeout, which the measured time
@@ -166,6 +176,7 @@ OWN_SECTIONS = {
     "sqs": ("\n## SQS\n", _SQS, ()),
     "fifo": ("\n## Failover of a FIFO queue\n", _FIFO, ()),
     "pauses": ("\n## Pauses and other faults\n", _PAUSES, cluster_scenarios.PAUSE_SCENARIOS),
+    "machines": ("\n## Vanished machines and cut links\n", _MACHINES, ()),
     "groups": ("\n## Consumer groups\n", _GROUPS, groups.SCENARIOS),
     "console": ("\n## The console\n", _CONSOLE, ()),
     "migrate": ("\n## Moving in from Kafka\n", _MIGRATE, ()),

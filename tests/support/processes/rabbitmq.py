@@ -1,4 +1,4 @@
-"""A private RabbitMQ on loopback, for the tests and benchmarks that compare Odradek with it."""
+"""A private RabbitMQ, for the tests and benchmarks that compare Odradek with it."""
 
 import contextlib
 import os
@@ -17,8 +17,14 @@ class ToolMissing(Exception):
     """The message says what to install."""
 
 
-def _node_name(node_id):
-    return f"private{node_id}@localhost"
+def _hosts(properties):
+    """The address of each node, by its id as a string."""
+    voters = (voter.split("@") for voter in properties["controller.quorum.voters"].split(","))
+    return {node_id: address.rpartition(":")[0] for node_id, address in voters}
+
+
+def node_name(node_id, host):
+    return f"private{node_id}@{'localhost' if host == HOST else host}"
 
 
 class RabbitMq:
@@ -45,18 +51,19 @@ class RabbitMq:
         self._cookie = secrets.token_hex()
 
     def prepare(self, folder, port, properties):
-        """`properties` are those that `Cluster` makes for Kafka. They say which nodes there are.
+        """`properties` are those that `Cluster` makes for Kafka. They say which nodes there are, and where.
 
         If they have Odradek's HTTP listener, the management plugin listens there."""
-        lines = [f"listeners.tcp.1 = {HOST}:{port}", *self._settings]
+        hosts = _hosts(properties)
+        lines = [f"listeners.tcp.1 = {hosts[properties['node.id']]}:{port}", *self._settings]
         plugins = list(self._plugins)
         if http := properties.get("odradek.http.listener"):
             plugins.append("rabbitmq_management")
             lines += f"management.tcp.ip = {HOST}", f"management.tcp.port = {http.rpartition(':')[2]}"
-        ids = [voter.partition("@")[0] for voter in properties["controller.quorum.voters"].split(",")]
-        if len(ids) > 1:
+        if len(hosts) > 1:
             lines.append("cluster_formation.peer_discovery_backend = classic_config")
-            lines += (f"cluster_formation.classic_config.nodes.{one} = {_node_name(one)}" for one in ids)
+            for node_id, host in hosts.items():
+                lines.append(f"cluster_formation.classic_config.nodes.{node_id} = {node_name(node_id, host)}")
         (folder / "rabbitmq.conf").write_text("".join(f"{line}\n" for line in lines))
         cookie = folder / ".erlang.cookie"
         cookie.touch(0o600)
@@ -64,9 +71,18 @@ class RabbitMq:
         (folder / "enabled_plugins").write_text(f"[{','.join(plugins)}].\n")
 
     def command(self, folder, port, properties):
-        loopback = "{" + HOST.replace(".", ",") + "}"
+        return [*self._environment(folder, properties), str(self._script)]
+
+    def tool(self, name, folder, properties):
+        """The command of a tool such as `rabbitmq-queues`, for that node."""
+        return [*self._environment(folder, properties), str(self._script.with_name(name))]
+
+    def _environment(self, folder, properties):
+        host = _hosts(properties)[properties["node.id"]]
+        interface = "{" + host.replace(".", ",") + "}"
         settings = {
-            "NODENAME": _node_name(properties["node.id"]),
+            "NODENAME": node_name(properties["node.id"], host),
+            "USE_LONGNAME": "false" if host == HOST else "true",  # to Erlang, an address is a long name
             "DIST_PORT": free_port(),
             "CONFIG_FILE": folder / "rabbitmq.conf",
             "ADVANCED_CONFIG_FILE": folder / "advanced.config",
@@ -76,15 +92,14 @@ class RabbitMq:
             "LOG_BASE": folder,
             "LOGS": "-",
             "ALLOW_INPUT": "true",  # the script then becomes the server, and does not fork it
-            "SERVER_ADDITIONAL_ERL_ARGS": f"-noinput -kernel inet_dist_use_interface {loopback}",
+            "SERVER_ADDITIONAL_ERL_ARGS": f"-noinput -kernel inet_dist_use_interface {interface}",
         }
-        erlang = [f"HOME={folder}", f"ERL_EPMD_ADDRESS={HOST}", f"ERL_EPMD_PORT={self.epmd_port}"]
+        erlang = [f"HOME={folder}", f"ERL_EPMD_ADDRESS={host}", f"ERL_EPMD_PORT={self.epmd_port}"]
         return [
             "env",
             f"PATH={self._path}",
             *erlang,
             *(f"RABBITMQ_{name}={one}" for name, one in settings.items()),
-            str(self._script),
         ]
 
 
