@@ -32,7 +32,7 @@ from tests.sim.queues import planted_loans as loans
 from tests.sim.queues import planted_order as order
 from tests.sim.queues import planted_redrives as redrives
 from tests.sim.queues import planted_watches as watches
-from tests.sim.run import pin_hashes, play, play_month, say
+from tests.sim.run import pin_hashes, play, play_month, play_sick, say
 
 Plant = Callable[[Patches], None]
 
@@ -42,6 +42,7 @@ class Mutant(NamedTuple):
     `conditions`: those of all its seeds. With a `scenario`, that test has to find it, and no simulation runs.
     `last_digit`: only seeds that end in it are run and counted. It selects the work of the operator (`operating`).
     `days`: the seeds are those of `month`, and so long.
+    `sickness`: the seeds are those of `sick`, with this fault.
     `incident`: a published failure of another system that has the same cause."""
 
     plant: Plant
@@ -52,6 +53,7 @@ class Mutant(NamedTuple):
     incident: str = ""
     last_digit: int | None = None
     days: int = 0
+    sickness: str = ""
 
     @property
     def name(self) -> str:
@@ -487,6 +489,8 @@ def hunt(index: int) -> Found:
         for seed in islice(seeds, mutant.seeds):
             if mutant.days:
                 failure = play_month(seed, mutant.days).failure
+            elif mutant.sickness:
+                failure = play_sick(seed, mutant.sickness).failure
             else:
                 # AMQP clients and borrowers would only slow down the search for the other faults.
                 failure = play(

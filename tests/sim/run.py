@@ -2,7 +2,7 @@
 
 A run is a function of its seed alone: hashes of strings are pinned (the program starts itself again where they are
 not), and `--twice` runs each seed twice and compares the digests of everything that happened. A seed that fails is
-printed with the command that repeats it.
+printed with the command that repeats it. Unless options narrow the runs, every fifth seed adds a run of `sick`.
 """
 
 from __future__ import annotations
@@ -25,6 +25,8 @@ from pathlib import Path
 from tests.sim.conditions import names
 from tests.sim.journal import Journal
 from tests.sim.month.month import Month
+from tests.sim.sick.sicknesses import SICKNESSES
+from tests.sim.sick.world import SickWorld
 from tests.sim.simulation import Simulation
 from tests.sim.small_steps import shrink
 from tests.sim.world import World
@@ -32,6 +34,7 @@ from tests.sim.world import World
 REGRESSIONS = Path(__file__).with_name("regressions.txt")
 SMALL_STEPS_EVERY = 3
 CHAOS_S = 10.0
+SEEDS_PER_SICK_RUN = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +78,12 @@ def play_month(seed: int, days: int, *, echo: bool = False) -> Outcome:
     """Run one seed of `month` in this process."""
     month = Month(seed)
     return _play(month, partial(month.play, days), echo)
+
+
+def play_sick(seed: int, sickness: str = "", *, echo: bool = False) -> Outcome:
+    """Run one seed of `sick` in this process, with the sickness of this name or with its own."""
+    world = SickWorld(seed, next((one for one in SICKNESSES if one.__name__ == sickness), None))
+    return _play(world, world.play, echo)
 
 
 def _play(world: Simulation, run: Callable[[], None], echo: bool) -> Outcome:
@@ -186,10 +195,22 @@ def main(argv: Sequence[str] | None = None) -> int:
         metavar="DAYS",
         help="ordinary life on three nodes, instead of faults",
     )
+    parser.add_argument(
+        "--sick",
+        nargs="?",
+        const="",
+        choices=["", *(one.__name__ for one in SICKNESSES)],
+        metavar="FAULT",
+        help="one lasting fault of a node or link, instead of random faults",
+    )
     options = parser.parse_args(argv)
     began = time.monotonic()
     if options.month:
         work, always, args = partial(play_month, days=options.month), [], f' ARGS="--month {options.month}"'
+    elif options.sick is not None:
+        work = partial(play_sick, sickness=options.sick)
+        always = []
+        args = f' ARGS="--sick {options.sick}"' if options.sick else " ARGS=--sick"
     else:
         work = partial(play, chaos_s=options.chaos, size=options.nodes, conditions=options.conditions)
         always = regressions()
@@ -200,7 +221,12 @@ def main(argv: Sequence[str] | None = None) -> int:
         say(f"seed {outcome.seed}: {outcome.failure or 'every invariant held'}; trace {outcome.trace}")
         return _report([outcome], began)
     seeds = dict.fromkeys([*always, *range(options.first, options.first + (options.seeds or 20))])
-    return _report(play_many(work, seeds, options.jobs, args), began)
+    outcomes = play_many(work, seeds, options.jobs, args)
+    if not (options.month or options.conditions or options.nodes or options.sick is not None):
+        first = 1 + options.first // SEEDS_PER_SICK_RUN
+        sick_seeds = range(first, first + (options.seeds or 20) // SEEDS_PER_SICK_RUN)
+        outcomes += play_many(play_sick, sick_seeds, options.jobs, " ARGS=--sick")
+    return _report(outcomes, began)
 
 
 def pin_hashes(module: str) -> None:

@@ -11,6 +11,7 @@ import sys
 
 import pytest
 from tests.sim.conditions import names
+from tests.sim.sick.sicknesses import SICKNESSES
 from tests.support.places import ROOT
 
 USUAL = (
@@ -90,6 +91,13 @@ OF_A_MONTH = (
     "AMQP queues that were left alone",
     "expired AMQP queues",
 )
+OF_SICK_NODES = (
+    *(f"sick: {sickness.__name__}" for sickness in SICKNESSES),
+    *(
+        f"sick: lanes of {kind}"
+        for kind in ("records", "transactions", "commits", "share", "worker", "amqp", "sqs")
+    ),
+)
 OPERATIONS = ("changes of the voters", "changes of the listener", "disks replaced")
 CONDITIONS = tuple(f"with {condition}" for condition in names())
 
@@ -165,12 +173,20 @@ def test_dead_letters_and_move_tasks_keep_their_promises_under_faults() -> None:
     assert [what for what in OF_REDRIVES if what not in told] == [], told
 
 
+@pytest.mark.long
+@pytest.mark.timeout(1800)
+def test_one_sick_node_or_link_stops_no_client() -> None:
+    told = simulate("--seeds", str(len(SICKNESSES)), "--sick")
+    assert [what for what in OF_SICK_NODES if what not in told] == [], told
+
+
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     ("seed", "conditions"),
     [
         pytest.param("1", (), marks=pytest.mark.ci),
         pytest.param("5", (*WITH_GROUPS, *WITH_SHARE_GROUPS, *WITH_AMQP), marks=pytest.mark.long),
+        pytest.param("2", ("--sick",), marks=pytest.mark.long),
         pytest.param("11", (*WITH_GROUPS, *WITH_SHARE_GROUPS, *WITH_AMQP), marks=pytest.mark.long),
     ],
 )
