@@ -33,6 +33,7 @@ from tests.sim.queues import planted_order as order
 from tests.sim.queues import planted_redrives as redrives
 from tests.sim.queues import planted_watches as watches
 from tests.sim.run import pin_hashes, play, play_month, play_sick, say
+from tests.sim.sick import planted as sick
 
 Plant = Callable[[Patches], None]
 
@@ -281,6 +282,18 @@ MUTANTS = [
         conditions=("damaged_partition_logs",),
         incident="FAST'17 and Kora: a leader's damaged log",
     ),
+    Mutant(sick.sick_vanished_machine_keeps_its_session, 3, sickness="vanished_broker"),
+    Mutant(sick.sick_paused_process_taken_for_vanished, 3, sickness="pauses"),
+    Mutant(sick.sick_silent_raft_connections_stay_open, 5, sickness="vanished_controller"),
+    Mutant(sick.sick_node_is_never_set_aside, 3, sickness="cut_link"),
+    Mutant(sick.sick_node_keeps_its_shards, 10, sickness="cut_link"),
+    Mutant(sick.sick_node_gets_its_shards_back, 10, sickness="cut_link"),
+    Mutant(sick.sick_disk_is_not_compared, 2, sickness="slow_disk"),
+    Mutant(sick.sick_node_is_admitted_at_once, 3, sickness="flapping_link"),
+    Mutant(sick.sick_node_set_aside_while_another_is_out, 10, sickness="second_fault"),
+    Mutant(sick.sick_node_set_aside_is_fenced_within_its_lease, 5, sickness="cut_link"),
+    Mutant(sick.sick_vanished_machine_is_fenced_within_its_lease, 5, sickness="long_lease"),
+    Mutant(sick.sick_new_controller_waits_for_no_lease, 10, sickness="long_lease"),
     Mutant(confirms.amqp_commit_does_not_wait_for_its_messages, scenario=_CONFIRMS),
     Mutant(confirms.amqp_multiple_ack_covers_an_unstored_message, scenario=_CONFIRMS),
     Mutant(confirms.amqp_publisher_without_confirms_hears_of_no_failure, scenario=_CONFIRMS),

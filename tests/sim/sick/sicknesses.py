@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Final
 from tests.sim.cluster import CLIENT_PORT, RAFT_PORT, Node
 from tests.sim.disk import DiskHealth
 
+from odradek.node.controller.settings import HEARTBEATS_PER_LEASE
+
 if TYPE_CHECKING:
     from tests.sim.sick.world import SickWorld
 
@@ -19,6 +21,7 @@ CUT_S: Final = 5
 SLOW_DISK_S: Final = 45
 _SLOW_SYNC_US: Final = 300_000
 _FLAPS: Final = 4
+_LONG_LEASE_MS: Final = 4_500
 _ELECTION_S: Final = 1.5
 """A pause of the active controller may end in an election, and then the leases are renewed."""
 
@@ -104,12 +107,22 @@ def flapping_link(world: SickWorld) -> None:
     world.verdict.check(world.fences <= 2, "L8 leaders do not flap with a link", world.story, world.fences)
 
 
-def two_blocked_ports(world: SickWorld) -> None:
-    """The cluster cannot do without both nodes, so clients may wait until the end."""
-    first, second = world.random.sample(world.cluster.brokers, 2)
-    _block(world, first, CLIENT_PORT, for_s=CUT_S)
+def second_fault(world: SickWorld) -> None:
+    """While one node is out, the port of another is blocked. Three nodes cannot do without both, so clients wait."""
+    world.random.choice([vanished_broker, blocked_broker_port])(world)
+    second = world.random.choice([node for node in world.cluster.brokers if node not in world.fenced])
+    world.fenced_max = len(world.cluster.brokers) // 2
     _cut_port(world, second, CLIENT_PORT)
-    world.watch(f"the ports of {first} and {second} are blocked", gap_s=10, for_s=10)
+    world.watch(f"{world.story}, and the port of {second} is blocked", gap_s=CUT_S + 2, for_s=CUT_S + 2)
+
+
+def long_lease(world: SickWorld) -> None:
+    """A node with a longer lease than the others reaches only its clients. It may be the active controller."""
+    victim = world.choose_broker()
+    world.restart(victim, {"broker.heartbeat.interval.ms": str(_LONG_LEASE_MS // HEARTBEATS_PER_LEASE)})
+    if victim in world.cluster.voters and world.random.random() < 0.5:
+        world.make_controller(victim)
+    _isolate(world, victim, _LONG_LEASE_MS / 1000 + VANISHED_S)
 
 
 def pauses(world: SickWorld) -> None:
@@ -136,10 +149,10 @@ def _isolate(world: SickWorld, victim: Node, gap_s: float) -> None:
     world.watch(f"{victim} reaches only its clients", gap_s)
 
 
-def _block(world: SickWorld, victim: Node, port: int, for_s: float | None = None) -> None:
+def _block(world: SickWorld, victim: Node, port: int) -> None:
     world.start_lanes(victim)
     _cut_port(world, victim, port)
-    world.watch(f"port {port} of {victim} is blocked", CUT_S, for_s=for_s)
+    world.watch(f"port {port} of {victim} is blocked", CUT_S)
 
 
 def _cut_port(world: SickWorld, victim: Node, port: int) -> None:
@@ -159,7 +172,8 @@ SICKNESSES: Final[tuple[Sickness, ...]] = (
     isolated_broker,
     blocked_controller_port,
     pauses,
-    two_blocked_ports,
+    second_fault,
+    long_lease,
     flapping_link,
     slow_disk,
 )

@@ -27,6 +27,7 @@ from tests.sim.simulation import Simulation
 from tests.sim.wal_watch import WalWatch
 
 from odradek.client.consumer import queue_state
+from odradek.node.quorum.quorum import METADATA_GROUP
 
 _KINDS: Final[dict[str, type[Lane]]] = {
     "records": RecordLane,
@@ -65,6 +66,7 @@ class SickWorld(Simulation):
         self.random = self.new_random("sickness")
         self.story = "all is well"
         self.fenced: list[Node] = []
+        self.fenced_max = 1
         self.fences = 0
         """How often a node was fenced since the lanes began."""
         self._sickness = sickness or SICKNESSES[(seed - 1) % len(SICKNESSES)]
@@ -135,6 +137,19 @@ class SickWorld(Simulation):
             [node for node in self.cluster.nodes if node not in (victim, self.controller)]
         )
 
+    def restart(self, node: Node, settings: dict[str, str]) -> None:
+        self.cluster.settings_of[node.node_id] |= settings
+        node.stop()
+        self.until(lambda: not node.is_running, _SETUP_S, "L2 a node stops")
+        node.start()
+        self.until(lambda: node.is_started and self._is_in_sync(), _SETUP_S, "L2 nodes start")
+
+    def make_controller(self, node: Node) -> None:
+        former = self.controller
+        assert former.machine.loop is not None
+        former.machine.loop.call_soon(former.groups[METADATA_GROUP].transfer_leadership, node.node_id)
+        self.until(node.is_controller, _SETUP_S, "L2 the active controller hands over")
+
     def start_lanes(self, *suspects: Node) -> None:
         """Give each partition replicas on the nodes that the fault will concern, and wait until all lanes flow."""
         brokers = self.random.sample(self.cluster.brokers, len(self.cluster.brokers))
@@ -184,7 +199,9 @@ class SickWorld(Simulation):
         fenced = [node for node in self.cluster.brokers if self.image.brokers[node.node_id].fenced]
         self.fences += sum(node not in self.fenced for node in fenced)
         self.fenced = fenced
-        self.verdict.check(len(fenced) <= 1, "L7 at most one node is fenced", self.story, *fenced)
+        self.verdict.check(
+            len(fenced) <= self.fenced_max, "L7 one node of three at most is fenced", self.story, *fenced
+        )
         for lane in self._lanes:
             for probe in lane.probes:
                 probe.look()
