@@ -50,12 +50,17 @@ class RecordLane(Lane):
     async def read(self, probe: Probe) -> None:
         offset = 0
         while True:
-            response = await probe.call(
-                self.tp, "FETCH", 12, **fetch_fields(self.tp, offset, 1 << 20, _WAIT_MS)
-            )
+            response = await probe.persist(partial(self._fetch, probe, offset))
             entries, _, offset = visible(self._world.verdict, response.responses[0].partitions[0], offset)
             for entry in entries:
                 self.on_received(int(entry.value))
+
+    async def _fetch(self, probe: Probe, offset: int) -> Any:
+        """Without the leader epoch, a former leader would go on serving the consumer as a follower."""
+        leader = await probe.node_of(self.tp)
+        fields = fetch_fields(self.tp, offset, 1 << 20, _WAIT_MS)
+        fields["topics"][0]["partitions"][0]["current_leader_epoch"] = probe.client.leader_epochs[self.tp]
+        return await probe.ask_node(leader, "FETCH", 12, **fields)
 
 
 class TransactionLane(RecordLane):

@@ -100,9 +100,13 @@ class Probe:
 
     async def ask(self, owner: Owner, api: str, version: int, **fields: Any) -> Any:
         """Send a request once. Raises OSError."""
+        return await self.ask_node(await self.node_of(owner), api, version, **fields)
+
+    async def node_of(self, owner: Owner) -> Node:
+        """Return the leader or coordinator as this probe knows it. Raises OSError."""
         if owner not in self._owners:
             self._owners[owner] = await self._find(owner)
-        return await self.ask_node(self._owners[owner], api, version, **fields)
+        return self._owners[owner]
 
     async def ask_node(self, node: Node, api: str, version: int, **fields: Any) -> Any:
         self.node = node
@@ -124,9 +128,10 @@ class Probe:
             return self._node_at((found.host, found.port))
         topic, index = owner
         metadata = await self.ask_node(self.home, "METADATA", 12, topics=[{"name": topic}])
-        leader_id = metadata.topics[0].partitions[index].leader_id
+        partition = metadata.topics[0].partitions[index]
+        self.client.leader_epochs[owner] = partition.leader_epoch
         for broker in metadata.brokers:
-            if broker.node_id == leader_id:
+            if broker.node_id == partition.leader_id:
                 return self._node_at((broker.host, broker.port))
         raise ConnectionError(f"{topic} has no leader")
 
