@@ -60,29 +60,49 @@ class CallEnd(asyncio.Protocol):
 
 
 class _ServedCall(CallEnd):
-    def __init__(self, node):
+    def __init__(self, node, calls):
         super().__init__()
-        self._task = asyncio.create_task(self._serve(node.broker._node))
+        services = node.broker._node
+        self._call = GrpcCall(services, services.router.own)
+        self._task = asyncio.create_task(self._serve())
+        calls[self._task] = self
+        self._task.add_done_callback(calls.pop)
         self._task.add_done_callback(lambda task: task.cancelled() or task.result())
         node._lives += self._task, node.broker
 
     def connection_lost(self, exc):
         self._task.cancel()
 
-    async def _serve(self, services):
+    def send_away(self):
+        """As `GrpcServer.send_clients_away`."""
+        if self._call.needs_service:
+            self.close()
+
+    async def _serve(self):
         method, request = await self.read()
         try:
-            answer = await with_statuses(method)(GrpcCall(services, services.router.own), request or self)
+            answer = await with_statuses(method)(self._call, request or self)
         except StatusError as refusal:
             answer = ConnectionError(refusal.message)
         await self.write(answer)
         self.close()
 
 
+def _listen(node):
+    calls = {}
+
+    def send_clients_away():
+        for served in calls.values():
+            served.send_away()
+
+    node.broker._node.service_state.subscribe(send_clients_away)
+    node.machine.listen(partial(_ServedCall, node, calls), None, _PORT, True)
+
+
 async def open_call(node, method, request=None):
     """Begin a call, which without a request is a stream. Raises OSError."""
     if node.is_started and _PORT not in node.machine.servers:
-        node.machine.listen(partial(_ServedCall, node), None, _PORT, True)
+        _listen(node)
     async with asyncio.timeout(1):
         _, end = await asyncio.get_running_loop().create_connection(CallEnd, node.machine.address, _PORT)
     await end.write((method, request))

@@ -288,6 +288,7 @@ MUTANTS = [
     Mutant(sick.sick_node_is_never_set_aside, 3, sickness="cut_link"),
     Mutant(sick.sick_node_keeps_its_shards, 10, sickness="cut_link"),
     Mutant(sick.sick_node_gets_its_shards_back, 10, sickness="cut_link"),
+    Mutant(sick.sick_node_holds_its_clients, 3, sickness="isolated_broker"),
     Mutant(sick.sick_disk_is_not_compared, 2, sickness="slow_disk"),
     Mutant(sick.sick_node_is_admitted_at_once, 3, sickness="flapping_link"),
     Mutant(sick.sick_node_set_aside_while_another_is_out, 10, sickness="second_fault"),

@@ -13,6 +13,7 @@ from odradek.node.controller.slow_brokers import others_sync_ms
 from odradek.node.net.reachability import Reachability
 from odradek.node.quorum import shard_leaders
 from odradek.node.quorum.quorum import LocalQuorum
+from odradek.node.server.server import Server
 
 
 def _probes_find(patch: Patches, has_vanished: bool) -> None:
@@ -61,6 +62,10 @@ def sick_node_gets_its_shards_back(patch: Patches) -> None:
         return self.peers.back_for_s(node_id) >= self.settled_after_s
 
     patch.setattr(LocalQuorum, "_is_settled", is_settled)
+
+
+def sick_node_holds_its_clients(patch: Patches) -> None:
+    patch.setattr(Server, "_send_clients_away", lambda self: None)
 
 
 def sick_disk_is_not_compared(patch: Patches) -> None:

@@ -67,10 +67,11 @@ class Probe:
                 self.last_error = repr(error)
             finally:
                 self._timeout = None
-            self._move_on()
+            self.move_on()
             await asyncio.sleep(_BACKOFF_S)
 
-    def _move_on(self) -> None:
+    def move_on(self) -> None:
+        """Leave the present node for the next one."""
         self.client.close("")
         self._owners.clear()
         brokers = self._world.cluster.brokers

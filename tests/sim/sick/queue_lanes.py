@@ -123,7 +123,7 @@ async def _amqp_connection(probe: Probe) -> AsyncIterator[AmqpClient]:
 
 
 class SqsLane(Lane):
-    """A sender, and a receiver with long polls. After a failure they get another node, as from a load balancer."""
+    """A sender, and a receiver with long polls. A load balancer moves them when their node ends the connection."""
 
     is_queue = True
     topic_prefix = "sqs."
@@ -154,12 +154,11 @@ class SqsLane(Lane):
 
 
 async def _post(probe: Probe, action: str, **parameters: Any) -> Any:
-    """Call an action of SQS on a connection of its own, and return the result. Raises OSError."""
+    """Call an action of SQS at the probe's node, and return the result. Raises OSError."""
     body = json.dumps(parameters)
     lines = [
         "POST / HTTP/1.1",
         "Host: node",
-        "Connection: close",
         f"X-Amz-Target: AmazonSQS.{action}",
         f"Content-Length: {len(body)}",
         "",
@@ -168,8 +167,14 @@ async def _post(probe: Probe, action: str, **parameters: Any) -> Any:
     reader, writer = await asyncio.open_connection(probe.home.address[0], AWS_PORT)
     with closing(writer):
         writer.write("\r\n".join(lines).encode())
-        response = await reader.read()
-    head, _, result = response.partition(b"\r\n\r\n")
+        try:
+            head = await reader.readuntil(b"\r\n\r\n")
+            length = int(head.partition(b"Content-Length:")[2].split()[0])
+            result = await reader.readexactly(length)
+        except asyncio.IncompleteReadError as error:
+            raise ConnectionError(f"{action}: no response") from error
     if not head.startswith(b"HTTP/1.1 200"):
         raise ConnectionError(f"{action}: {head[:12]!r} {result!r}")
+    if b"Connection: close" in head:
+        probe.move_on()
     return json.loads(result or b"{}")
