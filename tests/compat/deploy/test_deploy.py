@@ -1,4 +1,4 @@
-"""The image and the compose files on a real Docker engine: one node, and each cluster with a node killed.
+"""The image and the compose files on a real Docker engine: one node, and each cluster with a node killed or cut off.
 
 Skipped, with the reason, where there is no engine and none can be installed.
 """
@@ -15,6 +15,7 @@ import shutil
 import ssl
 import subprocess
 import sys
+import sysconfig
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -36,6 +37,7 @@ from tests.support.waiting import wait_until
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1500)]
 
 COMPOSE = ("-f", "deploy/compose.yaml", "-p", "odradek-test")
+NETWORK = "odradek-test_default"
 NODES = (1, 2, 3)
 EXTERNAL = {1: 29092, 2: 39092, 3: 49092}
 HTTP = {1: 19644, 2: 29644, 3: 39644}
@@ -250,7 +252,7 @@ class Three:
             "    for broker in wire.cluster_view(connection, []).brokers:\n"
             "        print(broker.host, broker.port, sep=':')\n"
         )
-        network = ("--network", "odradek-test_default")
+        network = ("--network", NETWORK)
         repository = ("-v", f"{ROOT / 'tests'}:/repo/tests:ro", "-w", "/repo")
         python = ("--entrypoint", "/opt/odradek/bin/python", IMAGE)
         return set(self.docker.run("run", "--rm", *network, *repository, *python, "-c", look).split())
@@ -309,6 +311,127 @@ def create_topic(bootstrap: str, topic: str) -> None:
 
 def series(text: str) -> dict[str, str]:
     return dict(line.rsplit(" ", 1) for line in text.splitlines() if not line.startswith("#"))
+
+
+# -- a node that is cut off
+
+CLIENTS = ("kafka", "celery", "python")
+TOPICS = ["t", "amqp.celery", "jobs"]
+MOVE_S = 180.0
+"""With its defaults, librdkafka waits a minute for a response."""
+
+
+class SteadyClients:
+    """The programs of `steady_clients`, each in a container on the network of the nodes."""
+
+    def __init__(self, docker: Engine) -> None:
+        self._docker = docker
+        self._names: list[str] = []
+
+    def start(self, name: str, nodes: list[int], *command: str) -> None:
+        program = Path(__file__).with_name("steady_clients.py")
+        options = ["--name", name, "--network", NETWORK, "--no-healthcheck", "--entrypoint", command[0]]
+        options += ["-v", f"{program}:/app/{program.name}:ro"]
+        options += ["-v", f"{sysconfig.get_path('purelib')}:/packages:ro", "-e", "PYTHONPATH=/app:/packages"]
+        options += ["-e", "NODES=" + " ".join(f"odradek-{node}" for node in nodes)]
+        self._names.append(name)
+        self._docker.run("run", "-d", *options, IMAGE, *command[1:])
+
+    def close(self) -> None:
+        for name in self._names:
+            lines = self._docker.run("logs", "-t", name, check=False).splitlines(keepends=True)
+            others = [line for line in lines if not re.search(r" (sent|got) \w+ \d+ at ", line)]
+            sys.stdout.write(f"== {name}\n{''.join(others[-60:])}")  # shown where the test failed
+            self._docker.run("rm", "-f", "-v", name, check=False)
+
+    def times(self, verb: str, client: str) -> dict[int, float]:
+        """When each number was first `sent` or `got`."""
+        log = self._docker.run("logs", "senders" if verb == "sent" else client)
+        found = re.findall(rf"{verb} {client} (\d+) at (\S+)\n", log)
+        return {int(number): float(at) for number, at in reversed(found)}
+
+    def await_new_messages(self) -> None:
+        """Waits until each client has got a message whose sending began after this call."""
+        under_way = {client: max(self.times("sent", client), default=0) + 1 for client in CLIENTS}
+
+        def stuck() -> list[str]:
+            return [one for one in CLIENTS if max(self.times("got", one), default=0) <= under_way[one]]
+
+        wait_until(lambda: not stuck(), MOVE_S, lambda: f"new messages for {stuck()}")
+
+    def await_all_acknowledged(self, client: str) -> None:
+        acknowledged = self.times("sent", client).keys()
+
+        def missing() -> list[int]:
+            return sorted(acknowledged - self.times("got", client).keys())
+
+        wait_until(lambda: not missing(), MOVE_S, lambda: f"{client} gets {missing()}")
+
+    def gap_since(self, moment: float, verb: str, client: str) -> float:
+        times = sorted(self.times(verb, client).values())
+        return max(later - earlier for earlier, later in itertools.pairwise(times) if later > moment)
+
+
+def partitions_at(node: int) -> list[wire.Replicated]:
+    with wire.Connection(HOST, EXTERNAL[node]) as connection:
+        return [part for parts in wire.cluster_view(connection, TOPICS).topics.values() for part in parts]
+
+
+def coordinator_of(group: str) -> int | None:
+    with wire.Connection(HOST, EXTERNAL[1]) as connection:
+        node = wire.coordinator(connection, group)
+    return node if node in NODES else None
+
+
+def address_of(docker: Engine, container: str) -> str:
+    return json.loads(docker.run("inspect", container))[0]["NetworkSettings"]["Networks"][NETWORK][
+        "IPAddress"
+    ]
+
+
+def test_three_kinds_of_clients_go_on_while_their_node_is_cut_off(three: Three, docker: Engine) -> None:
+    """The node leads the data of all three, and coordinates the consumer's group. It returns at another address."""
+
+    def must(*arguments: str) -> None:
+        done = odradek(*arguments)
+        assert done.returncode == 0, done.stdout + done.stderr
+
+    def await_in_sync() -> None:
+        wait_until(lambda: [len(one.isr) for one in partitions_at(others[0])] == [3] * len(TOPICS), MOVE_S)
+
+    wait_until(lambda: odradek("cluster", "health").returncode == 0, WAIT_S, "healthy")
+    victim = wait_until(lambda: coordinator_of("readers"), WAIT_S)
+    others = [node for node in NODES if node != victim]
+    victim_first = [victim, *others]
+    must("topic", "create", "t", "jobs", "-a", ",".join(map(str, victim_first)))
+    must("queue", "create", "jobs")
+    container = three.container(victim)
+    with contextlib.closing(SteadyClients(docker)) as clients:
+        clients.start("kafka", victim_first, "python3", "-m", "steady_clients", "consume")
+        clients.start(
+            "celery", victim_first, "python3", "-m", "celery", "-A", "steady_clients", "worker", "-c1"
+        )
+        clients.start("python", victim_first, "odradek", "worker", "steady_clients:worker")
+        await_in_sync()  # the node at which the Celery worker declares its queue becomes the leader
+        clients.start("senders", [*others, victim], "python3", "-m", "steady_clients", "send")
+        clients.await_new_messages()
+        assert {partition.leader for partition in partitions_at(others[0])} == {victim}
+        old_address = address_of(docker, container)
+
+        cut_at = time.time()
+        docker.run("network", "disconnect", NETWORK, container)
+        clients.await_new_messages()
+        for verb, client in itertools.product(("sent", "got"), CLIENTS):
+            sys.stdout.write(f"gap of {client}, {verb}: {clients.gap_since(cut_at, verb, client):.1f} s\n")
+
+        clients.start("takes-the-address", [], "sleep", "infinity")
+        docker.run("network", "connect", "--alias", f"odradek-{victim}", NETWORK, container)
+        assert address_of(docker, container) != old_address
+        await_in_sync()
+        wait_until(lambda: odradek("cluster", "health").returncode == 0, MOVE_S, "healthy again")
+        clients.await_new_messages()
+        for client in CLIENTS:
+            clients.await_all_acknowledged(client)
 
 
 # -- the other compose files
