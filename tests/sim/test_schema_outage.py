@@ -4,7 +4,7 @@ import asyncio
 from unittest.mock import patch
 
 import pytest
-from tests.sim.guards.clients import Clients, Refused
+from tests.sim.guards.clients import Clients, Refused, parse_here
 from tests.sim.settings.stage import Stage
 from tests.support.clients.schema_registry import record
 
@@ -13,10 +13,6 @@ from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.proto.schemas.worker import SchemaWorker
 
 SETTINGS = {"odradek.http.api": "read-write"}
-
-
-async def parse_here(_, function, *arguments):
-    return function(*arguments)
 
 
 def clients_of(stage, node):

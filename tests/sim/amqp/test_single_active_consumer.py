@@ -346,6 +346,8 @@ def test_a_node_that_comes_back_delivers_nothing_beside_its_successor(stage, new
     stage.until(lambda: old.closed)
     stage.wait(3)
     assert (received, bodies(new)) == ([b"a"], ["abcde"])
+    stage.until(lost.broker.node.lease.is_held)  # a node that is lost repeatedly is readmitted slowly
+    stage.wait(3)
 
 
 @pytest.mark.ci

@@ -145,6 +145,11 @@ class Clients:
             raise Refused(answer.json["error"], answer.json["reason"])
 
 
+async def parse_here(_worker: object, function: Any, *arguments: Any) -> Any:
+    """Replaces `SchemaWorker.run`, because a simulated node has no child processes."""
+    return function(*arguments)
+
+
 async def _parsed(request: Any) -> Any:
     return await run(request) if isinstance(request, GeneratorType) else request
 
