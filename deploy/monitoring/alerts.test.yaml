@@ -78,6 +78,51 @@ tests:
               summary: "Voter 3 does not answer the active controller."
               runbook_url: docs/operate/alerts.md#odradekvoterdown
 
+  - name: node 2 is behind a cut link, node 4 has a blocked port, and node 3 is down
+    interval: 1m
+    input_series:
+      - {series: 'odradek_peer_unreachable{instance="b",node_id="2",peer="1",address="a:9093"}', values: _ 1x5}
+      - {series: 'odradek_peer_unreachable{instance="a",node_id="1",peer="3",address="c:9092"}', values: _ 1x5}
+      - {series: 'odradek_peer_unreachable{instance="a",node_id="1",peer="4",address="d:9092"}', values: _ 1x5}
+      - {series: 'odradek_peer_unreachable{instance="d",node_id="4",peer="1"}', values: 0x6}
+      - {series: 'odradek_node_in_service{instance="a",node_id="1"}', values: 1x6}
+      - {series: 'odradek_node_in_service{instance="b",node_id="2"}', values: 1 0x5}
+      - {series: 'odradek_node_in_service{instance="c",node_id="3"}', values: 1 stale}
+      - {series: 'odradek_node_in_service{instance="d",node_id="4"}', values: 1 0x5}
+      - {series: 'odradek_broker_up{instance="a",node_id="2"}', values: 1 0x5}
+      - {series: 'odradek_broker_up{instance="a",node_id="3"}', values: 1 0x5}
+      - {series: 'odradek_broker_up{instance="a",node_id="4"}', values: 1 0x5}
+      - {series: 'odradek_raft_leader{instance="b",group="0"}', values: 1 -1x5}
+      - {series: 'odradek_raft_is_leader{instance="a",group="0"}', values: 1x3 0x2}
+    alert_rule_test:
+      - {alertname: OdradekLinkCut, eval_time: 1m, exp_alerts: []}
+      - alertname: OdradekLinkCut
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b, node_id: "2", peer: "1", address: "a:9093"}
+            exp_annotations:
+              summary: "Node 2 cannot reach node 1 at a:9093, although both run."
+              runbook_url: docs/operate/alerts.md#odradeklinkcut
+          - exp_labels: {severity: warning, instance: a, node_id: "1", peer: "4", address: "d:9092"}
+            exp_annotations:
+              summary: "Node 1 cannot reach node 4 at d:9092, although both run."
+              runbook_url: docs/operate/alerts.md#odradeklinkcut
+      - alertname: OdradekBrokerDown
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, node_id: "3"}
+            exp_annotations:
+              summary: "Broker 3 does not serve clients."
+              runbook_url: docs/operate/alerts.md#odradekbrokerdown
+      - {alertname: OdradekNoController, eval_time: 3m, exp_alerts: []}
+      - alertname: OdradekNoController
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: b, group: "0"}
+            exp_annotations:
+              summary: "b knows no active controller."
+              runbook_url: docs/operate/alerts.md#odradeknocontroller
+
   - name: a certificate has 30 days and two minutes left
     interval: 1m
     input_series:
@@ -169,6 +214,25 @@ tests:
             exp_annotations:
               summary: "The disk of /meta on a is full or hangs."
               runbook_url: docs/operate/alerts.md#odradekdisktakesnowrites
+
+  - name: one disk is slow, one hangs, and one is well
+    interval: 1m
+    input_series:
+      - {series: 'odradek_log_directory_slow_sync_seconds{instance="a",directory="/slow"}', values: 0 0.3x3}
+      - {series: 'odradek_log_directory_writable{instance="a",directory="/slow"}', values: 1x4}
+      - {series: 'odradek_log_directory_slow_sync_seconds{instance="a",directory="/hangs"}', values: 0 9x3}
+      - {series: 'odradek_log_directory_writable{instance="a",directory="/hangs"}', values: 1 0x3}
+      - {series: 'odradek_log_directory_slow_sync_seconds{instance="a",directory="/well"}', values: 0x4}
+      - {series: 'odradek_log_directory_writable{instance="a",directory="/well"}', values: 1x4}
+    alert_rule_test:
+      - {alertname: OdradekDiskSlow, eval_time: 1m, exp_alerts: []}
+      - alertname: OdradekDiskSlow
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, directory: /slow}
+            exp_annotations:
+              summary: "The disk of /slow on a takes 300ms for a sync."
+              runbook_url: docs/operate/alerts.md#odradekdiskslow
 
   - name: a disk fills
     interval: 1m

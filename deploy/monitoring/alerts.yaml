@@ -6,8 +6,12 @@
 groups:
   - name: odradek-nodes
     rules:
+      # A voter behind a cut link knows no active controller, although the others have one.
       - alert: OdradekNoController
-        expr: odradek_raft_leader{group="0"} == -1 or absent(odradek_broker_up)
+        expr: |
+          odradek_raft_leader{group="0"} == -1
+          unless on (job, instance) (ALERTS{alertname="OdradekLinkCut"} and on (job) odradek_raft_is_leader{group="0"} == 1)
+          or absent(odradek_broker_up)
         for: 1m
         labels:
           severity: critical
@@ -29,8 +33,24 @@ groups:
           summary: "Coordinator shards without a leader: {{ $value }}."
           runbook_url: docs/operate/alerts.md#odradekshardwithoutleader
 
+      # A node that is down is unreachable too, so the peer must answer Prometheus.
+      - alert: OdradekLinkCut
+        expr: |
+          odradek_peer_unreachable == 1
+          and on (job, peer) label_replace(odradek_node_in_service, "peer", "$1", "node_id", "(.+)")
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: Node {{ $labels.node_id }} cannot reach node {{ $labels.peer }} at {{ $labels.address }}, although both run.
+          runbook_url: docs/operate/alerts.md#odradeklinkcut
+
+      # A broker at either end of a cut link has the alert above instead.
       - alert: OdradekBrokerDown
-        expr: max without (instance, pod) (odradek_broker_up) == 0
+        expr: |
+          max without (instance, pod) (odradek_broker_up) == 0
+          unless on (job, node_id) ALERTS{alertname="OdradekLinkCut"}
+          unless on (job, node_id) label_replace(ALERTS{alertname="OdradekLinkCut"}, "node_id", "$1", "peer", "(.+)")
         for: 2m
         labels:
           severity: warning
@@ -113,6 +133,16 @@ groups:
         annotations:
           summary: The disk of {{ $labels.directory }} on {{ $labels.instance }} is full or hangs.
           runbook_url: docs/operate/alerts.md#odradekdisktakesnowrites
+
+      # A disk that hangs is slow too, and has the alert above.
+      - alert: OdradekDiskSlow
+        expr: odradek_log_directory_slow_sync_seconds > 0 and odradek_log_directory_writable == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The disk of {{ $labels.directory }} on {{ $labels.instance }} takes {{ $value | humanizeDuration }} for a sync.
+          runbook_url: docs/operate/alerts.md#odradekdiskslow
 
       - alert: OdradekDiskSpaceLow
         expr: odradek_log_directory_free_bytes / odradek_log_directory_size_bytes < 0.1

@@ -1,10 +1,27 @@
-"""Kills nodes while the console is open. This file runs last, because the shop is not the same afterwards."""
+"""Makes nodes fail while the console is open. This file runs last, because the shop is not the same afterwards."""
 
 import pytest
 from playwright.sync_api import expect
 from tests.browser.pages import assert_accessible, open_dialog, screenshot, submit
 
 RECOVERY_MS = 60_000
+
+
+def test_a_node_behind_a_cut_link_is_not_shown_as_down(page):
+    def with_cut_links(route):
+        answer = route.fetch().json()
+        _, second, third = answer["nodes"]
+        second["reachable"] = third["reachable"] = False
+        second["condition"] |= {"isSetAside": True, "whyOutOfService": "it is set aside"}
+        route.fulfill(json=answer)
+
+    page.route("**/ListNodes", with_cut_links)
+    page.goto("")
+    table = page.get_by_role("table", name="Nodes")
+    expect(table.get_by_role("row", name="Node 2")).to_contain_text("set aside")
+    expect(table.get_by_role("row", name="Node 3")).to_contain_text("cut off")
+    expect(page.locator(".health")).to_contain_text("2 of 3 brokers up")
+    page.unroute_all(behavior="ignoreErrors")
 
 
 @pytest.mark.long

@@ -6,7 +6,14 @@ import pytest
 import yaml
 from tests.support.places import ROOT
 
-from odradek.client.descriptions import ClusterNode, LogDir, QuorumVoter, Transaction
+from odradek.client.descriptions import (
+    ClusterNode,
+    LogDir,
+    NodeCondition,
+    QuorumVoter,
+    Transaction,
+    UnreachablePeer,
+)
 from odradek.client.doctor.diagnosis import diagnose, tls_failure
 from odradek.client.doctor.facts import Facts, GroupSample, LagFact, PartitionFact, StorageFact
 from odradek.client.errors import from_reason
@@ -38,6 +45,14 @@ def voters(heard_ms):
     )
 
 
+def unreachable(*running):
+    """Node 1 cannot reach node 2, and these other nodes answer."""
+    first = NodeCondition(
+        1, 1, unreachable_peers=(UnreachablePeer(2, "b:9092", "no connection can be made"),)
+    )
+    return Facts(controller_id=1, conditions=(first, *(NodeCondition(one, 1) for one in running)))
+
+
 def progress(task, **fields):
     note = ProgressNote(task, "/backups", since_ms=NOW_MS, noted_ms=NOW_MS, **fields)
     return Facts(progress=ProgressReport(NOW_MS, True, [note], 1, int(task == Task.COPY)))
@@ -47,6 +62,7 @@ def progress(task, **fields):
 CONDITIONS = {
     "OdradekNoController": (Facts(voters=None), voters(0)),
     "OdradekShardWithoutLeader": (Facts(leaderless_shards=(0,)), Facts()),
+    "OdradekLinkCut": (unreachable(2, 3), unreachable(3)),
     "OdradekBrokerDown": tuple(
         Facts(controller_id=1, nodes=(ClusterNode(2, alive, "", 0, 0),)) for alive in (False, True)
     ),
@@ -63,6 +79,9 @@ CONDITIONS = {
     ),
     "OdradekDiskTakesNoWrites": tuple(
         Facts(storage=(StorageFact(1, reasons, ()),)) for reasons in ({"/d": "its disk hangs"}, {})
+    ),
+    "OdradekDiskSlow": tuple(
+        Facts(storage=(StorageFact(1, {}, (), slow_ms=slow),)) for slow in ({"/d": 300}, {})
     ),
     "OdradekDiskSpaceLow": tuple(Facts(log_dirs=((1, LogDir("/d", 100, free)),)) for free in (9, 10)),
     "OdradekCompactionFails": tuple(Facts(storage=(StorageFact(1, {}, logs),)) for logs in (["t-0"], [])),

@@ -57,6 +57,7 @@ from odradek.client.descriptions import (
     outcome_of,
     probe_of,
     quorum_of,
+    status_of,
     topic_of,
     transaction_of,
     value_of,
@@ -621,7 +622,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
 
     async def list_nodes(self) -> list[NodeStatus]:
         """Contact every broker and controller, and return each node's roles, version and reachability."""
-        return [value_of(NodeStatus, one) for one in (await self._call(cluster_pb.ListNodesRequest())).nodes]
+        return [status_of(one) for one in (await self._call(cluster_pb.ListNodesRequest())).nodes]
 
     async def discover_nodes(self) -> None:
         """Learn the addresses of all live nodes, so that later calls work even if the `bootstrap` nodes are down."""

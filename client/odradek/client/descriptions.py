@@ -384,8 +384,32 @@ class Cluster(ExtendedTuple, _ClusterItems):
     http_tls: bool = False
 
 
-class NodeStatus(NamedTuple):
-    """The roles and status of one node."""
+class UnreachablePeer(NamedTuple):
+    """A node that another node cannot reach, the host:port that was tried, and what fails there."""
+
+    node_id: int
+    address: str
+    reason: str
+
+
+class NodeCondition(NamedTuple):
+    """Whether a running node serves clients, and which other nodes it cannot reach."""
+
+    node_id: int
+    #: The active controller as this node knows it, or -1.
+    controller_id: int
+    #: Whether the node is a broker that has not registered since its start.
+    is_starting: bool = False
+    #: Whether the active controller has taken the node out of service because of a cut link.
+    is_set_aside: bool = False
+    #: Why the node sends its clients away, or "" if it does not.
+    why_out_of_service: str = ""
+    #: These include the nodes that are down.
+    unreachable_peers: tuple[UnreachablePeer, ...] = ()
+
+
+class _NodeStatusItems(NamedTuple):
+    """The items of a `NodeStatus` as a tuple."""
 
     node_id: int
     is_broker: bool
@@ -404,6 +428,14 @@ class NodeStatus(NamedTuple):
     #: True if the node's settings name no other controller. If such a node loses its data, it starts a new, empty
     #: cluster instead of rejoining this cluster.
     founds_alone: bool
+
+
+class NodeStatus(ExtendedTuple, _NodeStatusItems):
+    """The roles and status of one node."""
+
+    #: What the node reports about itself, also if it runs behind a cut link and so is not `reachable`. None if no
+    #: report arrived, or the node runs a release up to 0.5.0.
+    condition: NodeCondition | None = None
 
 
 class QuorumVoter(NamedTuple):
@@ -658,6 +690,14 @@ def cluster_of(message: Any) -> Cluster:
         for node in message.nodes
     )
     return value_of(Cluster, message, nodes=nodes)
+
+
+def status_of(message: Any) -> NodeStatus:
+    condition = None
+    if message.HasField("condition"):
+        peers = tuple(value_of(UnreachablePeer, one) for one in message.condition.unreachable_peers)
+        condition = value_of(NodeCondition, message.condition, unreachable_peers=peers)
+    return value_of(NodeStatus, message, condition=condition)
 
 
 def quorum_of(message: Any) -> Quorum:

@@ -235,8 +235,10 @@ class UnregisterNodeResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class ListNodesRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("own_only",)
+    OWN_ONLY_FIELD_NUMBER: _ClassVar[int]
+    own_only: bool
+    def __init__(self, own_only: _Optional[bool] = ...) -> None: ...
 
 class ListNodesResponse(_message.Message):
     __slots__ = ("nodes",)
@@ -245,7 +247,7 @@ class ListNodesResponse(_message.Message):
     def __init__(self, nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ("node_id", "is_broker", "is_controller", "is_voter", "reachable", "version", "cordoned", "controller_address", "listed_voters", "founds_alone")
+    __slots__ = ("node_id", "is_broker", "is_controller", "is_voter", "reachable", "version", "cordoned", "controller_address", "listed_voters", "founds_alone", "condition")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     IS_BROKER_FIELD_NUMBER: _ClassVar[int]
     IS_CONTROLLER_FIELD_NUMBER: _ClassVar[int]
@@ -256,6 +258,7 @@ class NodeStatus(_message.Message):
     CONTROLLER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     LISTED_VOTERS_FIELD_NUMBER: _ClassVar[int]
     FOUNDS_ALONE_FIELD_NUMBER: _ClassVar[int]
+    CONDITION_FIELD_NUMBER: _ClassVar[int]
     node_id: int
     is_broker: bool
     is_controller: bool
@@ -266,7 +269,34 @@ class NodeStatus(_message.Message):
     controller_address: str
     listed_voters: _containers.RepeatedScalarFieldContainer[int]
     founds_alone: bool
-    def __init__(self, node_id: _Optional[int] = ..., is_broker: _Optional[bool] = ..., is_controller: _Optional[bool] = ..., is_voter: _Optional[bool] = ..., reachable: _Optional[bool] = ..., version: _Optional[str] = ..., cordoned: _Optional[bool] = ..., controller_address: _Optional[str] = ..., listed_voters: _Optional[_Iterable[int]] = ..., founds_alone: _Optional[bool] = ...) -> None: ...
+    condition: NodeCondition
+    def __init__(self, node_id: _Optional[int] = ..., is_broker: _Optional[bool] = ..., is_controller: _Optional[bool] = ..., is_voter: _Optional[bool] = ..., reachable: _Optional[bool] = ..., version: _Optional[str] = ..., cordoned: _Optional[bool] = ..., controller_address: _Optional[str] = ..., listed_voters: _Optional[_Iterable[int]] = ..., founds_alone: _Optional[bool] = ..., condition: _Optional[_Union[NodeCondition, _Mapping]] = ...) -> None: ...
+
+class NodeCondition(_message.Message):
+    __slots__ = ("node_id", "controller_id", "is_starting", "is_set_aside", "why_out_of_service", "unreachable_peers")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    CONTROLLER_ID_FIELD_NUMBER: _ClassVar[int]
+    IS_STARTING_FIELD_NUMBER: _ClassVar[int]
+    IS_SET_ASIDE_FIELD_NUMBER: _ClassVar[int]
+    WHY_OUT_OF_SERVICE_FIELD_NUMBER: _ClassVar[int]
+    UNREACHABLE_PEERS_FIELD_NUMBER: _ClassVar[int]
+    node_id: int
+    controller_id: int
+    is_starting: bool
+    is_set_aside: bool
+    why_out_of_service: str
+    unreachable_peers: _containers.RepeatedCompositeFieldContainer[UnreachablePeer]
+    def __init__(self, node_id: _Optional[int] = ..., controller_id: _Optional[int] = ..., is_starting: _Optional[bool] = ..., is_set_aside: _Optional[bool] = ..., why_out_of_service: _Optional[str] = ..., unreachable_peers: _Optional[_Iterable[_Union[UnreachablePeer, _Mapping]]] = ...) -> None: ...
+
+class UnreachablePeer(_message.Message):
+    __slots__ = ("node_id", "address", "reason")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    node_id: int
+    address: str
+    reason: str
+    def __init__(self, node_id: _Optional[int] = ..., address: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class AddVoterRequest(_message.Message):
     __slots__ = ("node_id",)

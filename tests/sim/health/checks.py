@@ -1,7 +1,11 @@
 """A simulated cluster on which a test runs `cluster health`, `doctor`, the console's checks, and those of HTTP."""
 
+import asyncio
+from contextlib import contextmanager
 from typing import NamedTuple
+from unittest.mock import patch
 
+from tests.sim.health.states import SEPARATE, SINGLE, amqp_settings
 from tests.sim.settings.stage import Stage
 
 from odradek.client.admin import Admin
@@ -10,7 +14,9 @@ from odradek.client.cli.commands import doctor
 from odradek.client.cli.main import CALL_TIMEOUT_MS
 from odradek.client.doctor.diagnosis import diagnose
 from odradek.client.doctor.fact_finding import find_facts
-from odradek.client.errors import from_status
+from odradek.client.doctor.survey import survey
+from odradek.client.errors import from_reason, from_status
+from odradek.client.rpc import rpc_of
 from odradek.common.slices import run
 from odradek.node.api.console.calls import ApiCalls
 from odradek.node.api.console.findings import Findings
@@ -39,59 +45,84 @@ def _verdict(findings):
 
 
 class _LocalAdmin(Admin):
+    """Calls the gRPC methods in the nodes' processes. The address of a node is its id."""
+
     _call_once = Admin._call
+
+    def __init__(self, stage, timeout_ms):
+        super().__init__(lambda _, request: self._call_in(stage.asked, request))
+        self._stage = stage
+        self._timeout_ms = timeout_ms
+
+    async def _call_at(self, address, request):
+        node = self._stage.cluster.nodes[int(address) - 1]
+        if not (node.is_running and self._stage.reaches_all_nodes):
+            raise from_reason("BROKER_NOT_AVAILABLE", f"no answer from {address}")
+        if node.machine.loop.is_frozen:
+            await asyncio.Event().wait()
+        loop = asyncio.get_running_loop()
+        ended = asyncio.Event()
+        task = node.machine.loop.create_task(self._call_in(node, request))
+        task.add_done_callback(lambda _: loop.call_soon(ended.set))
+        await ended.wait()
+        return task.result()
+
+    async def _call_in(self, node, request):
+        name = f"odradek.v1.{rpc_of(type(request)).name}"
+        try:
+            return await ApiCalls(node.broker._node).invoke(CONTEXT, name, request, self._timeout_ms / 1000)
+        except StatusError as refusal:
+            raise from_status(refusal.status.name, refusal.reason, refusal.message) from None
 
 
 class CheckedStage(Stage):
-    """The commands and the console ask node 1. The admin client calls the gRPC methods in that node's process."""
+    """The commands and the console ask the node `asked`, which at first is node 1."""
+
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options)
+        self.asked = self.node
+        self.reaches_all_nodes = True
+        """Whether the commands reach other nodes than `asked`."""
 
     def run(self, work, node=None):
         """Return the result of a coroutine function on a node's event loop."""
         began_ms = self.scheduler.now_ms
-        task = (node or self.node).machine.loop.create_task(work())
+        task = (node or self.asked).machine.loop.create_task(work())
         self.until(task.done)
         assert self.scheduler.now_ms - began_ms < PROMPT_S * 1000, work
         return task.result()
 
-    def _admin(self, timeout_ms=CALL_TIMEOUT_MS):
-        calls = ApiCalls(self.node.broker._node)
-
-        async def call(method, request):
-            try:
-                return await calls.invoke(CONTEXT, f"odradek.v1.{method.name}", request, timeout_ms / 1000)
-            except StatusError as refusal:
-                raise from_status(refusal.status.name, refusal.reason, refusal.message) from None
-
-        return _LocalAdmin(call)
-
     def admin(self, method, *arguments, **options):
         """Call a method of `Admin`."""
-        return self.run(lambda: getattr(self._admin(), method)(*arguments, **options))
+        return self.run(lambda: getattr(_LocalAdmin(self, CALL_TIMEOUT_MS), method)(*arguments, **options))
+
+    def _command(self, work):
+        with patch("odradek.client.doctor.survey.grpc_address", lambda node: str(node.node_id)):
+            return self.run(work)
 
     def health(self):
-        return self.run(lambda: check_health(self._admin()))
+        return self._command(lambda: check_health(_LocalAdmin(self, CALL_TIMEOUT_MS)))
 
     def findings(self):
         async def find():
-            admin = self._admin(doctor.CALL_TIMEOUT_MS)
-            return diagnose(await find_facts(admin, await admin.get_cluster()))
+            return diagnose(await find_facts(await survey(_LocalAdmin(self, doctor.CALL_TIMEOUT_MS))))
 
-        return self.run(find)
+        return self._command(find)
 
     def doctor(self):
         return _verdict([vars(one) for one in self.findings()])
 
-    def console(self):
-        async def find():
-            node = self.node.broker._node
-            calls = ApiCalls(node)
-            findings = (await Findings(node, calls.invoke).of(CONTEXT))["findings"]
-            cluster = await calls.invoke(
-                CONTEXT, "odradek.v1.ClusterService/GetCluster", GetClusterRequest(), 5
-            )
-            return _verdict(findings)._replace(tone=verdict_of(cluster, findings)["tone"])
+    def console_findings(self):
+        node = self.asked.broker._node
+        return self.run(lambda: Findings(node, ApiCalls(node).invoke).of(CONTEXT))["findings"]
 
-        return self.run(find)
+    def console(self):
+        findings = self.console_findings()
+        calls = ApiCalls(self.asked.broker._node)
+        cluster = self.run(
+            lambda: calls.invoke(CONTEXT, "odradek.v1.ClusterService/GetCluster", GetClusterRequest(), 5)
+        )
+        return _verdict(findings)._replace(tone=verdict_of(cluster, findings)["tone"])
 
     def probes(self, node):
         """Return the health checks under /healthz that pass on a node."""
@@ -119,6 +150,19 @@ class CheckedStage(Stage):
         for node in self.cluster.nodes:
             node.clock.step(minutes * 60_000)
         self.wait(2)
+
+
+@contextmanager
+def sound_cluster(layout):
+    count = 1 if layout == SINGLE else 3
+    settings = {"default.replication.factor": count, "min.insync.replicas": min(count, 2)}
+    stage = CheckedStage(settings, count, has_controller=layout == SEPARATE)
+    stage.cluster.settings_of[1] |= amqp_settings(stage.node)
+    # The simulated listeners have no TLS, which would be a warning in every state.
+    with patch("odradek.node.security.findings._open", lambda listeners: ()), stage:
+        stage.create("t", replicas=range(1, count + 1))
+        stage.write("t")
+        yield stage
 
 
 def _sources(server):

@@ -22,6 +22,7 @@ from odradek.storage.disk.port import DiskError
 SINGLE, COMBINED, SEPARATE = "single", "combined", "separate"
 """One node; three that are broker and controller; three brokers and one controller."""
 FENCED_S = 15
+READMITTED_S = 15
 BIG = bytes(200_000)
 
 
@@ -160,6 +161,27 @@ def the_whole_disk_hangs_under_a_queue(stage):
     stage.admin("purge_queue", "q")
 
 
+def slow_down(stage, nodes, sync_ms):
+    """Write to `t` for half a minute, during which each sync of these nodes takes so long."""
+    for node in nodes:
+        node.disk.health.sync_min_us = node.disk.health.sync_max_us = sync_ms * 1000
+    keep_writing(stage, 30)
+
+
+def keep_writing(stage, seconds):
+    end_ms = stage.scheduler.now_ms + seconds * 1000
+    while stage.scheduler.now_ms < end_ms:
+        stage.send("t", to=leader(stage))
+        stage.wait(0.5)
+
+
+@scenario("One node's disk is much slower than the others", COMBINED)
+def the_disk_of_a_follower_is_slow(stage):
+    slow_down(stage, [stage.other], 300)
+    yield stage.other
+    slow_down(stage, [stage.other], 1)
+
+
 @scenario("One of several data directories has failed or is read-only", SINGLE, COMBINED)
 def a_directory_without_partitions_fails(stage):
     (unused,) = (one for one in log_dirs(stage.other) if not one.names)
@@ -200,20 +222,48 @@ def the_messages_of_a_shard_are_lost(stage):
         del host._heartbeats.receive
 
 
-BROKER_DOWN = "A broker is down or cut off from the controller"
-
-
-@scenario(BROKER_DOWN, COMBINED)
+@scenario("A broker is down", COMBINED)
 def a_broker_is_down(stage):
     yield from _down(stage, [stage.other], stage.other)
 
 
-@scenario(BROKER_DOWN, SEPARATE)
-def a_broker_loses_its_lease(stage):
-    stage.cluster.network.cut(stage.other.machine, stage.cluster.voters[0].machine)
+def active_controller(stage):
+    return next(one for one in stage.cluster.voters if one.broker._node.controller.is_active)
+
+
+def cut(stage, one, other):
+    stage.cluster.network.cut(one.machine, other.machine)
+    stage.cluster.network.cut(other.machine, one.machine)
+
+
+def _until_mended(stage):
+    """Yield the broker that the cluster has taken out of service, and then mend the network."""
     stage.wait(FENCED_S)
-    yield stage.other
+    (out,) = (one for one in stage.cluster.brokers if one.broker._node.service_state.why_out)
+    yield out
     stage.cluster.network.mend()
+    stage.wait(READMITTED_S)
+
+
+@scenario("The link between two brokers is cut", COMBINED)
+def two_brokers_lose_their_link(stage):
+    cut(stage, *(one for one in stage.cluster.brokers if one is not active_controller(stage)))
+    yield from _until_mended(stage)
+
+
+@scenario("A broker is cut off from the active controller", COMBINED, SEPARATE)
+def a_broker_loses_the_controller(stage):
+    controller = active_controller(stage)
+    cut(stage, controller, next(one for one in stage.cluster.brokers[1:] if one is not controller))
+    yield from _until_mended(stage)
+
+
+@scenario("Other nodes cannot reach a broker's port", COMBINED)
+def a_firewall_blocks_the_port_of_a_leader(stage):
+    stage.create("blocked", replicas=[3, 1, 2])
+    for node in stage.cluster.brokers[:2]:
+        stage.cluster.network.cut(node.machine, stage.other.machine, stage.other.address[1])
+    yield from _until_mended(stage)
 
 
 OFFLINE = "A partition has no leader"
@@ -423,11 +473,8 @@ def one_key_fills_the_look_ahead(stage):
 
 
 @scenario("", SINGLE, COMBINED)
-def syncs_take_most_of_a_second(stage):
-    health = stage.node.disk.health
-    health.sync_min_us = health.sync_max_us = 700_000
-    for _ in range(12):
-        stage.send("t")
+def all_syncs_take_most_of_a_second(stage):
+    slow_down(stage, stage.cluster.nodes, 700)
     yield stage.node
 
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
-from tests.sim.health.checks import CheckedStage, Verdict
+from tests.sim.health.checks import Verdict, sound_cluster
 from tests.sim.health.states import SCENARIOS, SEPARATE, SINGLE, amqp_settings, fill, log_dirs
 from tests.support.clients.toolchains import needed
 from tests.support.places import ROOT
@@ -40,24 +40,6 @@ def _table():
 
 
 TABLE = _table()
-
-
-@pytest.fixture(autouse=True)
-def _closed_network(monkeypatch):
-    """The simulated listeners have no TLS, which would be a warning in every state."""
-    monkeypatch.setattr("odradek.node.security.findings._open", lambda listeners: ())
-
-
-@contextmanager
-def sound_cluster(layout):
-    count = 1 if layout == SINGLE else 3
-    settings = {"default.replication.factor": count, "min.insync.replicas": min(count, 2)}
-    stage = CheckedStage(settings, count, has_controller=layout == SEPARATE)
-    stage.cluster.settings_of[1] |= amqp_settings(stage.node)
-    with stage:
-        stage.create("t", replicas=range(1, count + 1))
-        stage.write("t")
-        yield stage
 
 
 def assert_well(stage):

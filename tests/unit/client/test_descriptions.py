@@ -74,6 +74,7 @@ def test_released_tuples_keep_their_length():
         "GroupOffset": 6,
         "ClusterNode": 6,
         "Cluster": 11,
+        "NodeStatus": 10,
     }
 
 

@@ -6,7 +6,8 @@ should only know. Each says what is wrong and what to do.
 A finding names the alert of deploy/monitoring/alerts.yaml that has the same condition, if there is one. Advice has
 commands in backquotes, which the console offers to copy: a name that a client chose gets there only by `command_for`.
 
-The rules about disks, queues and backups are in `disk_rules`, `queue_rules` and `progress_rules`."""
+The rules about disks, links, queues and backups are in `disk_rules`, `link_rules`, `queue_rules` and `progress_rules`.
+"""
 
 from __future__ import annotations
 
@@ -16,8 +17,14 @@ from dataclasses import replace
 from itertools import chain, pairwise
 from typing import TYPE_CHECKING, Final
 
-from odradek.client.doctor.disk_rules import filling_disks, refusing_disks, slow_fsyncs
+from odradek.client.doctor.disk_rules import filling_disks, refusing_disks, slow_disks, slow_fsyncs
 from odradek.client.doctor.facts import DoctorFinding, Facts, GroupSample, Severity, command_for
+from odradek.client.doctor.link_rules import (
+    controller_elsewhere,
+    cut_off_nodes,
+    link_findings,
+    out_of_service,
+)
 from odradek.client.doctor.progress_rules import progress_findings
 from odradek.client.doctor.queue_rules import NEWS_MS, queue_findings
 from odradek.client.quantities import format_duration_ms
@@ -68,7 +75,9 @@ def diagnose_in_steps(facts: Facts) -> Steps[list[DoctorFinding]]:
     again = "Run `odradek doctor` again when the node can be reached, as a user who may see this."
     found: dict[Severity, list[DoctorFinding]] = {severity: [] for severity in SEVERITIES}
     for finding in chain(
-        refusing_disks(facts),  # first, because they cause many of the others
+        refusing_disks(facts),  # these three come first, because they cause many of the others
+        link_findings(facts),
+        slow_disks(facts),
         _nodes(facts),
         _quorum(facts),
         _shards(facts),
@@ -114,15 +123,23 @@ def tls_failure(subject: str, message: str) -> DoctorFinding:
 
 
 def _nodes(facts: Facts) -> Iterator[DoctorFinding]:
-    if facts.controller_id < 0 and facts.nodes:
+    if (controller_id := controller_elsewhere(facts)) is not None:
+        yield DoctorFinding(
+            "note", "unknown", "-",
+            f"These findings come from node {facts.answered_by}, which is cut off from the active controller, node"
+            f" {controller_id}. What it knows of nodes and partitions may be outdated.",
+            "Ask another node too.",
+        )  # fmt: skip
+    elif facts.controller_id < 0 and facts.nodes:
         yield DoctorFinding(
             "critical", "controller", "cluster",
             "No node is the active controller: topics cannot be changed, and partitions get no new leaders.",
             "Start nodes until more than half of the voters run and reach each other at their controller listeners.",
             "OdradekNoController",
         )  # fmt: skip
+    running = out_of_service(facts)
     for node in facts.nodes:
-        if not node.alive:
+        if not node.alive and node.node_id not in running:
             yield DoctorFinding(
                 "warning", "node", f"node {node.node_id}",
                 f"Node {node.node_id} is registered, but the controller receives no heartbeats from it.",
@@ -133,45 +150,18 @@ def _nodes(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 def _quorum(facts: Facts) -> Iterator[DoctorFinding]:
+    # Voters that do not answer count as down before the leader misses them.
+    down = {one.node_id for one in facts.statuses if not one.reachable}
+    down -= {one.node_id for one in facts.conditions}
     voters = facts.voters
-    down = {one.node_id for one in facts.statuses if not one.reachable}  # before the leader misses them
     if voters is None:
-        silent = ", ".join(map(str, sorted(down)))
-        who = f" Nodes {silent} do not answer." if len(down) > 1 else f" Node {silent} does not answer."
-        if facts.controller_id < 0:
-            yield DoctorFinding(
-                "critical", "quorum", "metadata quorum",
-                f"The metadata quorum has no leader.{who if down else ''}",
-                "More than half of the voters have to run and reach each other: start those that are down.",
-                "OdradekNoController",
-            )  # fmt: skip
-        else:
-            yield DoctorFinding(
-                "critical" if down else "warning", "quorum", "metadata quorum",
-                f"The metadata quorum did not answer in time.{who if down else ''}",
-                f"Its last known leader is node {facts.controller_id}. If this stays, check the load of that node,"
-                " and that more than half of the voters run.",
-            )  # fmt: skip
+        if controller_elsewhere(facts) is None:
+            yield _silent_quorum(facts.controller_id, down)
         return
-    count, needed = len(voters), len(voters) // 2 + 1
+    count = len(voters)
     lost = [one for one in voters if one.node_id in down or not 0 <= one.last_heard_ms <= VOTER_SILENT_MS]
-    living = count - len(lost)
-    names = ", ".join(str(voter.node_id) for voter in lost)
-    if count > 1 and living <= needed and lost:
-        yield DoctorFinding(
-            "warning" if living == needed else "critical", "quorum", "metadata quorum",
-            f"{living} of {count} voters answer and {needed} are needed: if one more fails, nothing can be changed."
-            if living == needed else f"Only {living} of {count} voters answer, and {needed} are needed.",
-            f"Bring back node {names} before any other node is restarted.",
-            "OdradekVoterDown",
-        )  # fmt: skip
-    elif lost:
-        yield DoctorFinding(
-            "warning", "quorum", "metadata quorum",
-            f"Of {count} voters {len(lost)} do not answer (node {names}); {living - needed} more may fail.",
-            f"Bring back node {names}.",
-            "OdradekVoterDown",
-        )  # fmt: skip
+    if lost:
+        yield _lost_voters(count, [one.node_id for one in lost], cut_off_nodes(facts))
     for voter in voters:
         if voter not in lost and not voter.current:
             yield DoctorFinding(
@@ -191,6 +181,44 @@ def _quorum(facts: Facts) -> Iterator[DoctorFinding]:
             f"There are {count} voters, and no more of them may fail than of {count - 1}.",
             "Use an odd number of voters.",
         )  # fmt: skip
+
+
+def _silent_quorum(controller_id: int, down: Collection[int]) -> DoctorFinding:
+    silent = ", ".join(map(str, sorted(down)))
+    who = f" Nodes {silent} do not answer." if len(down) > 1 else f" Node {silent} does not answer."
+    if controller_id < 0:
+        return DoctorFinding(
+            "critical", "quorum", "metadata quorum",
+            f"The metadata quorum has no leader.{who if down else ''}",
+            "More than half of the voters have to run and reach each other: start those that are down.",
+            "OdradekNoController",
+        )  # fmt: skip
+    return DoctorFinding(
+        "critical" if down else "warning", "quorum", "metadata quorum",
+        f"The metadata quorum did not answer in time.{who if down else ''}",
+        f"Its last known leader is node {controller_id}. If this stays, check the load of that node,"
+        " and that more than half of the voters run.",
+    )  # fmt: skip
+
+
+def _lost_voters(count: int, lost: Collection[int], cut_off: set[int]) -> DoctorFinding:
+    living, needed = count - len(lost), count // 2 + 1
+    names = ", ".join(map(str, lost))
+    remedy = f"Mend the links of node {names}" if cut_off.issuperset(lost) else f"Bring back node {names}"
+    if count > 1 and living <= needed:
+        return DoctorFinding(
+            "warning" if living == needed else "critical", "quorum", "metadata quorum",
+            f"{living} of {count} voters answer and {needed} are needed: if one more fails, nothing can be changed."
+            if living == needed else f"Only {living} of {count} voters answer, and {needed} are needed.",
+            f"{remedy} before any other node is restarted.",
+            "OdradekVoterDown",
+        )  # fmt: skip
+    return DoctorFinding(
+        "warning", "quorum", "metadata quorum",
+        f"Of {count} voters {len(lost)} do not answer (node {names}); {living - needed} more may fail.",
+        f"{remedy}.",
+        "OdradekVoterDown",
+    )  # fmt: skip
 
 
 def _shards(facts: Facts) -> Iterator[DoctorFinding]:
@@ -333,30 +361,45 @@ def _partitions(facts: Facts) -> _Found:
         elif one.missing:
             under[one.missing].append(one.name)
         yield None
-    for missing, some in _by_missing(leaderless):
+    remedies = _known_remedies(facts)
+    for missing, remedy, some in _by_missing(leaderless, remedies):
         yield DoctorFinding(
             "critical", "partition", few(some),
             f"{_count(some)} no leader and can neither be read nor written: the replicas that may lead are on"
             f" {missing}.",
-            f"Start {missing}. {AFTER_LOSS}",
+            remedy or f"Start {missing}. {AFTER_LOSS}",
             "OdradekPartitionsOffline",
         )  # fmt: skip
-    for missing, some in _by_missing(below):
+    for missing, remedy, some in _by_missing(below, remedies):
         yield DoctorFinding(
             "critical", "partition", few(some),
             f"{_count(some)} fewer in-sync replicas than min.insync.replicas: writes with acks=all are rejected."
             f" Missing: {missing}.",
-            f"Bring {missing} back and let it catch up.",
+            remedy or f"Bring {missing} back and let it catch up.",
             "OdradekPartitionsUnderMinIsr",
         )  # fmt: skip
-    for missing, some in _by_missing(under):
+    for missing, remedy, some in _by_missing(under, remedies):
         yield DoctorFinding(
             "warning", "partition", few(some),
             f"{_count(some)} fewer in-sync replicas than replicas: they are under-replicated. Missing: {missing}.",
-            f"Bring {missing} back. If it runs, its disk is full or it is too slow: look at its disk and network"
-            " (replica.lag.time.max.ms).",
+            remedy or f"Bring {missing} back. If it runs, its disk is full or it is too slow: look at its disk and"
+            " network (replica.lag.time.max.ms).",
             "OdradekPartitionsUnderReplicated",
         )  # fmt: skip
+
+
+def _known_remedies(facts: Facts) -> dict[int, str]:
+    """Return advice for the running nodes whose replicas are missing for a cause that another finding names."""
+    remedies = {
+        one.node_id: f"The replicas of node {one.node_id} catch up by themselves when its disk is quick again."
+        for one in facts.storage
+        if any(path in one.left_isrs and path not in one.unwritable for path in one.slow_ms)
+    }
+    for node_id in out_of_service(facts):
+        remedies[node_id] = (
+            f"The replicas of node {node_id} catch up by themselves when it is in service again."
+        )
+    return remedies
 
 
 def _unfinished(facts: Facts) -> Iterator[DoctorFinding]:
@@ -438,9 +481,14 @@ def _count(partitions: Sequence[str]) -> str:
     return "1 partition has" if len(partitions) == 1 else f"{len(partitions)} partitions have"
 
 
-def _by_missing(grouped: Mapping[tuple[int, ...], list[str]]) -> Iterator[tuple[str, list[str]]]:
+def _by_missing(
+    grouped: Mapping[tuple[int, ...], list[str]], remedies: Mapping[int, str]
+) -> Iterator[tuple[str, str, list[str]]]:
+    """Yield the names of the missing nodes, their remedies if all have one, and the partitions."""
     for nodes, some in sorted(grouped.items()):
-        yield ("node " if len(nodes) == 1 else "nodes ") + ", ".join(map(str, nodes)), some
+        names = ("node " if len(nodes) == 1 else "nodes ") + ", ".join(map(str, nodes))
+        is_explained = all(node in remedies for node in nodes)
+        yield names, " ".join(remedies[node] for node in nodes) if is_explained else "", some
 
 
 def _groups(facts: Facts) -> _Found:

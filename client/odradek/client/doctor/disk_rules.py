@@ -1,4 +1,4 @@
-"""The rules of `diagnosis` about disks. `odradek cluster health` applies `refusing_disks` too."""
+"""The rules of `diagnosis` about disks. `odradek cluster health` applies `refusing_disks` and `slow_disks` too."""
 
 from __future__ import annotations
 
@@ -33,6 +33,26 @@ def refusing_disks(facts: Facts) -> Iterator[DoctorFinding]:
                     "Make room on its disk, or see why that hangs. The node needs no restart.",
                     "OdradekDiskTakesNoWrites",
                 )  # fmt: skip
+
+
+def slow_disks(facts: Facts) -> Iterator[DoctorFinding]:
+    """Find the log directories that their nodes call slow. One that hangs is slow too, but has its own finding."""
+    for node in facts.storage:
+        for path, sync_ms in node.slow_ms.items():
+            if path in node.unwritable:
+                continue
+            effect = (
+                "Its replicas are taken out of the in-sync replicas wherever others can take over."
+                if path in node.left_isrs
+                else "Its replicas are not taken out of the in-sync replicas, so writes wait for it."
+            )
+            yield DoctorFinding(
+                "warning", "slow-disk", f"node {node.node_id} {path}",
+                f"The log directory {path} of node {node.node_id} is slow: a sync takes {sync_ms} ms. {effect}",
+                "Look for another program that uses the disk, a throttled volume, or disk errors in the kernel's log."
+                " The node needs no restart.",
+                "OdradekDiskSlow",
+            )  # fmt: skip
 
 
 def filling_disks(facts: Facts) -> Iterator[DoctorFinding]:

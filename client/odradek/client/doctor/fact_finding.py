@@ -21,6 +21,7 @@ from odradek.client.descriptions import (
     ConfigResource,
     Group,
     LogDir,
+    NodeCondition,
     QuorumProbe,
     QuorumVoter,
     Topic,
@@ -29,6 +30,7 @@ from odradek.client.doctor.diagnosis import CERTIFICATE_ALERT, RECENT_MS, VOTER_
 from odradek.client.doctor.facts import DoctorFinding, Facts, GroupSample, LagFact, PartitionFact, StorageFact
 from odradek.client.doctor.placement import all_of, partition_facts
 from odradek.client.doctor.queue_rules import NEWS_MS
+from odradek.client.doctor.survey import NodeSurvey, all_conditions
 from odradek.client.errors import (
     CallTimeoutError,
     NodeUnavailableError,
@@ -62,11 +64,11 @@ _LETTER_SUFFIX: Final = ".dlq"
 _UNFINISHED: Final = ("ongoing", "prepare_commit", "prepare_abort")
 
 
-async def find_facts(admin: Admin, cluster: Cluster, watch_ms: int = 0, groups: Sequence[str] = ()) -> Facts:
+async def find_facts(seen: NodeSurvey, watch_ms: int = 0, groups: Sequence[str] = ()) -> Facts:
     """Collect all that the cluster tells of itself. `groups`, or else all groups, are watched for `watch_ms`."""
-    finder = _FactFinder(admin, cluster)
+    finder = _FactFinder(seen)
     await asyncio.gather(
-        *(finder.of_broker(node.node_id) for node in cluster.nodes if node.alive),
+        *(finder.of_broker(node.node_id) for node in seen.cluster.nodes if node.alive),
         finder.of_voters(),
         finder.of_shards(),
         finder.of_roles(),
@@ -77,6 +79,16 @@ async def find_facts(admin: Admin, cluster: Cluster, watch_ms: int = 0, groups: 
         finder.of_progress(),
     )
     return finder.facts()
+
+
+def cluster_facts(cluster: Cluster, conditions: tuple[NodeCondition, ...]) -> Facts:
+    return Facts(
+        now_ms=cluster.time_ms,
+        answered_by=cluster.answered_by,
+        controller_id=cluster.controller_id,
+        nodes=cluster.nodes,
+        conditions=conditions,
+    )
 
 
 async def find_disk_facts(admin: Admin, node_id: int, *, is_broker: bool) -> Facts:
@@ -113,10 +125,10 @@ def _is_settled(probe: QuorumProbe) -> bool:
 class _FactFinder:
     """The facts of one run, which each `of_` method adds to."""
 
-    def __init__(self, admin: Admin, cluster: Cluster) -> None:
-        self._admin = admin
-        self._cluster = cluster
-        self._facts = Facts(now_ms=cluster.time_ms, controller_id=cluster.controller_id, nodes=cluster.nodes)
+    def __init__(self, seen: NodeSurvey) -> None:
+        self._admin = seen.admin
+        self._cluster = seen.cluster
+        self._facts = cluster_facts(seen.cluster, seen.conditions)
         self._log_dirs: list[tuple[int, LogDir]] = []
         self._storage: list[StorageFact] = []
         self._security: dict[int, list[DoctorFinding]] = {}
@@ -180,8 +192,9 @@ class _FactFinder:
                 self._facts = replace(self._facts, leaderless_shards=leaderless)
 
     async def of_roles(self) -> None:
-        statuses = await self._asked("the settings of the controllers", self._admin.list_nodes(), [])
-        self._facts = replace(self._facts, statuses=tuple(statuses))
+        statuses = await self._asked("the settings and links of the nodes", self._admin.list_nodes(), [])
+        conditions = all_conditions(self._facts.conditions, statuses)
+        self._facts = replace(self._facts, statuses=tuple(statuses), conditions=conditions)
         self._http_access |= {one.node_id: _HTTP_OF_0_3 for one in statuses if one.version == "0.3.0"}
 
     async def of_topics(self) -> None:
@@ -272,6 +285,8 @@ def _storage_in(node_id: int, report: str | None) -> StorageFact | None:
         found["uncompacted"],
         has_slow_crc=found.get("crc") == "python",
         unwritable_raft=found.get("unwritable_raft", {}),
+        slow_ms=found.get("slow", {}),
+        left_isrs=found.get("left_isrs", ()),
     )
 
 

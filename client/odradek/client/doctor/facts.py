@@ -8,7 +8,14 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
 if TYPE_CHECKING:
-    from odradek.client.descriptions import ClusterNode, LogDir, NodeStatus, QuorumVoter, Transaction
+    from odradek.client.descriptions import (
+        ClusterNode,
+        LogDir,
+        NodeCondition,
+        NodeStatus,
+        QuorumVoter,
+        Transaction,
+    )
     from odradek.client.queue_descriptions import Queue
     from odradek.proto.progress_notes import ProgressReport
 
@@ -119,6 +126,10 @@ class StorageFact:
     has_slow_crc: bool = False
     #: Why the Raft log takes no writes, by its path.
     unwritable_raft: Mapping[str, str] = field(default_factory=dict)
+    #: The usual sync time of each slow log directory, by its path.
+    slow_ms: Mapping[str, int] = field(default_factory=dict)
+    #: The log directories whose replicas the controller keeps out of the ISRs.
+    left_isrs: Sequence[str] = ()
 
 
 @dataclass(frozen=True)
@@ -138,6 +149,8 @@ class Facts:
     server: str = "localhost:50051"
     #: The time on the node that answered first.
     now_ms: int = 0
+    #: The node that the cluster's state comes from.
+    answered_by: int = -1
     controller_id: int = -1
     nodes: tuple[ClusterNode, ...] = ()
     listeners: tuple[DialedListener, ...] = ()
@@ -156,6 +169,8 @@ class Facts:
     leaderless_shards: tuple[int, ...] = ()
     #: What brokers and controllers tell of their roles and settings.
     statuses: tuple[NodeStatus, ...] = ()
+    #: What the nodes that run tell of their service and their links.
+    conditions: tuple[NodeCondition, ...] = ()
     #: The samples of all groups, oldest first.
     groups: tuple[GroupSample, ...] = ()
     watched_ms: int = 0

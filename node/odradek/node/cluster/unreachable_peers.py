@@ -86,3 +86,9 @@ class UnreachablePeers:
                 if failing:
                     found[node_id] = f"no connection can be made to {' or '.join(failing)}"
         return {node_id: why for node_id, why in found.items() if image.host_of(node_id) != self._host_id}
+
+    def failing_address(self, node_id: int) -> str:
+        """Return the addresses of a node that accept no connection, or else the first one, where its Fetches go."""
+        addresses = list(filter(None, (address_of(node_id) for address_of in self._addresses)))
+        failing = [one for one in addresses if self._reachability.is_unreachable(one)]
+        return " or ".join(format_address(*one) for one in failing or addresses[:1])

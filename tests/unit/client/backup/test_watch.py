@@ -18,6 +18,7 @@ from odradek.client.backup.watch import (
 from odradek.client.connection import ClusterConnection
 from odradek.client.doctor.diagnosis import diagnose
 from odradek.client.doctor.fact_finding import find_facts
+from odradek.client.doctor.survey import survey
 from odradek.client.errors import from_reason
 from odradek.client.filling.calls import Calls
 from odradek.client.filling.restore_id import Follower
@@ -91,7 +92,7 @@ async def test_a_note_that_cannot_be_written_fails_nothing(error, monkeypatch):
 @pytest.mark.ci
 async def test_doctor_tells_running_commands_from_ended_ones(broker, calls):
     async def found():
-        facts = await find_facts(admin, await admin.get_cluster())
+        facts = await find_facts(await survey(admin))
         return sorted(
             one.check for one in diagnose(facts) if one.check in ("restore", "standby", "migration")
         )

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from itertools import chain
 from typing import Any, Final, NamedTuple
 
 from odradek.client.admin import Admin
@@ -18,11 +19,19 @@ from odradek.client.cli.cluster.stop_impact import (
 )
 from odradek.client.cli.main import complain, open_admin, show
 from odradek.client.cli.output.rendering import properties
-from odradek.client.descriptions import Cluster, QuorumProbe
+from odradek.client.descriptions import Cluster, NodeStatus, QuorumProbe
 from odradek.client.doctor.diagnosis import VOTER_SILENT_MS, node_failures
-from odradek.client.doctor.fact_finding import find_disk_facts, find_security_facts, probe_quorum
-from odradek.client.doctor.facts import DoctorFinding, PartitionFact
+from odradek.client.doctor.disk_rules import slow_disks
+from odradek.client.doctor.fact_finding import (
+    cluster_facts,
+    find_disk_facts,
+    find_security_facts,
+    probe_quorum,
+)
+from odradek.client.doctor.facts import DoctorFinding, Facts, PartitionFact
+from odradek.client.doctor.link_rules import cut_links, cut_off_nodes, link_findings, out_of_service
 from odradek.client.doctor.placement import partition_facts
+from odradek.client.doctor.survey import all_conditions, survey
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, NodeUnavailableError, OdradekError
 from odradek.client.wording import few
 
@@ -50,6 +59,10 @@ class ClusterHealth:
     denial: AccessDeniedError | None = None
     #: By node id, why a running node refuses writes.
     failures: dict[int, list[DoctorFinding]] = field(default_factory=dict)
+    #: By node id, its slow disks.
+    slow: dict[int, list[DoctorFinding]] = field(default_factory=dict)
+    #: What the nodes tell of their service and their links.
+    links: Facts = field(default_factory=Facts)
     #: Why the disks of a node that answers could not be checked.
     unchecked_disks: str = ""
     #: Why its certificates could not be checked, although its disks could.
@@ -61,31 +74,42 @@ class ClusterHealth:
         return sorted(brokers.union(*(one.voters for one in self.groups)))
 
     @property
+    def absent(self) -> set[int]:
+        """The nodes that the cluster cannot count on: those that are down, and those that run but are cut off."""
+        fenced = {node.node_id for node in self.cluster.nodes if not node.alive}
+        return self.silent | fenced
+
+    @property
     def down(self) -> list[int]:
-        return sorted(self.silent | {node.node_id for node in self.cluster.nodes if not node.alive})
+        return sorted(self.absent - out_of_service(self.links) - cut_off_nodes(self.links))
 
     def impact(self, node_id: int) -> StopImpact:
         same_host = next((one.same_host_ids for one in self.cluster.nodes if one.node_id == node_id), ())
-        return impact_of(node_id, self.down, self.groups, self.partitions or (), same_host, self.failures)
+        return impact_of(node_id, self.absent, self.groups, self.partitions or (), same_host, self.failures)
 
     def report(self) -> dict[str, Any]:
         """Return the fields that the command prints."""
-        down = self.down
-        lagging = lagging_voters(self.groups, down)
+        absent = self.absent
+        out = sorted(out_of_service(self.links))
+        cuts = [f"{link.source_id} -> {link.peer.node_id}" for link in cut_links(self.links)]
+        lagging = lagging_voters(self.groups, absent)
         leaderless = [one.name for one in self.groups if not one.current]
         counts = cluster_counts(self.cluster)
         bad_partitions = [counts[name] for name in counts if name.endswith("_partitions")]
-        is_troubled = any([down, lagging, leaderless, self.failures, *bad_partitions])
+        is_troubled = any([absent, out, cuts, lagging, leaderless, self.failures, self.slow, *bad_partitions])
         spare = [node for node in self.nodes if not any(self.impact(node))]
         is_known = self.partitions is not None
         return {
             "healthy": self.cluster.controller_id >= 0 and not is_troubled,
-            "nodes_down": down,
+            "nodes_down": self.down,
+            "nodes_out_of_service": out,
+            "cut_links": cuts,
             "nodes_refusing_writes": sorted(self.failures) or (None if self.unchecked_disks else []),
+            "nodes_with_slow_disks": sorted(self.slow) or (None if self.unchecked_disks else []),
             "controllers_lagging": lagging,
             "quorums_without_leader": leaderless,
             "any_node_may_stop": spare == self.nodes if is_known else None,
-            "nodes_that_may_stop": [node for node in spare if node not in down] if is_known else None,
+            "nodes_that_may_stop": [node for node in spare if node not in absent] if is_known else None,
             **counts,
         }
 
@@ -106,6 +130,8 @@ async def health(options: argparse.Namespace) -> int:
     for node_id, failures in sorted(found.failures.items()):
         for one in failures:
             complain(f"node {node_id}: {one.problem}")
+    for one in chain(link_findings(found.links), *found.slow.values()):
+        complain(one.problem)
     data = found.report()
     if options.without is None:
         show(options, data, [properties(data)])
@@ -121,14 +147,18 @@ async def health(options: argparse.Namespace) -> int:
 
 async def check_health(admin: Admin) -> ClusterHealth:
     """Ask the cluster for all that the user may see. Raises OdradekError if even GetCluster fails."""
-    found = ClusterHealth(await admin.get_cluster())
+    admin, cluster, conditions = await survey(admin)
+    found = ClusterHealth(cluster)
+    statuses: list[NodeStatus] = []
     try:
-        found.groups, found.silent = await _voters(admin)
+        (found.groups, found.silent), statuses = await asyncio.gather(_voters(admin), _statuses(admin))
         found.cluster = await admin.get_cluster()  # the voters may have elected a leader meanwhile
         found.partitions = await _partitions(admin, found.cluster)
     except AccessDeniedError as error:
         found.denial = error
-    running = [node for node in found.nodes if node not in found.down]
+    links = cluster_facts(found.cluster, all_conditions(conditions, statuses))
+    found.links = replace(links, statuses=tuple(statuses))
+    running = [node for node in found.nodes if node not in found.absent]
     await asyncio.gather(*(_check_node(admin, node, found) for node in running))
     return found
 
@@ -139,7 +169,10 @@ async def _check_node(admin: Admin, node_id: int, found: ClusterHealth) -> None:
     are_disks_checked = False
     try:
         async with asyncio.timeout(_NODE_TIMEOUT_S):
-            failures += node_failures(await find_disk_facts(admin, node_id, is_broker=is_broker))
+            disks = await find_disk_facts(admin, node_id, is_broker=is_broker)
+            failures += node_failures(disks)
+            if slow := list(slow_disks(disks)):
+                found.slow[node_id] = slow
             are_disks_checked = True
             failures += node_failures(await find_security_facts(admin, node_id))
     except (NodeUnavailableError, CallTimeoutError, TimeoutError):
@@ -181,6 +214,14 @@ async def _voters(admin: Admin) -> _Voters:
             return _voters_of(await probe_quorum(admin))
     except (NodeUnavailableError, CallTimeoutError, TimeoutError):
         return _Voters([RaftGroupFact(METADATA)], set())
+
+
+async def _statuses(admin: Admin) -> list[NodeStatus]:
+    try:
+        async with asyncio.timeout(_QUORUM_TIMEOUT_S):
+            return await admin.list_nodes()
+    except (OdradekError, TimeoutError):  # `_voters` meets the same error, or the node is older than 0.3.0
+        return []
 
 
 def _voters_of(probe: QuorumProbe) -> _Voters:

@@ -39,6 +39,9 @@ With `-o json`, the output includes these keys:
 
   healthy                 all nodes are up, and all quorums and partitions are fully in sync
   nodes_down              brokers that missed their heartbeats, and unreachable controllers
+  nodes_out_of_service    brokers that run but serve no clients, as after a cut link
+  cut_links               "1 -> 2" if node 1 cannot reach node 2, although both run
+  nodes_with_slow_disks   brokers with a log directory whose syncs are slow
   controllers_lagging     voters that are behind on the metadata or a coordinator shard
   quorums_without_leader  "metadata", or coordinator shards such as "shard 3"
   any_node_may_stop       you can safely stop any one node

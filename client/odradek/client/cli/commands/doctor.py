@@ -22,7 +22,6 @@ from odradek.client.cli.main import (
 )
 from odradek.client.doctor.diagnosis import diagnose, tls_failure
 from odradek.client.doctor.facts import ClockFact, DialedListener, DoctorFinding, Facts
-from odradek.common.addresses import format_address
 from odradek.common.fsync import sync_descriptor
 
 if TYPE_CHECKING:
@@ -40,10 +39,10 @@ _EXAMPLES = """\
   odradek doctor --watch 30s -g billing                  watch one group for longer
   odradek doctor --data /var/lib/odradek -o json         also measure a disk of this machine
 
-The command checks nodes, controllers, advertised addresses, partitions, groups, queues,
-transactions, disks, clocks and security settings. It detects the same problems as the alert rules
-that Odradek supplies for the monitoring system Prometheus, and warns about topics that cannot
-survive the loss of a node.
+The command checks nodes and the links between them, controllers, advertised addresses, partitions,
+groups, queues, transactions, disks, clocks and security settings. It detects the same problems as
+the alert rules that Odradek supplies for the monitoring system Prometheus, and warns about topics
+that cannot survive the loss of a node.
 
 At most 200 groups are examined, starting with groups that are rebalancing or have the most lag. Use
 --group to choose others.
@@ -156,12 +155,14 @@ def _looked_at(facts: Facts) -> dict[str, int]:
 async def _collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) -> Facts:
     """Collect the facts about the cluster, and how it looks from here. Raises OdradekError if even GetCluster fails."""
     from odradek.client.doctor.fact_finding import find_facts
+    from odradek.client.doctor.survey import survey
 
-    cluster = await admin.get_cluster()
+    seen = await survey(admin)
+    cluster = seen.cluster
     refusals: list[DoctorFinding] = []
     misleading: set[int] = set()
     facts, dialed, clocks = await asyncio.gather(
-        find_facts(admin, cluster, watch_ms, groups),
+        find_facts(seen, watch_ms, groups),
         _dial_all(cluster),
         _clocks(admin, cluster, refusals, misleading),
     )
@@ -209,13 +210,12 @@ async def _clocks(
 ) -> tuple[ClockFact, ...]:
     """Measure the clock offset of each live node. Nodes with which TLS fails are appended to `refusals`, and
     those whose address leads to another cluster are added to `misleading`."""
+    from odradek.client.doctor.survey import grpc_address
     from odradek.client.errors import OdradekError
 
     found = []
     for node in cluster.nodes:
-        address = next(
-            (format_address(one.host, one.port) for one in node.listeners if one.name == "GRPC"), None
-        )
+        address = grpc_address(node)
         if address is None or not node.alive:
             continue
         try:

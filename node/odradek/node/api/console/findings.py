@@ -18,6 +18,7 @@ from odradek.client.descriptions import Cluster
 from odradek.client.doctor.diagnosis import diagnose_in_steps
 from odradek.client.doctor.fact_finding import find_facts
 from odradek.client.doctor.facts import ClockFact, DialedListener, DoctorFinding
+from odradek.client.doctor.survey import NodeSurvey
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, OdradekError, from_status
 from odradek.client.wording import printable
 from odradek.common.slices import Limiter, run
@@ -113,7 +114,9 @@ class Findings:
             cluster = await admin.get_cluster()
         except OdradekError as error:
             raise error.__cause__ or refused(ErrorCode.REQUEST_TIMED_OUT) from None
-        facts, clocks = await asyncio.gather(find_facts(admin, cluster), self._clocks(context, cluster))
+        facts, clocks = await asyncio.gather(
+            find_facts(NodeSurvey(admin, cluster)), self._clocks(context, cluster)
+        )
         listeners = tuple(
             DialedListener(node.node_id, one.name, one.host, one.port)
             for node in cluster.nodes

@@ -55,6 +55,7 @@ def write_node(page: Page, sources: Sources) -> Iterator[None]:
         _load,
         _requests,
         _replication,
+        _links,
         _listeners,
         _amqp,
         _length_limits,
@@ -300,6 +301,32 @@ def _memory(page: Page, sources: Sources) -> None:
     stalls.add(memory.stalls)
 
 
+def _links(page: Page, sources: Sources) -> None:
+    node = sources.node
+    in_service = page.gauge(
+        "odradek_node_in_service",
+        "0 while this node sends its clients away, because it is set aside or has no contact with the active"
+        " controller, and otherwise 1. A broker reports it once it has registered",
+    )
+    set_aside = page.gauge(
+        "odradek_node_set_aside",
+        "1 while the active controller keeps this node out of service for a cut link",
+    )
+    unreachable = page.gauge(
+        "odradek_peer_unreachable",
+        "1 while this node cannot reach the node in the label `peer`, which may also be down. The label `address`"
+        " then says what it has tried",
+    )
+    own = labels(node_id=node.node_id)
+    if not node.config.is_broker or node.broker_epoch() >= 0:
+        in_service.add(int(not node.service_state.why_out), own)
+    set_aside.add(int(node.service_state.is_set_aside), own)
+    failing = node.unreachable_peers.find()
+    for peer in sorted({*node.image.brokers, *node.image.controllers, *failing}):
+        address = node.unreachable_peers.failing_address(peer) if peer in failing else ""
+        unreachable.add(int(peer in failing), labels(node_id=node.node_id, peer=peer, address=address))
+
+
 def _log_dirs(page: Page, sources: Sources) -> None:
     online = page.gauge(
         "odradek_log_directory_online", "1 while a log directory is online, 0 after it failed"
@@ -312,12 +339,18 @@ def _log_dirs(page: Page, sources: Sources) -> None:
     free = page.gauge("odradek_log_directory_free_bytes", "Free disk space of a log directory")
     files = page.counter("odradek_fsync_files", "Files and directories flushed to disk with fsync")
     times = page.histogram("odradek_fsync_seconds", "Time to flush a log directory's writes to disk")
+    slow = page.gauge(
+        "odradek_log_directory_slow_sync_seconds",
+        "Usual time of a sync while the node counts a log directory as slow, and otherwise 0",
+    )
+    slow_ms = sources.node.slow_disks.slow_ms()
     log_dirs = sources.node.log_dirs.dirs
     for log_dir in log_dirs:
         series = labels(directory=log_dir.path)
         online.add(int(log_dir.error is None), series)
         reason = log_dir.error or log_dir.unwritable_reason(sources.node.monotonic_ms())
         writable.add(int(reason is None), series)
+        slow.add(slow_ms.get(log_dir.path, 0) / 1000, series)
         with suppress(DiskError):
             if log_dir.responds:
                 size_bytes, free_bytes = log_dir.disk.space(log_dir.path)

@@ -13,7 +13,7 @@ from odradek.node.node import Node
 async def check_alarms(call: ManagementCall) -> ShortAnswer:
     """Fail if this node has an alarm, or if a disk of any live broker takes no writes."""
     if any(broker.unwritable for broker in call.node.image.live_brokers):
-        return _verdict("a disk of a broker is full or hangs")
+        return _verdict("a disk of a broker is full, hangs or is slow")
     return await check_local_alarms(call)
 
 

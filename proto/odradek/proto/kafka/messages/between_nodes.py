@@ -118,6 +118,9 @@ class ReadIndexResponse(Message, key=10003, versions="0", flexible="0+"):
 class FindQuorumRequest(Message, key=10004, versions="0", flexible="0+"):
     """A node asks a controller which quorum it belongs to."""
 
+    relay_to: int = int32("0+", default=-1, tag=0)
+    """Another node, which the receiver is to ask, and whose response it returns. Releases up to 0.5.0 ignore it."""
+
 
 class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
     class Controller(Struct):
@@ -130,6 +133,21 @@ class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
         term: int = int64("0+")
         voters: list[int] = array(int32, "0+")
         current_voters: list[int] = array(int32, "0+")
+
+    class Peer(Struct):
+        node_id: int = int32("0+")
+        address: str = string("0+")
+        reason: str = string("0+")
+
+    class Condition(Struct):
+        """See `NodeCondition` in cluster_service.proto."""
+
+        node_id: int = int32("0+")
+        controller_id: int = int32("0+", default=-1)
+        is_starting: bool = boolean("0+")
+        is_set_aside: bool = boolean("0+")
+        why_out_of_service: str = string("0+")
+        unreachable_peers: list[FindQuorumResponse.Peer] = array("Peer", "0+")
 
     error_code: int = int16("0+")
     node_id: int = int32("0+")
@@ -161,6 +179,8 @@ class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
     """Whether it is a controller whose settings name no other."""
     reports_traffic: bool = boolean("0+", tag=9)
     """Whether it serves ReportTraffic. A node that is only a broker sends it too."""
+    condition: Condition | None = struct("Condition", "0+", nullable="0+", default=None, tag=10)
+    """None from releases up to 0.5.0. A node that is only a broker sends it too."""
 
 
 class RetireNodeRequest(Message, key=10010, versions="0", flexible="0+"):

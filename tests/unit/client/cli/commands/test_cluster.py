@@ -5,8 +5,9 @@ import yaml
 
 from odradek.client import AccessDeniedError, sync
 from odradek.client.cli import exits
-from odradek.client.descriptions import Acl, ConfigResource
+from odradek.client.descriptions import Acl, ConfigResource, NodeCondition
 from odradek.common.version import VERSION
+from odradek.node.cluster.slow_disks import SlowDisks
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
 from odradek.storage.directory.log_dir import LogDirectory
 from odradek.testing import BrokerThread
@@ -92,6 +93,23 @@ def test_health_says_why_a_node_refuses_writes(odradek, monkeypatch):
     health = odradek("cluster", "health", "-o", "json")
     assert health.code == exits.FAILED and "of node 1 takes no writes: its disk hangs" in health.err
     assert json.loads(health.out)["nodes_refusing_writes"] == [1]
+
+
+def test_health_names_a_slow_disk_unless_it_hangs(odradek, server, monkeypatch):
+    with sync.Admin(server) as admin:
+        (log_dir,) = admin.list_log_dirs(1)
+    monkeypatch.setattr(SlowDisks, "slow_ms", lambda _: {log_dir.path: 300})
+    health = odradek("cluster", "health", "-o", "json")
+    assert health.code == exits.FAILED and "of node 1 is slow: a sync takes 300 ms" in health.err
+    assert json.loads(health.out)["nodes_with_slow_disks"] == [1]
+    monkeypatch.setattr(LogDirectory, "unwritable_reason", lambda *_: "its disk hangs")
+    assert "slow" not in odradek("cluster", "health").err
+
+
+def test_a_node_reports_its_condition(server):
+    with sync.Admin(server) as admin:
+        (status,) = admin.list_nodes()
+    assert status.condition == NodeCondition(1, controller_id=1)
 
 
 @pytest.mark.ci

@@ -12,6 +12,7 @@ from odradek.client import TopicPartition
 from odradek.client.doctor import fact_finding
 from odradek.client.doctor.diagnosis import diagnose
 from odradek.client.doctor.facts import Facts, GroupSample, LagFact
+from odradek.client.doctor.survey import survey
 from odradek.node.api.http import cluster
 from odradek.node.api.http.scrapes import Content, Scrapes
 from odradek.storage.partition import timestamps
@@ -97,7 +98,7 @@ async def test_of_too_many_groups_doctor_looks_at_those_that_lag(monkeypatch):
             await producer.publish("t", b"v")
         for group, offset in ("a", 2), ("b", 0), ("c", 1):
             await admin.set_group_offsets(group, {TopicPartition("t", 0): offset})
-        facts = await fact_finding.find_facts(admin, await admin.get_cluster())
+        facts = await fact_finding.find_facts(await survey(admin))
     assert [one.group_id for one in facts.lags] == ["b"]
 
 

@@ -12,6 +12,7 @@ from weakref import WeakKeyDictionary
 from odradek.common.addresses import format_address, split_address
 from odradek.common.slices import Steps, collect, in_order, release, run
 from odradek.common.version import VERSION
+from odradek.node.api.grpc.admin.node_probes import probe_node
 from odradek.node.api.grpc.admin.topic_service import is_allowed
 from odradek.node.api.grpc.arguments import distinct_partitions, non_empty, one_of
 from odradek.node.api.grpc.methods import GrpcCall
@@ -35,9 +36,7 @@ from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages import reassignment
-from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
 from odradek.proto.kafka.messages.between_nodes import (
-    FindQuorumRequest,
     FindQuorumResponse,
     RetireNodeRequest,
 )
@@ -57,9 +56,6 @@ from odradek.raft.core.status import CAUGHT_UP_MS
 from odradek.raft.transport.peer_addresses import is_useless
 from odradek.v1 import cluster_service_pb2 as pb
 
-_VOTER_TIMEOUT_S: Final = 2.0
-_ANSWERS: Final = (ErrorCode.NONE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.INVALID_REQUEST)
-"""What FindQuorum gets from a controller, from one that is starting, and from a node without a controller listener."""
 _ANY_DIRECTORY: Final = b"\xff" * 16
 _NOT_FOR_CLIENTS: Final = (GRPC_NODES_LISTENER, PRIVATE_BROKER_LISTENER)
 _ELECTION_S: Final = 4.0
@@ -199,7 +195,8 @@ async def _ask_voters(call: GrpcCall, voters: list[int], answer: pb.GetQuorumRes
     Only a shard's leader knows which voters have caught up. The client is already authorized, so the node asks as
     itself.
     """
-    responses = await asyncio.gather(*(_ask_node(call, voter) for voter in voters))
+    probes = await asyncio.gather(*(probe_node(call.node, voter) for voter in voters))
+    responses = [probe.response for probe in probes]
     told = {voter: one for voter, one in zip(voters, responses) if not one.error_code and one.has_log}
     answer.unreachable_voters.extend(voter for voter in voters if voter not in told)
     for number, known_id in enumerate(call.node.coordinators.leaders()):
@@ -213,39 +210,27 @@ async def _ask_voters(call: GrpcCall, voters: list[int], answer: pb.GetQuorumRes
             answer.shards.add(shard=number, leader_id=-1)
 
 
-async def _ask_node(call: GrpcCall, node_id: int) -> FindQuorumResponse:
-    router, deadline = call.node.router, after(_VOTER_TIMEOUT_S)
-    response: FindQuorumResponse = await router.send(router.own, FindQuorumRequest(), deadline, to=node_id)
-    if response.error_code not in _ANSWERS and node_id in call.node.image.brokers and after(0) < deadline:
-        # A release without separate roles does not know the request, and closes the connection.
-        versions = await router.send(router.own, ApiVersionsRequest(), deadline, to=node_id, version=0)
-        if not versions.error_code:
-            return FindQuorumResponse(has_log=True)
-    return response
-
-
 async def list_nodes(call: GrpcCall, request: pb.ListNodesRequest) -> pb.ListNodesResponse:
     _require_describe(call, "the list of nodes")
     node = call.node
-    await node.router.catch_up()
+    if not (request.own_only or node.service_state.why_out):  # without a controller it would only wait
+        await node.router.catch_up()
     image, voters = node.image, (node.remote_quorum or node.quorum).voters
     addresses = {one.node_id: (one.host, one.port) for one in node.config.quorum_voters}
     ids = sorted({*image.brokers, *image.controllers, *voters, *addresses})
-    told = dict(zip(ids, await asyncio.gather(*(_ask_node(call, one) for one in ids))))
+    if request.own_only:
+        ids = [node.node_id]
+    probes = dict(zip(ids, await asyncio.gather(*(probe_node(node, one) for one in ids))))
+    responses = [probe.response for probe in probes.values()]
     # A node that is only a broker may count a former voter, which is still in its settings. The leader knows best.
-    for one in sorted(told.values(), key=lambda one: one.leader_id == one.node_id):
+    for one in sorted(responses, key=lambda one: one.leader_id == one.node_id):
         if one.has_log and one.voters:
             voters = frozenset(one.voters)
             addresses |= {other.node_id: (other.host, other.port) for other in one.controllers}
-    # A list of voters still has the old address of an id that was used again.
-    for row in image.controllers.values():
-        registered = row.addresses.get(next(iter(node.config.controller_listener_names), ""))
-        known = addresses.get(row.node_id)
-        if registered and not (known and is_useless(registered[0], known[0])):
-            addresses[row.node_id] = registered
+    _update_addresses(node, addresses)
     answer = pb.ListNodesResponse()
-    for node_id in sorted({*ids, *voters}):
-        one = told.get(node_id) or await _ask_node(call, node_id)
+    for node_id in ids if request.own_only else sorted({*ids, *voters}):
+        one, is_reachable = probes.get(node_id) or await probe_node(node, node_id)
         is_controller = node_id in voters or node_id in image.controllers or bool(one.controllers)
         if is_controller or node_id in image.brokers:
             answer.nodes.add(
@@ -253,14 +238,40 @@ async def list_nodes(call: GrpcCall, request: pb.ListNodesRequest) -> pb.ListNod
                 is_broker=node_id in image.brokers,
                 is_controller=is_controller,
                 is_voter=node_id in voters,
-                reachable=one.error_code in _ANSWERS,
+                reachable=is_reachable,
                 version=one.release,
                 cordoned=image.is_cordoned(node_id),
                 controller_address=format_address(*addresses[node_id]) if node_id in addresses else "",
                 listed_voters=one.listed_voters,
                 founds_alone=one.founds_alone,
+                condition=_condition_message(one.condition),
             )
     return answer
+
+
+def _update_addresses(node: Node, addresses: dict[int, tuple[str, int]]) -> None:
+    """Prefer what controllers have registered: a list of voters still has the old address of an id that was reused."""
+    for row in node.image.controllers.values():
+        registered = row.addresses.get(next(iter(node.config.controller_listener_names), ""))
+        known = addresses.get(row.node_id)
+        if registered and not (known and is_useless(registered[0], known[0])):
+            addresses[row.node_id] = registered
+
+
+def _condition_message(told: FindQuorumResponse.Condition | None) -> pb.NodeCondition | None:
+    if told is None:
+        return None
+    return pb.NodeCondition(
+        node_id=told.node_id,
+        controller_id=told.controller_id,
+        is_starting=told.is_starting,
+        is_set_aside=told.is_set_aside,
+        why_out_of_service=told.why_out_of_service,
+        unreachable_peers=[
+            pb.UnreachablePeer(node_id=one.node_id, address=one.address, reason=one.reason)
+            for one in told.unreachable_peers
+        ],
+    )
 
 
 async def add_voter(call: GrpcCall, request: pb.AddVoterRequest) -> pb.AddVoterResponse:

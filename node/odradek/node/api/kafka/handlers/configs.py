@@ -188,9 +188,13 @@ def _security_findings(node: Node, context: RequestContext) -> Steps[ConfigEntry
 def _storage_problems(node: Node) -> ConfigEntry:
     reasons = {one.path: one.unwritable_reason(node.monotonic_ms()) for one in node.log_dirs.dirs}
     wal = node.wal_writer
+    own = node.broker(node.node_id)
+    marked = () if own is None else own.unwritable
     problems = {
         "unwritable": {path: reason for path, reason in reasons.items() if reason},
         "unwritable_raft": {} if wal is None or wal.is_writable else {wal.path: wal.unwritable_reason},
+        "slow": node.slow_disks.slow_ms(),
+        "left_isrs": [path for path, directory_id in node.directory_ids.items() if directory_id in marked],
         "uncompacted": [log.name for log, retry_ms in node.log_dirs.schedule.compacted.items() if retry_ms],
         "crc": google_crc32c.implementation,
     }

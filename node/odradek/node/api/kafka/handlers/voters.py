@@ -8,6 +8,7 @@ Source: KIP-595, KIP-836, KIP-853; Kafka 4.3 KafkaRaftClient, AddVoterHandler, R
 
 from __future__ import annotations
 
+from collections.abc import Awaitable
 from typing import Final
 
 from odradek.common.addresses import format_address
@@ -21,6 +22,7 @@ from odradek.node.metadata.tables import ControllerRecord
 from odradek.node.node import Node
 from odradek.node.quorum.voters import VoterChanges
 from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import after
 from odradek.proto.kafka.config_types import ConfigError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import FindQuorumRequest, FindQuorumResponse
@@ -38,6 +40,7 @@ from odradek.proto.kafka.messages.raft import (
 from odradek.proto.kafka.schema import ZERO_UUID
 from odradek.raft.core.status import Status
 
+_RELAY_TIMEOUT_S: Final = 1.0
 METADATA_TOPIC: Final = "__cluster_metadata"
 
 
@@ -139,8 +142,11 @@ async def remove_raft_voter(
 
 def find_quorum(
     node: Node, context: RequestContext, request: FindQuorumRequest, version: int
-) -> FindQuorumResponse:
+) -> FindQuorumResponse | Awaitable[FindQuorumResponse]:
+    if request.relay_to >= 0:
+        return _relay(node, request.relay_to)
     response = _quorum_of(node, context)
+    response.condition = _condition_of(node)
     response.release, response.reports_traffic = VERSION, True
     listed = {voter.node_id for voter in node.config.quorum_voters}
     response.listed_voters = sorted(
@@ -148,6 +154,31 @@ def find_quorum(
     )
     response.founds_alone = node.config.is_controller and node.quorum.peers.known.founds_alone
     return response
+
+
+async def _relay(node: Node, node_id: int) -> FindQuorumResponse:
+    """Ask a node for another that cannot reach it (`api/grpc/admin/node_probes`)."""
+    router, deadline = node.router, after(_RELAY_TIMEOUT_S)
+    response: FindQuorumResponse = await router.send(router.own, FindQuorumRequest(), deadline, to=node_id)
+    response.own_user = b""  # it is only for those that reach the controller listener themselves
+    return response
+
+
+def _condition_of(node: Node) -> FindQuorumResponse.Condition:
+    peers = []
+    for node_id, why in sorted(node.unreachable_peers.find().items()):
+        address = node.unreachable_peers.failing_address(node_id)
+        reason = why.removesuffix(f" to {address}")
+        peers.append(FindQuorumResponse.Peer(node_id=node_id, address=address, reason=reason))
+    controller_id = node.controller.active_controller_id
+    return FindQuorumResponse.Condition(
+        node_id=node.node_id,
+        controller_id=-1 if controller_id is None else controller_id,
+        is_starting=node.config.is_broker and node.broker_epoch() < 0,
+        is_set_aside=node.service_state.is_set_aside,
+        why_out_of_service=node.service_state.why_out,
+        unreachable_peers=peers,
+    )
 
 
 def _quorum_of(node: Node, context: RequestContext) -> FindQuorumResponse:

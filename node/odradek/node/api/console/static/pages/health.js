@@ -15,7 +15,8 @@ const UNKNOWN = { tone: "note", text: "The state of the cluster is not known" };
 const CHECKING = { tone: "note", text: "Checking the cluster…" };
 
 /** A controller without a quorum fences no broker, so a live broker also has to answer. */
-const countUp = (nodes) => nodes.filter((node) => node.alive && node.reachable !== false).length;
+const answers = ({ reachable, condition }) => (condition ? !condition.whyOutOfService : reachable !== false);
+const countUp = (nodes) => nodes.filter((node) => node.alive && answers(node)).length;
 
 /** Loads the `findings` of `odradek doctor` and the node's `verdict`, and at once again when something fails. */
 export function useFindings(cluster, nodes) {

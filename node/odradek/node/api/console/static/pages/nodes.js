@@ -30,8 +30,9 @@ export function useNodes(cluster) {
 export function Nodes({ cluster, nodes, findings }) {
   const { isGone } = useSession();
   const disks = ({ nodeId, logDirs }) => {
-    const worst = findings.find((one) => one.check === "disk" && one.subject.startsWith(`node ${nodeId} `));
-    return logDirs && html`<${Disks} logDirs=${logDirs} tone=${worst?.severity} />`;
+    const found = (check) => findings.find((one) => one.check === check && one.subject.startsWith(`node ${nodeId} `));
+    const slow = found("slow-disk") && html`<${Badge} tone="warning">slow<//>`;
+    return logDirs && html`<${Disks} logDirs=${logDirs} tone=${found("disk")?.severity} />${slow}`;
   };
   const roles = (node) =>
     [(node.isBroker || node.listeners) && "broker", node.isController && "controller"].filter(Boolean).join(", ");
@@ -77,7 +78,11 @@ function Addresses({ listeners = [], controllerAddress }) {
   return html`<dl class="addresses">${rows.map(row)}</dl>`;
 }
 
-function State({ node: { alive, reachable, cordoned } }) {
+function State({ node: { alive, reachable, cordoned, condition } }) {
+  if (condition?.isSetAside) return html`<${Badge} tone="warning">set aside<//>`;
+  if (condition?.whyOutOfService) return html`<${Badge} tone="warning">out of service<//>`;
+  if (condition?.isStarting) return html`<${Badge} tone="warning">starting<//>`;
+  if (condition && !reachable) return html`<${Badge} tone="warning">cut off<//>`;
   if (alive === false && reachable) return html`<${Badge} tone="warning">fenced<//>`;
   if (alive === false || reachable === false) return html`<${Badge} tone="critical">down<//>`;
   return html`<${Badge} tone="good">up<//>${cordoned && html`<${Badge}>cordoned<//>`}`;
