@@ -18,7 +18,11 @@ from typing import Final
 _RECEIVED: Final = Struct("=B51xI")  # tcpi_state, tcpi_last_data_recv
 _SENT: Final = Struct("=24xI16xI96xI")  # tcpi_unacked, tcpi_last_data_sent, tcpi_notsent_bytes
 _REPEATED: Final = Struct("=2xBB")  # tcpi_retransmits, tcpi_probes
+_BACKED_OFF: Final = Struct("=2xB5xI")  # tcpi_retransmits, tcpi_rto
 _TCP_THIN_LINEAR_TIMEOUTS: Final = 16
+_TCP_RTO_MAX_MS: Final = 44
+_RTO_MS_MAX: Final = 1_000
+_BACKED_OFF_US: Final = 3_000_000
 _ESTABLISHED: Final = 1
 _KERNEL_TICK_MS: Final = 10
 _SILENT_S: Final = 8
@@ -88,20 +92,27 @@ def is_established(transport: asyncio.BaseTransport) -> bool:
 def break_when_silent(sock: socket.socket | None) -> None:
     """Have Linux end a connection whose other host has not answered for `_SILENT_S`. That of a paused process answers.
 
-    TCP doubles its pauses, so after a long outage the connection would stay silent for up to as long again. With few
-    packets in flight, the first six pauses stay short, so that a lossy link delays no heartbeat for long."""
+    TCP doubles its pauses, so after a long outage the connection would stay silent for up to as long again. On a
+    lossy link the pauses could outlast a broker's session, so they are kept short as far as the kernel can."""
     if sock is not None and sys.platform == "linux":
-        with suppress(OSError):  # it is closed already
+        with suppress(OSError):  # it is closed already, or Linux is older than 6.15 and lacks the last option
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000 * _SILENT_S)
             sock.setsockopt(socket.IPPROTO_TCP, _TCP_THIN_LINEAR_TIMEOUTS, 1)
+            sock.setsockopt(socket.IPPROTO_TCP, _TCP_RTO_MAX_MS, _RTO_MS_MAX)
 
 
 def is_repeating(sock: socket.socket | None) -> bool:
     """Whether a retransmission or a keepalive probe of the socket still has no acknowledgement. False if unknown."""
     return any(tcp_info(sock, _REPEATED) or ())
+
+
+def has_backed_off(sock: socket.socket | None) -> bool:
+    """Whether the socket waits seconds before its next retransmission, so that a new connection would be quicker."""
+    retransmissions, pause_us = tcp_info(sock, _BACKED_OFF) or (0, 0)
+    return retransmissions > 0 and pause_us >= _BACKED_OFF_US
 
 
 def is_sending(sock: socket.socket | None, within_s: float) -> bool:

@@ -3,7 +3,8 @@
 The kernel of a paused process still acknowledges bytes and accepts connections. So this node asks its own kernel
 whether it has had to repeat anything to another node. If so, it makes many connection attempts, because a lossy link
 drops some. If all fail, the address is *unreachable*, and this node aborts its connections there. Raft then holds
-elections, and requests that waited are sent to the new leaders.
+elections, and requests that waited are sent to the new leaders. If an attempt succeeds, this node aborts only the
+connections that TCP has put off for seconds.
 
 Only Linux reports repetitions. Elsewhere a check begins when a connection has timed out and the next one fails.
 """
@@ -20,7 +21,7 @@ from itertools import cycle, islice
 from typing import Any, Final
 
 from odradek.common.addresses import format_address
-from odradek.node.net.liveness import is_established, is_repeating
+from odradek.node.net.liveness import has_backed_off, is_established, is_repeating
 from odradek.raft.ports import Address
 
 ATTEMPTS: Final = 16
@@ -162,6 +163,10 @@ class Reachability:
 
     async def _check(self, address: Address, route: _Route) -> None:
         if await self.accepts(address):
+            for transport in route.open_transports():
+                if has_backed_off(transport.get_extra_info("socket")):
+                    route.has_aborted = True
+                    transport.abort()
             return
         route.is_unreachable = True
         silent = route.open_transports()

@@ -13,6 +13,7 @@ from contextlib import closing
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
+from odradek.node.net.liveness import break_when_silent
 from odradek.node.net.peer import PeerConnection, PeerUnavailableError
 from odradek.node.security.dialer import Dialer
 from odradek.proto.kafka.errors import ErrorCode
@@ -83,6 +84,7 @@ class ControllerConnections:
     def accept(self, transport: asyncio.Transport, source: str) -> None:
         """Take over the socket of an authorized node at the address `source`, which sends Raft's frames next."""
         connection = SocketConnection(self._buffer, _LIMITS, is_caller=False)
+        break_when_silent(transport.get_extra_info("socket"))
         transport.set_protocol(connection)
         connection.connection_made(transport)
         self._on_connection(connection, source)
