@@ -18,6 +18,7 @@ from typing import Any, Final, Protocol, cast
 from odradek.common.addresses import format_address
 from odradek.node.net.connection import ConnectionOwner, FrameHandler, KafkaConnection
 from odradek.node.net.limits import ConnectionLimits, ConnectionRate
+from odradek.node.net.liveness import break_when_silent
 from odradek.node.net.peer import HANDSHAKE_PREFIX, LOGIN_CLIENT_ID, login_id_of
 from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.proto.kafka.codec import DecodeError
@@ -209,6 +210,8 @@ class SocketListener(ConnectionOwner):
             client_id = decode_request_header(frame)[0].client_id or ""
         if client_id in self._node.broker_ids or client_id in self._node.login_ids:
             self.exempt(connection)
+            if connection.transport is not None:
+                break_when_silent(connection.transport.get_extra_info("socket"))
             return True
         if client_id.startswith(HANDSHAKE_PREFIX) and connection in self._connections:
             self._node.claims[connection] = (self, client_id)
