@@ -132,6 +132,9 @@ class RaftPeers:
     def _receive(self, batch: Batch) -> None:
         if self._watch is not None:
             self._watch.on_batch(batch)
+        sender = batch[0][1].sender if batch else None
+        if sender in self._returned_s and sender not in self.reachable:
+            return  # a leader that this node cannot answer would keep it from voting for another
         self._on_batch(batch)
 
     def _found(self, node_id: int) -> None:
