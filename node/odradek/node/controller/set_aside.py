@@ -38,7 +38,7 @@ log = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class _Record:
+class _Faults:
     """The recent faults of one run of a host, which the broker epochs of its processes identify."""
 
     epochs: frozenset[int]
@@ -88,7 +88,7 @@ class SickHosts:
         self._is_silent = is_silent
         self._random = random
         self._links = BrokenLinks(controller_id)
-        self._records: dict[int, _Record] = {}
+        self._faults: dict[int, _Faults] = {}
         self._fenced_epochs: dict[int, int] = {}
         """The brokers that were fenced for their silence, and have not been heard since."""
         self._needs: dict[int, tuple[int, HostNeed]] = {}
@@ -119,8 +119,8 @@ class SickHosts:
             self._on_return(image, host_id, 1, "the previous controller has found its links broken", now_ms)
         if self.aside is None:
             return
-        record = self._records[self.aside.host_id]
-        if record.epochs != _epochs(image, self.aside.host_id):
+        faults = self._faults[self.aside.host_id]
+        if faults.epochs != _epochs(image, self.aside.host_id):
             self._admit("it has restarted")
         elif not _most_remain(image, self.aside.host_id):
             self._admit("another node is out")
@@ -155,37 +155,37 @@ class SickHosts:
         need = yield from self._need(image, host_id, rules_of)
         if self.aside is not aside:
             return
-        record = self._records[host_id]
+        faults = self._faults[host_id]
         if need.for_leader:
             self._admit("a partition has no other replica that may lead")
         elif suspects and host_id not in suspects:
             self._admit(f"the broken links are those of node {suspects[0]}")
         elif host_id in ends or self._is_silent(host_id):
-            record.last_fault_ms = max(record.last_fault_ms, now_ms)
+            faults.last_fault_ms = max(faults.last_fault_ms, now_ms)
         elif need.for_min_isr:
             self._admit("its links work, and a partition needs its replica")
-        elif self._heard_ms(host_id) >= record.admission_ms:
-            self._admit(f"its links have worked for {WAITS_MS[record.level] // 1000} s")
+        elif self._heard_ms(host_id) >= faults.admission_ms:
+            self._admit(f"its links have worked for {WAITS_MS[faults.level] // 1000} s")
 
     def _on_return(
         self, image: MetadataImage, host_id: int, lowest_level: int, reason: str, now_ms: int
     ) -> None:
         """Count the fault of a host that is heard again, and let it wait if its level says so."""
-        record = self._note_fault(image, host_id, lowest_level, now_ms)
-        if record.level and self.aside is None and _most_remain(image, host_id):
+        faults = self._note_fault(image, host_id, lowest_level, now_ms)
+        if faults.level and self.aside is None and _most_remain(image, host_id):
             self._set_aside(host_id, reason, now_ms)
 
-    def _note_fault(self, image: MetadataImage, host_id: int, lowest_level: int, now_ms: int) -> _Record:
+    def _note_fault(self, image: MetadataImage, host_id: int, lowest_level: int, now_ms: int) -> _Faults:
         epochs = _epochs(image, host_id)
-        before = self._records.get(host_id)
+        before = self._faults.get(host_id)
         level = 0
         if before is not None and before.epochs == epochs and now_ms < before.last_fault_ms + RELAPSE_MS:
             # The processes of one host return one after the other, from the same fault.
             is_relapse = now_ms >= before.last_fault_ms + _SAME_FAULT_MS
             level = min(before.level + is_relapse, len(WAITS_MS) - 1)
-        record = _Record(epochs, max(level, lowest_level), now_ms)
-        self._records[host_id] = record
-        return record
+        faults = _Faults(epochs, max(level, lowest_level), now_ms)
+        self._faults[host_id] = faults
+        return faults
 
     def _set_aside(self, host_id: int, reason: str, now_ms: int) -> None:
         self.aside = SetAside(host_id, self._random.randrange(1, 1 << 63), now_ms, reason)
