@@ -235,7 +235,8 @@ def test_while_the_controller_is_silent_every_request_gets_an_error_that_clients
             response = asyncio.run(over(connection)(api, version, **fields))
         return api, set(errors_in(response)) - {0}
 
-    with Isolated(tmp_path, 1, 1) as cluster, ThreadPoolExecutor(len(requests)) as pool:
+    patient = {"broker.session.timeout.ms": "120000"}  # after a session, the broker sends its clients away
+    with Isolated(tmp_path, 1, 1, patient) as cluster, ThreadPoolExecutor(len(requests)) as pool:
         cluster.start()
         fetch = "OFFSET_FETCH", 8, {"groups": [group]}
         wait_until(lambda: not errors_of(fetch)[1], 30, "the broker knowing the coordinators")
