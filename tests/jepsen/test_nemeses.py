@@ -19,10 +19,12 @@ import pytest
 from tests.support.jepsen_fakes import FakeCluster, FakeHost
 
 from odradek.jepsen.db import leftovers, network
-from odradek.jepsen.db.capabilities import libfaketime
+from odradek.jepsen.db.capabilities import libfaketime, probe
+from odradek.jepsen.db.image import LoopImage
 from odradek.jepsen.nemesis import clocks
 from odradek.jepsen.nemesis.cpu import Cpu, hierarchy
 from odradek.jepsen.nemesis.partitions import CLIENTS, Partition
+from odradek.jepsen.nemesis.sickness import WRITES_PER_S, SickDisk, SickNetwork
 from odradek.jepsen.nemesis.targets import Target
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
@@ -33,6 +35,16 @@ import sys, time
 for _ in sys.stdin:
     sys.stdout.write(f"{time.time()} {time.monotonic()}\\n")
     sys.stdout.flush()
+"""
+_SYNCS = """
+import os, sys, time
+log = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT)
+for _ in sys.stdin:
+    began = time.monotonic()
+    for _ in range(int(sys.argv[2])):
+        os.write(log, b"record")
+        os.fsync(log)
+    print(time.monotonic() - began, flush=True)
 """
 _DIVERTED = """\
 table ip diverted {{
@@ -146,6 +158,51 @@ def test_a_connection_through_the_proxy_is_cut_as_well(cluster: Namespaces) -> N
             assert not reaches()
             fault.stop()
         assert reaches()
+
+
+def test_a_sick_port_takes_no_connection_from_nodes_and_its_node_still_dials(cluster: Namespaces) -> None:
+    port = cluster.ports["INTERNAL"]
+
+    def reaches(source: int, target: int) -> bool:
+        with network.sockets_in(cluster.nodes[target].namespace):
+            listener = socket.create_server((cluster.nodes[target].address, port))
+        with listener, network.sockets_in(cluster.nodes[source].namespace), socket.socket() as dialler:
+            dialler.settimeout(_ARRIVES_S)
+            return dialler.connect_ex(listener.getsockname()) == 0
+
+    fault = SickNetwork("sick-port", 1, cluster, Random(1), Target("one", (2,)), network.run_in)
+    fault.start()
+    assert (reaches(1, 2), reaches(3, 2)) == (False, False)
+    assert (reaches(2, 1), reaches(1, 3)) == (True, True)
+    fault.stop()
+    assert reaches(1, 2)
+
+
+@pytest.mark.ci
+def test_a_sick_disk_slows_the_syncs_of_its_node_until_it_heals(tmp_path: Path) -> None:
+    if not {"loop", "cgroup-io"} <= probe(tmp_path).names:
+        pytest.skip("no loop devices, or no control groups that limit writes")
+    cluster = FakeCluster(1, folder=tmp_path)
+    image = cluster.nodes[1].image = LoopImage(tmp_path / "disk.img", tmp_path / "disk", 32)
+    image.create()
+    image.mount()
+    command = [sys.executable, "-c", _SYNCS, str(image.mount_point / "log"), str(2 * WRITES_PER_S)]
+    fault = SickDisk(1, cluster, Random(1), Target("one", (1,)))
+    try:
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as node:
+            cluster.nodes[1].pid = node.pid
+            groups = Path(f"/proc/{node.pid}/cgroup")
+            before = groups.read_text()
+            fault.start()
+            node.stdin.write("\n")
+            node.stdin.flush()
+            took_s = float(node.stdout.readline())
+            fault.stop()
+            assert groups.read_text() == before
+    finally:
+        fault.stop()
+        image.unmount()
+    assert took_s > 1
 
 
 def test_a_quota_is_felt_and_taken_away(tmp_path: Path) -> None:

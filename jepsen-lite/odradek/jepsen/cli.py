@@ -115,7 +115,8 @@ def _add_run(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> N
         "--nemesis",
         "all",
         "N,...",
-        "the faults to inject, such as kill (kill nodes), power (cut their power) or none;"
+        "the faults to inject, such as kill (kill nodes), power (cut their power),"
+        " sick (one node or link fails for long, and the others must serve) or none;"
         " jepsen-lite/README.md lists all names",
     )
     add("--seconds", 60, "S", "how long faults are injected")
@@ -249,8 +250,9 @@ def _canary(given: argparse.Namespace, arguments: Sequence[str]) -> int:
 
 def _check(given: argparse.Namespace, arguments: Sequence[str]) -> int:
     """Run the checkers on a results folder, except `replicas`: the disks were removed when the run ended."""
+    from odradek.jepsen.checkers import liveness
     from odradek.jepsen.checkers.analysis import Analysis
-    from odradek.jepsen.checkers.verdict import GAVE_UP, Policy
+    from odradek.jepsen.checkers.verdict import GAVE_UP, Policy, judged_lines
     from odradek.jepsen.history import join
     from odradek.jepsen.run.checking import check_again
 
@@ -269,6 +271,8 @@ def _check(given: argparse.Namespace, arguments: Sequence[str]) -> int:
             fatal += Policy().is_fatal(anomaly)
             unknown += anomaly.kind == GAVE_UP
             say(f"  {anomaly.kind}: {anomaly.detail}")
+    for line in judged_lines(liveness.measure(analysis.events)):
+        say(line)
     return _beside_verdict(given.folder, 1 if fatal else 2 if unknown else 0)
 
 

@@ -36,6 +36,7 @@ integer that is sent once in a run; "asked" is the value of the invocation, "tol
     topic-create, topic-delete, topic-config, topic-describe: see workloads.metadata
     fault            by process "nemesis", type info: {"fault": number, "name": "kill", "phase": "start" | "stop",
                      "nodes": [1], ...}
+    in-sync          by process "nemesis", type info, null: every node serves, and every replica is in sync
 """
 
 from __future__ import annotations
@@ -49,6 +50,7 @@ from typing import IO, Any, Literal, NamedTuple
 Type = Literal["invoke", "ok", "fail", "info"]
 NEMESIS = "nemesis"
 SO_FAR = "so-far"
+IN_SYNC = "in-sync"
 RECOVERY = "recovery"
 """The phase that begins when the nodes listen again, if the last faults have left some starting."""
 

@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
 from odradek.jepsen.checkers.anomaly import Anomaly
+from odradek.jepsen.checkers.liveness import LIMIT_S, JudgedFault
 from odradek.jepsen.history import Operation, encode
 
 Valid = bool | Literal["unknown"]
@@ -65,6 +66,7 @@ class Asked:
     power_cuts: int = 0
     power_cuts_of_all: int = 0
     faults_by_kind: Mapping[str, int] = field(default_factory=dict)
+    judged_faults: int = 0
 
 
 class Capability(NamedTuple):
@@ -81,7 +83,8 @@ class RunFacts:
 
     `operations` counts by f and type, and `faults` counts started faults by name. `unread_keys` were not read to their
     end. `lost_bytes` were discarded by power cuts (None if not counted). `answers_lost` are responses to producers that
-    were dropped on purpose (None if none had to be). `more` has further facts as name and text.
+    were dropped on purpose (None if none had to be). `judged_faults` are those of `liveness`. `more` has further facts
+    as name and text.
     """
 
     seed: int
@@ -103,6 +106,7 @@ class RunFacts:
     lost_bytes: int | None = None
     answers_lost: int | None = None
     recoveries: Mapping[str, Sequence[float]] = field(default_factory=dict)
+    judged_faults: Sequence[JudgedFault] = ()
     availability: float | None = None
     unread_keys: Sequence[str] = ()
     more: Mapping[str, str] = field(default_factory=dict)
@@ -210,6 +214,7 @@ class Verdict:
                 name: {key: round(value, 3) for key, value in recovery._asdict().items()}
                 for name, recovery in self.recoveries.items()
             },
+            "judged_faults": [_judged_json(fault) for fault in facts.judged_faults],
             "availability": facts.availability,
             "checkers": {checker: self.status(checker) for checker in self.checkers},
             "promises": [promise._asdict() for promise in self.promises],
@@ -261,6 +266,7 @@ class Verdict:
                 f"recovery from {counted(over.times, 'fault')}: p50 {over.p50:.2f} s, p99 {over.p99:.2f} s, "
                 f"slowest {', '.join(f'{name} {recovery.max:.2f} s' for name, recovery in slowest)}"
             )
+        yield from judged_lines(facts.judged_faults)
         if facts.availability is not None:
             yield f"availability: {facts.availability:.2%}"
         missing = [
@@ -296,6 +302,7 @@ def promises_of(facts: RunFacts) -> list[Promise]:
         ("faults", sum(facts.faults.values()), asked.faults),
         ("power cuts", facts.power_cuts, asked.power_cuts),
         ("power cuts on all nodes", facts.power_cuts_of_all, asked.power_cuts_of_all),
+        ("faults judged for liveness", len(facts.judged_faults), asked.judged_faults),
     ]
     promises = [
         Promise(f"{name}", done >= wanted, f"{done:,} of at least {wanted:,}")
@@ -334,6 +341,15 @@ def promises_of(facts: RunFacts) -> list[Promise]:
     )
     promises.append(Promise("final reads", not unread, said))
     return promises
+
+
+def judged_lines(faults: Sequence[JudgedFault]) -> Iterator[str]:
+    """Yield a line with the number of faults that `liveness` judged, and one with the longest gap of each."""
+    yield f"liveness: {counted(len(faults), 'fault')} judged, with a limit of {LIMIT_S} s"
+    for fault in faults:
+        longest = fault.gaps[0]
+        services = counted(len(fault.gaps), "service")
+        yield f"  {fault}: {services}, longest gap {longest.seconds:.1f} s in {longest.service}"
 
 
 def count_operations(operations: Iterable[Operation]) -> dict[str, dict[str, int]]:
@@ -397,6 +413,10 @@ def totals(findings: Iterable[Finding]) -> Counter[str]:
 def counted(number: int, noun: str) -> str:
     """Format a number with its noun: "1 fault", "2,000 faults"."""
     return f"{number:,} {noun}{'' if number == 1 else 's'}"
+
+
+def _judged_json(fault: JudgedFault) -> dict[str, Any]:
+    return {**fault.start.value, "gaps_s": {gap.service: round(gap.seconds, 3) for gap in fault.gaps}}
 
 
 def _finding_json(finding: Finding) -> dict[str, Any]:

@@ -137,6 +137,7 @@ _USES_AS_ROOT: Mapping[str, str] = {
     "freeze": "slow disks",
     "ext4-shutdown": "failing disks",
     "cgroup-cpu": "CPU limits",
+    "cgroup-io": "disks that stay slow",
 }
 
 
@@ -150,6 +151,7 @@ def _probes_as_root(scratch: _Scratch) -> list[Capability]:
         "freeze": lambda: _freeze(image),
         "ext4-shutdown": lambda: _shutdown(image),
         "cgroup-cpu": _cgroup_cpu,
+        "cgroup-io": _cgroup_io,
     }
     return [_try(name, _USES_AS_ROOT[name], probes[name]) for name in _USES_AS_ROOT]
 
@@ -263,6 +265,21 @@ def _cgroup_cpu() -> str:
     finally:
         group.rmdir()
     raise Missing(f"control groups in {root} have no limit of CPU time")
+
+
+def _cgroup_io() -> str:
+    root = cgroup_folder(Path("/proc/mounts").read_text(), "blkio")
+    if root is None:
+        raise Missing("no cgroup file system with the blkio or io controller is mounted")
+    group = root / f"odk-probe-{os.getpid()}"
+    group.mkdir()
+    try:
+        for file in ("blkio.throttle.write_iops_device", "io.max"):
+            if (group / file).exists():
+                return f"{file} below {root}"
+    finally:
+        group.rmdir()
+    raise Missing(f"control groups in {root} have no limit of writes")
 
 
 def _free(place: Path) -> str:

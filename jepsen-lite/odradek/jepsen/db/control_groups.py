@@ -1,4 +1,4 @@
-"""Finds, names and removes the control groups (cgroups) that limit CPU time.
+"""Finds, names and removes the control groups (cgroups) that limit CPU time or writes to a disk.
 
 A group's name holds the id of the process that created it, so a sweep never touches the group of a live process.
 """
@@ -15,14 +15,25 @@ _OURS = re.compile(r"(?:odradek-jepsen|odk-probe)-(\d+)(?:-.*)?")
 _REMOVAL_S = 2.0
 
 
-def cgroup_folder(mounts: str) -> Path | None:
-    """Return the mount point of the cpu cgroups, from the text of /proc/mounts. Version 1 is preferred to 2."""
+def cgroup_folder(mounts: str, controller: str = "cpu") -> Path | None:
+    """Return the mount point of a controller's cgroups, from the text of /proc/mounts. Version 1 is preferred to 2."""
     mounted = [line.split(" ")[1:4] for line in mounts.splitlines()]
     first = [
-        Path(point) for point, kind, options in mounted if kind == "cgroup" and "cpu" in options.split(",")
+        Path(point)
+        for point, kind, options in mounted
+        if kind == "cgroup" and controller in options.split(",")
     ]
     second = [Path(point) for point, kind, _ in mounted if kind == "cgroup2"]
     return next(iter(first + second), None)
+
+
+def group_of(text: str, root: Path, controller: str, unified: bool) -> Path:
+    """Return the group of a process below `root`, from the text of its /proc/PID/cgroup. `unified` means version 2."""
+    for line in text.splitlines():
+        _, controllers, path = line.split(":", 2)
+        if controller in controllers.split(",") or (unified and not controllers):
+            return root / path.lstrip("/")
+    return root
 
 
 def group_name(purpose: str) -> str:
@@ -56,10 +67,11 @@ def remove(group: Path) -> None:
 
 
 def sweep(root: Path | None = None) -> list[str]:
-    """Remove the groups of dead processes below `root`, and return their names."""
-    root = root or cgroup_folder(Path("/proc/mounts").read_text())
+    """Remove the groups of dead processes below `root`, or in the hierarchies that faults use. Return their names."""
+    mounts = Path("/proc/mounts").read_text()
+    roots = {root} if root else {cgroup_folder(mounts, "cpu"), cgroup_folder(mounts, "blkio")}
     swept = []
-    for group in sorted(root.iterdir()) if root is not None else ():
+    for group in sorted(group for one in roots if one is not None for group in one.iterdir()):
         made = _OURS.fullmatch(group.name)
         if made and not Path("/proc", made[1]).exists():
             remove(group)

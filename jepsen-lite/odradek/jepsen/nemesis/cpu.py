@@ -20,7 +20,7 @@ from random import Random
 from typing import Final, NamedTuple
 
 from odradek.jepsen.db.cluster import ServerCluster
-from odradek.jepsen.db.control_groups import cgroup_folder, group_name, members, remove
+from odradek.jepsen.db.control_groups import cgroup_folder, group_name, group_of, members, remove
 from odradek.jepsen.nemesis.targets import Target, told
 
 _PERIOD_US = 100_000
@@ -46,11 +46,7 @@ class Hierarchy(NamedTuple):
 
     def group_of(self, text: str) -> Path:
         """Return the group of a process, from the text of its /proc/PID/cgroup."""
-        for line in text.splitlines():
-            _, controllers, path = line.split(":", 2)
-            if "cpu" in controllers.split(",") or (self.unified and not controllers):
-                return self.root / path.lstrip("/")
-        return self.root
+        return group_of(text, self.root, "cpu", self.unified)
 
 
 def hierarchy(mounts: Path = Path("/proc/mounts")) -> Hierarchy | None:

@@ -17,6 +17,10 @@ Aim = Literal["one", "leader", "controller", "minority", "half", "some", "all", 
 #: The aims that are resolved when the fault starts, and so may hit any node.
 FOUND_LATER: Final = frozenset({"leader", "controller"})
 
+#: The group of the faults that `checkers.liveness` judges. Each has a whole cluster to itself for `SICK_HOLD_S`.
+SICK: Final = "sick"
+SICK_HOLD_S: Final = 30.0
+
 
 class Kind(NamedTuple):
     """The scheduling rules of one kind of fault.
@@ -58,6 +62,11 @@ _ONE_OR_FOUND: tuple[Aim, ...] = ("one", "leader", "controller")
 
 def _corrupting(name: str) -> Kind:
     return Kind(name, ("disk", "corruption"), ("one",), (0.2, 5), takes=True, damages=True, empties=True)
+
+
+def _sick(name: str, needs: frozenset[str] = _NETWORK, only: Literal["brokers"] | None = None) -> Kind:
+    hold = (SICK_HOLD_S, SICK_HOLD_S)
+    return Kind(name, (SICK,), ("leader", "controller"), hold, needs, alone=True, only=only)
 
 
 KINDS: Final[dict[str, Kind]] = {
@@ -105,6 +114,12 @@ KINDS: Final[dict[str, Kind]] = {
         Kind("leader-move", ("topology",), ("none",), (0.1, 1)),
         Kind("client-crash", ("client",), ("none",), (0.1, 2)),
         Kind("zombie-producer", ("client",), ("none",), (6, 12)),
+        _sick("sick-vanished"),
+        _sick("sick-isolated"),
+        _sick("sick-link"),
+        _sick("sick-link-one-way"),
+        _sick("sick-port", only="brokers"),
+        _sick("sick-disk", _LOOP | {"cgroup-io"}, only="brokers"),
     )
 }
 

@@ -23,6 +23,7 @@ Cut = tuple[int, int]
 CLIENTS: Final = 0
 #: Listeners that only nodes dial.
 BROKER_LISTENERS: Final = ("INTERNAL", "CONTROLLER")
+_BOTH_ENDS: Final = ("sport", "dport")
 
 
 class Place(NamedTuple):
@@ -67,9 +68,15 @@ def table_name(number: int) -> str:
 
 
 def scripts(
-    table: str, cuts: Iterable[Cut], places: Mapping[int, Place], ports: Collection[int] = ()
+    table: str,
+    cuts: Iterable[Cut],
+    places: Mapping[int, Place],
+    ports: Collection[int] = (),
+    ends: Sequence[str] = _BOTH_ENDS,
 ) -> dict[str, str]:
-    """Return the `nft -f -` script for each namespace. With `ports`, only TCP from or to those ports is dropped."""
+    """Return the `nft -f -` script for each namespace. With `ports`, only TCP with one at its `ends` is dropped."""
+    listed = ", ".join(map(str, sorted(ports)))
+    matches = [f"tcp {end} {{ {listed} }} " for end in ends] if ports else [""]
     leaving: dict[int, list[str]] = {}
     coming: dict[int, list[str]] = {}
     for source, target in sorted(cuts):
@@ -78,22 +85,20 @@ def scripts(
     found = {}
     for host in sorted({*leaving, *coming}):
         chains = [
-            *_chain("leaving", "output priority -300", "daddr", leaving.get(host, []), ports),
-            *_chain("coming", "input priority 200", "saddr", coming.get(host, []), ports),
+            *_chain("leaving", "output priority -300", "daddr", leaving.get(host, []), matches),
+            *_chain("coming", "input priority 200", "saddr", coming.get(host, []), matches),
         ]
         found[places[host].namespace] = f"table ip {table} {{\n" + "\n".join(chains) + "\n}\n"
     return found
 
 
 def _chain(
-    name: str, hook: str, side: str, addresses: Sequence[str], ports: Collection[int]
+    name: str, hook: str, side: str, addresses: Sequence[str], matches: Sequence[str]
 ) -> Iterable[str]:
     if not addresses:
         return []
     whom = f"ip {side} {{ {', '.join(addresses)} }}"
-    listed = ", ".join(map(str, sorted(ports)))
-    which = [f"tcp {end} {{ {listed} }} " for end in ("sport", "dport")] if ports else [""]
-    rules = [f"    {whom} {ends}drop" for ends in which]
+    rules = [f"    {whom} {match}drop" for match in matches]
     return [f"  chain {name} {{", f"    type filter hook {hook}; policy accept;", *rules, "  }"]
 
 
@@ -122,7 +127,16 @@ class Partition:
         struck = self._target.found(self._cluster, self._random)
         cuts = cuts_of(self._kind, struck, sorted(self._cluster.nodes), self._random)
         ports = self._broker_ports() if self._kind == "partition-brokers" else []
-        rules = scripts(self._table, cuts, self._places(), ports)
+        self._drop(cuts, ports)
+        down = cut_off(cuts, sorted(self._cluster.nodes))
+        did = told(self._cluster, down)
+        return {**did, "nodes": sorted(struck), "cuts": [list(cut) for cut in sorted(cuts)]}
+
+    def _drop(
+        self, cuts: Iterable[Cut], ports: Collection[int] = (), ends: Sequence[str] = _BOTH_ENDS
+    ) -> None:
+        """Install the rules of `scripts` in all namespaces, or in none."""
+        rules = scripts(self._table, cuts, self._places(), ports, ends)
         self._touched = list(rules)
         try:
             for namespace, script in rules.items():
@@ -130,9 +144,6 @@ class Partition:
         except Exception:
             self.stop()
             raise
-        down = cut_off(cuts, sorted(self._cluster.nodes))
-        did = told(self._cluster, down)
-        return {**did, "nodes": sorted(struck), "cuts": [list(cut) for cut in sorted(cuts)]}
 
     def stop(self) -> Mapping[str, object]:
         touched, self._touched = self._touched, []

@@ -22,6 +22,7 @@ from odradek.jepsen.nemesis.kinds import GROUPS, KINDS, Kind, UnknownKindError, 
 from odradek.jepsen.nemesis.membership import LeaderMove, Membership, Reassign
 from odradek.jepsen.nemesis.processes import Kill, Pause
 from odradek.jepsen.nemesis.schedule import Step
+from odradek.jepsen.nemesis.sickness import SickDisk, SickNetwork
 from odradek.jepsen.nemesis.targets import Target, minority
 from odradek.jepsen.ports import Nemesis
 from odradek.jepsen.workloads.processes import Workers
@@ -103,6 +104,12 @@ def _partition(order: _Order) -> Nemesis:
     )
 
 
+def _sick_network(order: _Order) -> Nemesis:
+    return SickNetwork(
+        order.step.name, order.step.number, order.cluster, order.random, order.target, order.scene.enter
+    )
+
+
 def _link(fault: Callable[..., Nemesis]) -> Callable[[_Order], Nemesis]:
     def made(order: _Order) -> Nemesis:
         return fault(order.step.number, order.cluster, order.random, order.target, order.diversions)
@@ -151,6 +158,12 @@ _FACTORIES: Final[dict[str, Callable[[_Order], Nemesis]]] = {
     "pause-power-cut": _pause_power_cut,
     "partition-kill": _partition_kill,
     **dict.fromkeys(GROUPS["partition"], _partition),
+    "sick-vanished": _sick_network,
+    "sick-isolated": _sick_network,
+    "sick-link": _sick_network,
+    "sick-link-one-way": _sick_network,
+    "sick-port": _sick_network,
+    "sick-disk": lambda order: SickDisk(order.step.number, order.cluster, order.random, order.target),
     "link-slow": _link(links.LinkSlow),
     "link-lossy": _link(links.LinkLossy),
     "link-silent": _link(links.LinkSilent),

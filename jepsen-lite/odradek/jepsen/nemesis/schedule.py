@@ -7,6 +7,8 @@ The same arguments give the same plan on every machine. Invariants:
   sync, before another disk is damaged. Faults that may empty a disk come last, when all others are healed.
 * A fault that leaves no majority is healed within 5 s, because a cluster that does nothing proves nothing.
 * With separate roles, "minority" and "majority" apply to the controllers and to the brokers separately.
+* A fault of the group `sick` lies between two periods, after a wait until all replicas are in sync. Such faults take
+  up to two fifths of a run, or all of it if it has no others. A kind is repeated only after all others had a turn.
 * The run ends without faults.
 
 Source: the mixes of the Bufstream and NATS suites (a random subset every stable period, one in four empty).
@@ -14,13 +16,15 @@ Source: the mixes of the Bufstream and NATS suites (a random subset every stable
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from itertools import pairwise
 from random import Random
 from typing import Final, Literal, NamedTuple
 
 from odradek.jepsen.db.roles import Roles
-from odradek.jepsen.nemesis.kinds import FOUND_LATER, WEIGHTS, Aim, Kind, resolve
+from odradek.jepsen.nemesis.kinds import FOUND_LATER, GROUPS, SICK, SICK_HOLD_S, WEIGHTS, Aim, Kind, resolve
 
 #: The name of the step that waits until every replica is in sync. Its `hold` is the planned wait. If the run must wait
 #: longer, all later steps are delayed.
@@ -36,6 +40,9 @@ _OUTAGE_S = 5.0
 _QUIET_END = 0.1  # the share of the run that is quiet at its end, up to `_QUIET_END_S`
 _QUIET_END_S = 12.0
 _QUIET_START_S = 3.0
+_SICK_WAIT_S = 5.0  # the planned wait for a whole cluster
+_SICK_TURN_S = _SICK_WAIT_S + SICK_HOLD_S + _SLACK_S
+_SICK_SHARE = 0.4
 
 
 class Step(NamedTuple):
@@ -99,27 +106,32 @@ def plan(
     many faults there must be ("all" counts every fault). `controllers` is that of `Roles.of`. Raises
     UnknownKindError, and PlanError when the time is too short.
     """
-    random = Random(f"plan {seed}")
+    at_least = at_least or {}
     roles = Roles.of(nodes, controllers)
     kinds = [kind for kind in resolve(names) if not kind.damages or any(map(_minority, roles.groups))]
-    periods = _periods(random, seconds, interval)
-    if not kinds or not periods:
-        if at_least and any(at_least.values()):
-            why = (
-                f"none fits into {seconds} s, raise --seconds or lower --interval"
-                if kinds
-                else "the run has none"
-            )
-            raise PlanError(f"--at-least asks for faults: {why}")
-        return []
-    awake = [period for period in periods if random.random() >= quiet] or [random.choice(periods)]
-    for period in awake:
-        _draw_faults(period, kinds, random, spacing)
-    _insist(at_least or {}, kinds, periods, random, spacing)
-    steps: list[Step] = []
-    for period in periods:
-        steps += _laid_out(period, roles, random)
-    return _numbered(steps)
+    mixed = [kind for kind in kinds if SICK not in kind.groups]
+    sick, required = _sick_turns(kinds, seconds, at_least, Random(f"sick {seed}"))
+
+    def plan_with(turns: Sequence[Kind]) -> list[Step]:
+        random = Random(f"plan {seed}")
+        periods = _periods(random, seconds - len(turns) * _SICK_TURN_S, interval)
+        wanted = _left_to_the_mix(at_least, turns)
+        if mixed and periods:
+            awake = [period for period in periods if random.random() >= quiet] or [random.choice(periods)]
+            for period in awake:
+                _draw_faults(period, mixed, random, spacing)
+            _insist(wanted, mixed, periods, random, spacing)
+        elif any(wanted.values()):
+            too_short = f"none fits into {seconds} s, raise --seconds or lower --interval"
+            raise PlanError(f"--at-least asks for faults: {too_short if kinds else 'the run has none'}")
+        steps = [step for period in periods if period.slots for step in _laid_out(period, roles, random)]
+        borders = [period.begins for period in periods] or [_QUIET_START_S]
+        return _numbered(_with_sick_turns(steps, borders, turns, roles, random))
+
+    for count in range(len(sick), required, -1):
+        with suppress(PlanError):  # the faults that `at_least` asks for need the time
+            return plan_with(sick[:count])
+    return plan_with(sick[:required])
 
 
 def timeline(steps: Sequence[Step]) -> Sequence[Action]:
@@ -136,6 +148,60 @@ def timeline(steps: Sequence[Step]) -> Sequence[Action]:
 
 def _minority(nodes: Sequence[int]) -> int:
     return (len(nodes) - 1) // 2
+
+
+def _sick_turns(
+    kinds: Sequence[Kind], seconds: float, at_least: Mapping[str, int], random: Random
+) -> tuple[list[Kind], int]:
+    """Return the sick faults of a run in their order, and how many of the first ones it cannot do without."""
+    sick = [kind for kind in kinds if SICK in kind.groups]
+    for name, count in at_least.items():
+        if count and _is_sick(name) and not set(resolve([name])) & set(sick):
+            raise PlanError(f"--at-least {name}={count}: --nemesis does not include this fault")
+    if not sick:
+        return [], 0
+    has_others = len(sick) < len(kinds)
+    turns = [kind for kind in sick for _ in range(at_least.get(kind.name, 0))]
+    required = max(len(turns), at_least.get(SICK, 0), 0 if has_others else 1)
+    fitting = int((seconds - _QUIET_START_S) // _SICK_TURN_S)
+    if required > fitting:
+        needed_s = _QUIET_START_S + required * _SICK_TURN_S
+        raise PlanError(f"the faults of the group {SICK} need {needed_s:.0f} s, raise --seconds")
+    usual = int(seconds * _SICK_SHARE // _SICK_TURN_S) if has_others else fitting
+    random.shuffle(sick)
+    while len(turns) < max(required, usual):
+        turns.append(min(sick, key=turns.count))
+    return turns, required
+
+
+def _is_sick(name: str) -> bool:
+    return name == SICK or name in GROUPS[SICK]
+
+
+def _left_to_the_mix(at_least: Mapping[str, int], turns: Sequence[Kind]) -> dict[str, int]:
+    """Return what `at_least` still asks for beside these sick faults."""
+    left = {}
+    for name, count in at_least.items():
+        if not _is_sick(name):
+            counted = resolve([name])
+            left[name] = max(0, count - sum(kind in counted for kind in turns))
+    return left
+
+
+def _with_sick_turns(
+    steps: Sequence[Step], borders: Sequence[float], turns: Sequence[Kind], roles: Roles, random: Random
+) -> list[Step]:
+    """Insert the sick faults at evenly spread `borders` of periods, and delay the steps that follow them."""
+    places = [borders[int((turn + 0.5) * len(borders) / len(turns))] for turn in range(len(turns))]
+    merged = [step._replace(at=step.at + bisect_right(places, step.at) * _SICK_TURN_S) for step in steps]
+    for turn, (place, kind) in enumerate(zip(places, turns)):
+        begins = place + turn * _SICK_TURN_S
+        aim, groups = _aim(kind, roles, random)
+        targets = _targets(aim, groups, random)
+        seed = random.getrandbits(48)
+        merged.append(Step(0, begins, AWAIT_IN_SYNC, _SICK_WAIT_S))
+        merged.append(Step(0, begins + _SICK_WAIT_S, kind.name, SICK_HOLD_S, aim, targets, seed))
+    return merged
 
 
 def _periods(random: Random, seconds: float, interval: tuple[float, float]) -> list[_Period]:
@@ -319,12 +385,7 @@ def _laid_out(period: _Period, roles: Roles, random: Random) -> list[Step]:
     victims = victims or random.sample(nodes, 1)
     drawn = []
     for at, kind in zip(times, kinds):
-        groups = roles.groups
-        aims = kind.aims
-        if kind.only is not None and len(groups) > 1:
-            groups = (roles.brokers if kind.only == "brokers" else roles.controllers,)
-            aims = tuple(aim for aim in aims if aim != "controller")
-        aim = random.choice(aims)
+        aim, groups = _aim(kind, roles, random)
         targets = (random.choice(victims),) if kind.damages else _targets(aim, groups, random)
         drawn.append(_Drawn(at, kind, aim, targets))
     steps = []
@@ -343,6 +404,15 @@ def _laid_out(period: _Period, roles: Roles, random: Random) -> list[Step]:
     if damaging:
         steps.append(Step(0, period.ends - recovery, AWAIT_IN_SYNC, recovery))
     return steps
+
+
+def _aim(kind: Kind, roles: Roles, random: Random) -> tuple[Aim, Sequence[Sequence[int]]]:
+    """Draw the aim of a fault, and return it with the groups of nodes that the fault may hit."""
+    if kind.only is None or len(roles.groups) == 1:
+        return random.choice(kind.aims), roles.groups
+    group = roles.brokers if kind.only == "brokers" else roles.controllers
+    aims: list[Aim] = [aim for aim in kind.aims if aim != "controller"]
+    return random.choice(aims), (group,)
 
 
 def _longest_first(slots: Sequence[float], kinds: Sequence[Kind], ends: float) -> list[Kind]:

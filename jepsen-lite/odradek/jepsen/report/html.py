@@ -165,6 +165,7 @@ def _tiles(verdict: Verdict) -> Iterator[tuple[str, str]]:
     facts = verdict.facts
     yield "acknowledged records", f"{facts.acknowledged:,}"
     yield "faults", f"{sum(facts.faults.values()):,}"
+    yield "faults judged for liveness", f"{len(facts.judged_faults)}"
     yield "power cuts", f"{facts.power_cuts}"
     yield "power cuts on all nodes", f"{facts.power_cuts_of_all}"
     yield "operations", f"{sum(sum(types.values()) for types in facts.operations.values()):,}"

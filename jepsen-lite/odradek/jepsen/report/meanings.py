@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from odradek.jepsen.checkers.liveness import LIMIT_S
+
 MEANINGS: Final = {
     "lost-write": "An acknowledged record is lost: readers saw later offsets of its partition, but not the record.",
     "unseen": "An acknowledged record had not been read by any consumer when the run ended.",
@@ -193,6 +195,10 @@ MEANINGS: Final = {
     ),
     "access-refused": "A correct password was rejected, or a request that the ACLs permit was denied.",
     "unrecovered": "A partition acknowledged no write within 10 s after the last fault ended.",
+    "stalled": (
+        "While only one node or one link was sick, a partition, group or queue did not serve the writers or readers"
+        f" of some protocol for more than {LIMIT_S} s."
+    ),
     "no-convergence": (
         "Long after all faults had ended, a partition still had no leader, or had replicas that"
         " were not in sync."

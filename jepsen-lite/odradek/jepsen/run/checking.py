@@ -13,6 +13,7 @@ from odradek.jepsen.checkers import (
     cycles,
     exactly_once,
     groups,
+    liveness,
     metadata,
     order,
     queue,
@@ -60,6 +61,7 @@ def check_history(
         "transactions": lambda: transactions.check(analysis.operations),
         "exactly-once": lambda: exactly_once.check(analysis),
         "recovery": lambda: check_recovery(analysis),
+        "liveness": lambda: liveness.check(analysis.events),
     }
     if COMPACTION in workloads:
         checks["compaction"] = lambda: check_compaction(analysis)

@@ -65,6 +65,7 @@ _LISTENS_WITHIN_S = 10.0  # a longer start counts as recovery
 _CALM_S = 2.0  # load after healing, whose acknowledgements show that the cluster serves again
 _CALM_OF_TRANSACTIONS_S = 12.0  # their markers wait for the last partition, and each writes to only a few
 _QUIET_END_S = 12.0  # load after the last heal, longer than the patience of `recovery.unrecovered`
+_READMITTED_WITHIN_S = 90.0  # a broker whose links have failed repeatedly stays fenced for 60 s
 _CONVERGES_WITHIN_S = 90.0
 _STABLE_WITHIN_S = 40.0  # five times the timeout of the workload's transactions
 _FINAL_READS_S = 120.0
@@ -208,7 +209,7 @@ class Run:
             journal.phase("load")
             yield workers
             journal.phase("healing")
-            self._converge(nodes)
+            self._converge(nodes, journal)
             time.sleep(_CALM_OF_TRANSACTIONS_S if TRANSACTIONS in self._options.workloads else _CALM_S)
             journal.phase("stopping")
             try:
@@ -249,7 +250,7 @@ class Run:
             lambda step: build(
                 step, workers, [*self.recorded.keys, *keys_of(self._shared | self._queues | self._sqs)]
             ),
-            lambda: self._converge(nodes),
+            lambda: self._converge(nodes, journal),
             journal,
             self._clock,
             self._say,
@@ -305,15 +306,16 @@ class Run:
             cold |= set(sqs.QUEUES) - delivering_queues(self._histories.glob(f"{SQS}-*.jsonl"))
         return cold
 
-    def _converge(self, nodes: ServerCluster) -> None:
+    def _converge(self, nodes: ServerCluster, journal: Journal) -> None:
         began = time.monotonic()
         try:
+            nodes.await_serving(timeout_s=_READMITTED_WITHIN_S)
             self._await_in_sync(nodes, _CONVERGES_WITHIN_S)
         except TimeoutError as late:
-            self._trouble(
-                "no-convergence", f"replicas are not in sync after {_CONVERGES_WITHIN_S:.0f} s: {late}"
-            )
+            waited_s = time.monotonic() - began
+            self._trouble("no-convergence", f"replicas are not in sync after {waited_s:.0f} s: {late}")
         else:
+            journal.in_sync()
             self._say(
                 f"{self._clock.now():6.1f} s  all replicas in sync after {time.monotonic() - began:.1f} s"
             )

@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping, Sequence
 
-from odradek.jepsen.nemesis.kinds import GROUPS
+from odradek.jepsen.nemesis.kinds import GROUPS, SICK
 from odradek.jepsen.nemesis.schedule import Action, Step, timeline
 from odradek.jepsen.ports import Nemesis
 from odradek.jepsen.run.journal import Journal
@@ -70,6 +70,9 @@ class Faults:
                 self._clock.sleep_until(action.at + late)
                 late = max(late, self._clock.now() - action.at - 0.5)
                 self._do(action)
+                if action.does == "start" and action.step.name in GROUPS[SICK]:
+                    # A slow start must not leave the fault too short to be judged.
+                    late = max(late, self._clock.now() - action.at)
         finally:
             self.heal()
 

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from odradek.jepsen.history import NEMESIS, RECOVERY, Event, Writer
+from odradek.jepsen.history import IN_SYNC, NEMESIS, RECOVERY, Event, Writer
 
 
 class Journal:
@@ -30,6 +30,10 @@ class Journal:
         """Record that the nodes which the last faults restarted listen again. Only that ends those faults."""
         self.healed_ns = self._now_ns()
         self.phase(RECOVERY)
+
+    def in_sync(self) -> None:
+        """Record that the cluster is whole: every node serves, and every replica is in sync."""
+        self._write(IN_SYNC, None)
 
     def phase(self, name: str) -> None:
         """Record the start of a phase: load, faults, healing, stopping (the load ends), final-reads or replicas."""

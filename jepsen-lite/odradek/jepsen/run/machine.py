@@ -7,7 +7,8 @@ from typing import NamedTuple
 
 from odradek.jepsen.checkers import verdict
 from odradek.jepsen.db.capabilities import Capabilities
-from odradek.jepsen.nemesis.kinds import KINDS, Kind, resolve
+from odradek.jepsen.db.roles import Roles
+from odradek.jepsen.nemesis.kinds import KINDS, SICK, Kind, resolve
 from odradek.jepsen.nemesis.registry import lacking
 from odradek.jepsen.run.options import Options, OptionsError
 
@@ -85,8 +86,18 @@ def _unreadable(options: Options) -> list[str]:
 
 
 def _has_place(kind: Kind, options: Options) -> bool:
+    if SICK in kind.groups:
+        return _can_be_judged(kind, options)
     if options.flavour != "odradek" and kind.name in _ODRADEK_ALONE:
         return False
     if kind.only == "controllers" and options.controllers:
         return options.controllers >= _NEEDS_NODES[kind.name]
     return options.nodes >= _NEEDS_NODES.get(kind.name, 1)
+
+
+def _can_be_judged(kind: Kind, options: Options) -> bool:
+    """Return whether the cluster should survive a sick fault. Kafka does not promise to: it gets one only by name."""
+    roles = Roles.of(range(1, options.nodes + 1), options.controllers)
+    has_three_replicas = all(len(group) >= 3 for group in roles.groups)
+    is_named = bool({SICK, kind.name} & {*options.nemeses})
+    return has_three_replicas and (options.flavour == "odradek" or is_named)

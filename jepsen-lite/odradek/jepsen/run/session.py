@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from odradek.jepsen.checkers import availability, recovery
+from odradek.jepsen.checkers import availability, liveness, recovery
 from odradek.jepsen.checkers.analysis import Analysis
 from odradek.jepsen.checkers.verdict import (
     LOST_ANSWERS,
@@ -32,7 +32,7 @@ from odradek.jepsen.checkers.verdict import (
     judge,
 )
 from odradek.jepsen.history import join
-from odradek.jepsen.nemesis.kinds import resolve
+from odradek.jepsen.nemesis.kinds import GROUPS, SICK, resolve
 from odradek.jepsen.nemesis.schedule import AWAIT_IN_SYNC, Step, plan
 from odradek.jepsen.report.html import render
 from odradek.jepsen.report.junit import junit
@@ -42,13 +42,15 @@ from odradek.jepsen.run.execute import Run
 from odradek.jepsen.run.machine import Survey
 from odradek.jepsen.run.options import Options
 from odradek.jepsen.run.record import Recorded
-from odradek.jepsen.workloads.spec import TRANSACTIONS, topics_for
+from odradek.jepsen.workloads.spec import COMPACTION, TRANSACTIONS, topics_for
 
 Say = Callable[[str], None]
 
 #: A run must commit one transaction per this many records that its rate asks for. A transaction has 25 on average.
 _RECORDS_PER_COMMIT = 1_000
 _COMMITS_MIN = 10
+#: The workloads in which `checkers.liveness` finds no service.
+_WITHOUT_SERVICES = frozenset({COMPACTION, "metadata"})
 
 
 def steps_of(options: Options, able: Sequence[str]) -> Sequence[Step]:
@@ -107,7 +109,9 @@ def asked_of(options: Options, steps: Sequence[Step]) -> Asked:
     senders = sum(bool(topics_for(name)) for name in options.workloads)
     records = options.seconds * options.rate // max(1, senders)
     commits = max(_COMMITS_MIN, records // _RECORDS_PER_COMMIT)
+    has_services = not _WITHOUT_SERVICES.issuperset(options.workloads)
     return Asked(
+        judged_faults=sum(planned[name] for name in GROUPS[SICK]) if has_services else 0,
         transactions=commits if TRANSACTIONS in options.workloads else 0,
         acknowledged=options.acknowledged if senders else 0,
         faults=options.at_least.get("all", 0),
@@ -127,6 +131,7 @@ def _told_by(analysis: Analysis, recorded: Recorded) -> dict[str, Any]:
         more[LOST_ANSWERS] = f"{lost_answers:,}"
     return {
         "recoveries": recovery.by_name(recovery.measure(analysis.operations, analysis.events)),
+        "judged_faults": liveness.measure(analysis.events),
         "availability": None if available is None else available.share,
         "operations": count_operations(analysis.operations),
         "acknowledged": count_acknowledged(analysis.operations),

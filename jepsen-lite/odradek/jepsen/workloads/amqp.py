@@ -1,7 +1,8 @@
 """The clients of `amqp`, on pika. `checkers.amqp` describes their history.
 
 Each has one connection at a time, to a random node. It drops the connection when that fails, when it falls silent, and
-after a random time, so that the clients spread over the nodes again after a fault.
+after a random time, so that the clients spread over the nodes again after a fault. After a failure it chooses
+another node, as a load balancer would.
 """
 
 from __future__ import annotations
@@ -58,10 +59,12 @@ class AmqpClient:
         self._recorder = Recorder(writer, spec.name)
         self._random = Random(f"{spec.seed}/{spec.incarnation}")
         self._lives = Lives(self._random, _LIFE_S, _AGAIN_S)
+        self._failed_host: str | None = None
 
     def live(self) -> bool:
         """Use one connection until it ends. Return whether it ended because the client was done with it."""
-        host = self._random.choice(self._spec.bootstrap.split(",")).rpartition(":")[0]
+        hosts = [address.rpartition(":")[0] for address in self._spec.bootstrap.split(",")]
+        host = self._random.choice([one for one in hosts if one != self._failed_host] or hosts)
         op = self._recorder.invoke("amqp-connection", host)
         self._ends_ns = time.monotonic_ns() + self._lives.stay_ns()
         self._heard = (0, time.monotonic())
@@ -76,6 +79,7 @@ class AmqpClient:
         self._connection.ioloop.start()
         self._connection.ioloop.close()
         error = self._reasons[0]
+        self._failed_host = host if error else None
         self._recorder.complete(op, "info" if error else "ok", "amqp-connection", host, error)
         self._stopping.wait(self._lives.away_s())
         return error is None

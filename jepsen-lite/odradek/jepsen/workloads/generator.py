@@ -101,12 +101,14 @@ def transaction(random: Random, sends: Sends) -> Transaction:
 class Habits:
     """A reader's settings: assign or subscribe, the chance of a crash per operation, and where it starts.
 
-    The replacement of a killed client starts `from_the_end`, so that it does not read everything again.
+    The replacement of a killed client starts `from_the_end`, so that it does not read everything again. A reader that
+    `keeps_all` takes all keys, and never changes them.
     """
 
     mode: Literal["assign", "subscribe"]
     crash: float
     from_the_end: bool = False
+    keeps_all: bool = False
 
 
 class Reads:
@@ -128,6 +130,8 @@ class Reads:
         if not self._is_begun:
             self._is_begun = True
             return self._begin(wide=True)
+        if self._habits.keeps_all:
+            return Poll()
         chance = self._random.random()
         if chance < REASSIGN:
             return self._begin(wide=self._random.random() < WIDEN)

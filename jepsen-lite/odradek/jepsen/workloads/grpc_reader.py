@@ -130,7 +130,9 @@ async def _read(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> 
     group = str(options.get("group", "queue"))
     mean_s = float(options.get("crash_mean_s", 30.0))
     crash = 1 / (mean_s * spec.rate) if mean_s > 0 else 0.0
-    habits = Habits(options.get("mode", "assign"), crash, spec.incarnation > 0)
+    habits = Habits(
+        options.get("mode", "assign"), crash, spec.incarnation > 0, keeps_all=spec.role == "grpc-tail"
+    )
     reads = Reads(Random(spec.seed + spec.incarnation), spec.keys, habits)
     reader = GrpcReader(spec, Recorder(writer, spec.name), reads)
     pace = Pace(spec.rate, monotonic_ns())

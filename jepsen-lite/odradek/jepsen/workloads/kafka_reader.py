@@ -121,7 +121,8 @@ def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
     mode = spec.options.get("mode", "assign")
     group = str(spec.options.get("group", "queue"))
     mean_s = float(spec.options.get("crash_mean_s", 30.0))
-    habits = Habits(mode, 1 / (mean_s * spec.rate) if mean_s > 0 else 0.0, spec.incarnation > 0)
+    crash = 1 / (mean_s * spec.rate) if mean_s > 0 else 0.0
+    habits = Habits(mode, crash, spec.incarnation > 0, keeps_all=spec.role == "kafka-tail")
     reads = Reads(Random(spec.seed + spec.incarnation), spec.keys, habits)
     properties = kafka_client.consumer(spec, group if mode == "subscribe" else f"{spec.process}-alone")
     if mode == "subscribe":

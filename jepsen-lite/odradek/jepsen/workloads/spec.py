@@ -145,7 +145,7 @@ _Lines = list[tuple[str, float, Any]]
 
 
 def _queue(place: _Place) -> _Lines:
-    """Define senders and readers of both APIs, on the same keys."""
+    """Define senders and readers of both APIs, on the same keys. A tail reads all keys with one consumer."""
     rate = float(place.options.get("rate", 1_400))
     share = rate / 3 if place.grpc else rate / 2
     lines = place.worker("kafka-send", 2, share)
@@ -155,7 +155,11 @@ def _queue(place: _Place) -> _Lines:
         lines += place.worker("grpc-send", 1, share)
         lines += place.worker("grpc-read", 1, 8, mode="assign")
         lines += place.worker("grpc-read", 1, 5, mode="subscribe", group="queue")
-    return lines + place.worker("kafka-watermarks", 1, 8)
+    lines += place.worker("kafka-watermarks", 1, 8)
+    lines += place.worker("kafka-tail", 1, 2)
+    if place.grpc:
+        lines += place.worker("grpc-tail", 1, 2)
+    return lines
 
 
 def _idempotent(place: _Place) -> _Lines:

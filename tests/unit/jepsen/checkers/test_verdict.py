@@ -159,6 +159,7 @@ def test_the_last_lines_of_a_valid_run():
         "nothing lost, doubled or reordered",
         "  allowed anomalies: 1 G0",
         "  recovery from 3 faults: p50 0.50 s, p99 2.00 s, slowest kill 2.00 s, pause 0.10 s",
+        "  liveness: 0 faults judged, with a limit of 25 s",
         "  availability: 98.70%",
         "  missing on this machine: netem (not in this kernel)",
         "  repeat with: python -m odradek.jepsen run --seed 7  # commit abc",
@@ -169,7 +170,7 @@ def test_the_last_lines_of_an_invalid_run_show_some_of_each_kind():
     lost = [Anomaly("lost-write", f"value {n} of q0/0") for n in range(9)]
     lines = judge({"queue": [*lost, Anomaly("duplicate", "value 3 twice")]}, Policy(), FACTS).lines()
     assert lines[0] == "INVALID: 9 lost-write, 1 duplicate; 2,000 acknowledged records, 2 faults"
-    assert [line.split(":")[0].strip() for line in lines[1:-1]] == ["lost-write (queue)"] * 3 + [
+    assert [line.split(":")[0].strip() for line in lines[1:-2]] == ["lost-write (queue)"] * 3 + [
         "duplicate (queue)"
     ]
 

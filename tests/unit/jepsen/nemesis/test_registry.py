@@ -9,7 +9,7 @@ from odradek.jepsen.nemesis.registry import Scene, build, lacking, resolve
 from odradek.jepsen.nemesis.schedule import Step
 
 EVERYTHING = frozenset(
-    {"netns", "nft", "ss-kill", "loop", "freeze", "ext4-shutdown", "faketime", "cgroup-cpu"}
+    {"netns", "nft", "ss-kill", "loop", "freeze", "ext4-shutdown", "faketime", "cgroup-cpu", "cgroup-io"}
 )
 
 

@@ -5,6 +5,7 @@ from itertools import combinations, pairwise
 
 import pytest
 
+from odradek.jepsen.checkers import liveness
 from odradek.jepsen.nemesis.kinds import FOUND_LATER, GROUPS, KINDS
 from odradek.jepsen.nemesis.schedule import AWAIT_IN_SYNC, PlanError, Step, plan, timeline
 
@@ -72,7 +73,7 @@ def test_no_node_is_taken_twice_at_once(seed, nodes):
 def test_a_minority_of_disks_is_damaged_between_two_recoveries(seed, nodes):
     harmed = set()
     running = []
-    for action in timeline(six_minutes(seed, nodes)):
+    for action, following in pairwise([*timeline(six_minutes(seed, nodes)), None]):
         if action.does == "start":
             running.append(action.step)
             if KINDS[action.step.name].damages:
@@ -81,7 +82,7 @@ def test_a_minority_of_disks_is_damaged_between_two_recoveries(seed, nodes):
             running.remove(action.step)
         else:
             assert not running, "nothing runs while recovery is awaited"
-            assert harmed, "nothing is awaited without need"
+            assert harmed or following.step.name in GROUPS["sick"], "nothing is awaited without need"
             harmed.clear()
         assert len(harmed) <= (len(nodes) - 1) // 2
     assert not harmed
@@ -95,6 +96,61 @@ def test_who_wants_to_be_alone_is(seed):
     for step in alone:
         others = [other for other in steps if other is not step]
         assert all(other.ends < step.at or other.at > step.ends for other in others)
+
+
+def _sick(steps):
+    return [step for step in steps if step.name in GROUPS["sick"]]
+
+
+@pytest.mark.parametrize(("nodes", "controllers"), [(NODES, 0), (range(1, 7), 3)])
+@pytest.mark.parametrize(
+    ("seconds", "at_least", "sick"),
+    [(480, SIX_MINUTES, 5), (240, {"all": 15, "power": 4, "power-all": 2}, 2)],
+)
+def test_the_runs_of_make_jepsen_have_sick_faults_of_different_kinds(
+    seconds, at_least, sick, nodes, controllers
+):
+    for seed in range(20):
+        steps = plan(["default"], seconds, seed, nodes, at_least=at_least, controllers=controllers)
+        assert len({step.name for step in _sick(steps)}) == sick
+        assert len(faults(steps)) >= at_least["all"]
+        assert max(step.ends for step in steps) < seconds
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_sick_fault_follows_a_wait_and_outlasts_the_limit_alone(seed):
+    actions = timeline(six_minutes(seed))
+    starts = [place for place, one in enumerate(actions) if one.does == "start" and _sick([one.step])]
+    assert starts
+    for place in starts:
+        wait, start, stop = actions[place - 1 : place + 2]
+        assert wait.does == "await"
+        assert (stop.does, stop.step) == ("stop", start.step)
+        assert stop.at - start.at > liveness.LIMIT_S
+
+
+def test_sick_faults_alone_fill_the_run_and_take_turns():
+    steps = faults(plan(["sick"], 220, 1, NODES))
+    assert sorted(step.name for step in steps) == sorted(GROUPS["sick"])
+    assert max(step.ends for step in steps) < 220
+
+
+def test_sick_faults_are_planned_on_request_and_give_way_to_other_requests():
+    assert _sick(plan(["default"], 80, 1, NODES)) == []
+    (asked,) = _sick(plan(["default"], 80, 1, NODES, at_least={"sick-port": 1}))
+    assert asked.name == "sick-port"
+    assert len(_sick(plan(["default"], 150, 1, NODES, at_least={"sick": 3}))) == 3
+    assert len(_sick(plan(["kill", "sick"], 200, 1, NODES))) == 2
+    assert len(_sick(plan(["kill", "sick"], 200, 1, NODES, at_least={"kill": 30}))) < 2
+
+
+def test_a_run_that_is_too_short_for_its_sick_faults_is_refused():
+    with pytest.raises(PlanError, match="need 39 s"):
+        plan(["sick"], 30, 1, NODES)
+    with pytest.raises(PlanError, match="need 75 s"):
+        plan(["default"], 60, 1, NODES, at_least={"sick": 2})
+    with pytest.raises(PlanError, match="does not include this fault"):
+        plan(["kill"], 300, 1, NODES, at_least={"sick": 1})
 
 
 def test_an_outage_is_short():

@@ -70,6 +70,12 @@ _KILL, _PAUSE = Step(1, 1.0, "kill", 3.0), Step(2, 2.0, "pause", 1.0)
 _WAIT = Step(0, 5.0, AWAIT_IN_SYNC, 2.0)
 
 
+def test_a_slow_start_does_not_shorten_a_sick_fault(tmp_path):
+    scene = _Scene(tmp_path, takes=7.0)
+    scene.faults.carry_out([Step(1, 1.0, "sick-link", 30.0)])
+    assert scene.told == [(1.0, "start sick-link"), (38.0, "stop sick-link")]
+
+
 def test_faults_start_and_stop_at_their_times_and_are_written_down(tmp_path):
     scene = _Scene(tmp_path)
     scene.faults.carry_out([_KILL, _PAUSE, _WAIT])

@@ -27,6 +27,19 @@ def test_what_is_missing_is_left_out_loudly():
     assert [one.name for one in told.capabilities if not one.present] == ["faketime", "nft"]
 
 
+def test_sick_faults_need_three_replicas_and_kafka_gets_them_only_by_name():
+    def has_sick(nemesis, **more):
+        return "sick-link" in survey(_options(nemeses=(nemesis,), **more), _machine()).able
+
+    assert has_sick("default")
+    assert has_sick("default", nodes=6, controllers=3)
+    assert not has_sick("sick", nodes=2)
+    assert not has_sick("sick", nodes=4, controllers=1)
+    assert not has_sick("default", flavour="kafka")
+    assert has_sick("sick", flavour="kafka")
+    assert has_sick("sick-link", flavour="kafka")
+
+
 def test_answers_are_lost_on_purpose_only_where_links_can_lead_through_the_proxy():
     options = _options(workloads=("queue", "idempotent"), nemeses=("kill",))
     assert survey(options, _machine()).loses_answers

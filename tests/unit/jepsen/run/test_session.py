@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from odradek.jepsen.nemesis.schedule import Step
 from odradek.jepsen.run.options import Options
 from odradek.jepsen.run.session import asked_of, steps_of
 
@@ -27,6 +28,15 @@ def test_commits_are_promised_in_proportion_to_the_load():
 
     assert asked(1000, "queue") == 0
     assert (asked(1, "transactions"), asked(1000, "transactions", "queue")) == (10, 30)
+
+
+def test_every_sick_fault_must_be_judged_where_a_workload_has_services():
+    steps = [Step(1, 0.0, "sick-link", 30.0), Step(2, 40.0, "kill", 1.0), Step(3, 50.0, "sick-disk", 30.0)]
+
+    def asked(*workloads):
+        return asked_of(_options(workloads=workloads), steps).judged_faults
+
+    assert (asked("amqp"), asked("metadata", "queue"), asked("metadata", "compaction")) == (2, 2, 0)
 
 
 def test_records_are_promised_where_a_workload_sends_some():

@@ -1,11 +1,26 @@
 """The clients of `amqp`, and their checker, on a broker in memory."""
 
+import socket
+from dataclasses import replace
+from itertools import pairwise
 from urllib.parse import urlsplit
 
 from tests.unit.jepsen.workloads.bench import at_least
 
 from odradek.jepsen import history
 from odradek.jepsen.checkers import amqp
+
+
+def test_a_client_that_is_refused_goes_to_another_node(bench, monkeypatch):
+    monkeypatch.setattr("odradek.jepsen.workloads.amqp._AGAIN_S", 0.001)
+    with socket.socket() as deaf:  # bound without listening, so that it refuses at both addresses
+        deaf.bind(("", 0))
+        spec = bench.spec("amqp-consume", {}, 1.0, port=deaf.getsockname()[1])
+        spec = replace(spec, bootstrap="127.0.0.1:1,127.0.0.2:1")
+        events = bench.run(spec, lambda events: len(events) >= 24)
+    hosts = [event.value for event in events if event.type == "invoke"]
+    assert len(hosts) >= 12
+    assert all(host != following for host, following in pairwise(hosts))
 
 
 def test_the_drain_finishes_what_consumers_have_left(bench, monkeypatch):

@@ -8,12 +8,19 @@ from odradek.jepsen.workloads.generator import (
     Assign,
     Crash,
     Habits,
+    Poll,
     Reads,
     Sends,
     Subscribe,
 )
 
 KEYS = ["a/0", "a/1", "b/0", "b/1"]
+
+
+def test_a_reader_that_keeps_all_keys_assigns_once_and_then_only_polls():
+    reads = Reads(Random(1), KEYS, Habits("assign", crash=0.5, keeps_all=True))
+    assert reads.next() == Assign(dict.fromkeys(KEYS, 0), {})
+    assert {type(reads.next()) for _ in range(500)} == {Poll}
 
 
 def _sends(count, seed=1):
