@@ -1,14 +1,13 @@
 """Each state of the manual's table of failures shows in the checks that the table names, and no longer when it ends."""
 
 import subprocess
-from contextlib import contextmanager
 from typing import NamedTuple
 
 import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 from tests.sim.health.checks import Verdict, sound_cluster
-from tests.sim.health.states import SCENARIOS, SEPARATE, SINGLE, amqp_settings, fill, log_dirs
+from tests.sim.health.states import SCENARIOS, SINGLE, fill, log_dirs
 from tests.support.clients.toolchains import needed
 from tests.support.places import ROOT
 

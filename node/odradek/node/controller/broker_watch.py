@@ -16,6 +16,7 @@ from functools import partial
 from typing import Any, Final
 
 from odradek.node.metadata.image import BrokerImage
+from odradek.node.net import names
 from odradek.node.net.liveness import ClientLiveness
 from odradek.node.net.peer import is_listening
 from odradek.node.net.reachability import CLOSED_AFTER_S, accepts_connections
@@ -91,9 +92,9 @@ class BrokerWatch:
 async def _reach(watched: _WatchedBroker, address: Address) -> None:
     for pause_s in _TRIALS_AFTER_S:
         await asyncio.sleep(pause_s)
-        with suppress(OSError, ValueError):  # ValueError: not a host name
+        with suppress(OSError):
             async with asyncio.timeout(_TRIAL_S):
-                _, writer = await asyncio.open_connection(*address)
+                _, writer = await names.open_connection(address)
             writer.transport.abort()
             watched.reached.append(address)
             return

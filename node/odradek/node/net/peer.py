@@ -19,6 +19,7 @@ from typing import cast
 from odradek.common import slices
 from odradek.common.addresses import format_address
 from odradek.common.slices import Steps
+from odradek.node.net import names
 from odradek.node.net.liveness import break_when_silent, is_established
 from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.proto.kafka.api import ApiKey, response_class
@@ -99,7 +100,7 @@ async def is_listening(address: Address, timeout_ms: int = 250) -> bool:
         async with asyncio.timeout(timeout_ms / 1000):
             for _ in range(_PROBES_MAX):
                 with suppress(ConnectionResetError):
-                    reader, writer = await asyncio.open_connection(*address)
+                    reader, writer = await names.open_connection(address)
                     try:
                         await reader.read(1)
                     finally:

@@ -14,13 +14,13 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
-import socket
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
 from itertools import cycle, islice
 from typing import Any, Final
 
 from odradek.common.addresses import format_address
+from odradek.node.net import names
 from odradek.node.net.liveness import has_backed_off, is_established, is_repeating
 from odradek.raft.ports import Address
 
@@ -178,7 +178,7 @@ class Reachability:
         self._on_change()
 
     async def _recover(self, address: Address, route: _Route) -> None:
-        # By name, because a machine may return with another address. A lookup cannot be cancelled, so it is awaited.
+        # By name, because a machine may return with another address.
         targets = await _resolve(address)
         if await _accepts_one(targets, len(targets), _RECOVERY_S):
             route.resolved = None
@@ -203,19 +203,10 @@ async def accepts_connections(address: Address, within_s: float) -> bool:
 
 async def _resolve(address: Address) -> list[Address]:
     """Return the IP addresses of a host, each with the port. Empty if it has none."""
-    host, port = address
     try:
-        # A literal address must not wait for the threads that ask the name server.
-        socket.inet_pton(socket.AF_INET6 if ":" in host else socket.AF_INET, host)
-    except (OSError, ValueError):
-        pass
-    else:
-        return [address]
-    try:
-        found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    except (OSError, ValueError):  # ValueError: not a host name
+        return await names.resolve(address)
+    except OSError:
         return []
-    return [(str(where[0]), port) for *_, where in found]
 
 
 async def _accepts_one(targets: Sequence[Address], count: int, within_s: float) -> bool:

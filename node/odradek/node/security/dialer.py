@@ -9,6 +9,7 @@ from typing import Any
 from odradek.common.addresses import format_address
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.net import names
 from odradek.node.net.peer import LOGIN_CLIENT_ID, PeerConnection
 from odradek.node.net.reachability import Reachability
 from odradek.node.security.authentication.sasl import LoginError
@@ -72,7 +73,7 @@ class Dialer:
             if self._security.uses_tls:
                 await tls.connect(self._certificates, self._security.name, connection, *address)
             else:
-                await asyncio.get_running_loop().create_connection(lambda: connection, *address)
+                await names.connect(lambda: connection, address)
         except (OSError, asyncio.CancelledError):  # the caller's timeout cancels
             if self._reachability is not None:
                 self._reachability.on_failed(address)

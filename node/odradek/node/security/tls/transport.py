@@ -16,6 +16,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from odradek.common.addresses import format_address
+from odradek.node.net import names
 from odradek.node.net.pausing import pause_again
 from odradek.node.security.tls.certificates import Certificates
 
@@ -74,7 +75,7 @@ async def connect(
 
     transport = TlsTransport(certificates.of(listener), host, protocol, lambda _: finish(""), finish)
     try:
-        await loop.create_connection(lambda: transport, host, port)
+        await names.connect(lambda: transport, (host, port))
     except BaseException:
         transport.end_handshake()  # uvloop closes the socket of a cancelled call, and does not tell its protocol
         raise
