@@ -55,7 +55,7 @@ class ControllerRequests:
 
         A firewall may refuse new connections too, but leaves the old ones open."""
         address = self._address_of(node_id)
-        if address is None or await is_listening(address):
+        if address is None or await is_listening(self._reachability.resolved(address)):
             return True
         return not await self._reachability.has_closed_all(address)
 

@@ -112,12 +112,14 @@ class Reachability:
             self._start(route, self._recover(address, route))
         return True
 
+    def resolved(self, address: Address) -> Address:
+        """Return the IP address at which this node has last connected to an address, or else the address itself."""
+        route = self._routes.get(address)
+        return address if route is None or route.resolved is None else route.resolved
+
     async def accepts(self, address: Address) -> bool:
         """Check now whether an address accepts a connection."""
-        route = self._routes.get(address)
-        return await accepts_connections(
-            route.resolved if route and route.resolved else address, self._check_s
-        )
+        return await accepts_connections(self.resolved(address), self._check_s)
 
     async def has_closed_all(self, address: Address) -> bool:
         """Whether the other side has closed all connections to an address, as the kernel does for an ended process."""
