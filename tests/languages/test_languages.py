@@ -1,7 +1,8 @@
-"""The example of every language over a killed leader: nothing lost, nothing doubled."""
+"""The example of every language over a killed leader and a vanished machine: nothing lost, nothing doubled."""
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -13,11 +14,13 @@ from tests.languages.programs import LANGUAGES, Language, Programs, built
 from tests.languages.running import Running, Seen, acknowledged, seen
 from tests.support.clients import confluent
 from tests.support.clients.audit import end_offset
+from tests.support.network_path import NetworkPath
 from tests.support.processes.clusters import Cluster
 from tests.support.processes.grpc_cluster import NODES, PARTITIONS, GrpcCluster
 from tests.support.waiting import wait_until
 
 from odradek.client.sync import Admin, Producer
+from odradek.common.addresses import split_address
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 COUNT = 20_000
@@ -104,6 +107,43 @@ def test_a_leader_is_killed_while_both_run(
     assert read == {record for record, _ in records}
     if asked == "at the leader that is killed":
         assert producer.complaints() and consumer.complaints(), "nobody noticed that the node was killed"
+
+
+async def test_the_programs_leave_a_machine_that_has_vanished(
+    cluster: GrpcCluster, programs: Programs, tmp_path: Path
+) -> None:
+    """The consumer and the worker wait on their streams when it vanishes, and the producer starts afterwards."""
+    topic, queue = cluster.topic("vanished"), cluster.topic("jobs")
+
+    def produce(addresses: str, target: str, name: str) -> None:
+        with Running(
+            programs.produce, [addresses, target, "1", name], programs.folder, tmp_path / name
+        ) as producer:
+            assert producer.await_end() == 0, producer.complaints()
+
+    def run(path: NetworkPath) -> None:
+        addresses = f"{path.address},{cluster.addresses()}"
+        consume = [addresses, topic, f"group-{topic}"]
+        with (
+            Running(programs.consume, consume, programs.folder, tmp_path / "consumer") as consumer,
+            Running(programs.work, [addresses, queue], programs.folder, tmp_path / "worker") as worker,
+        ):
+            produce(cluster.addresses(), topic, "before")
+            produce(cluster.addresses(), queue, "job-before")
+            consumer.await_lines(1)
+            worker.await_lines(1)
+            path.cut()
+            wait_until(lambda: consumer.complaints() and worker.complaints(), 20, "a stream has not ended")
+            produce(addresses, topic, "after")
+            wait_until(lambda: len(set(seen(consumer))) == 2, 90, consumer.complaints)
+        with Running(programs.work, [addresses, queue], programs.folder, tmp_path / "late") as worker:
+            produce(cluster.addresses(), queue, "job-after")
+            worker.await_lines(1)
+
+    with Admin(cluster.addresses()) as admin:
+        admin.create_queue(queue)
+    async with NetworkPath(split_address(cluster.grpc[1])[1]) as path:
+        await asyncio.to_thread(run, path)
 
 
 def test_a_consumer_that_is_told_to_end_leaves_what_it_has_read_behind(

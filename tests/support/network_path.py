@@ -22,16 +22,20 @@ class NetworkPath:
         self.address = f"127.0.0.1:{self.own_port}"
         self._accepted: list[asyncio.StreamWriter] = []
         self._onward: list[asyncio.StreamWriter] = []
+        self._relays: list[asyncio.Task[None]] = []
         self._is_cut = False
 
     async def __aenter__(self) -> NetworkPath:
-        self._server = await asyncio.start_server(self._relay, sock=self._listener)
+        self._server = await asyncio.start_server(self._accept, sock=self._listener)
         return self
 
     async def __aexit__(self, *exc: object) -> None:
         self._server.close()
         for writer in self._accepted + self._onward:
             writer.transport.abort()
+        for relay in self._relays:
+            relay.cancel()
+        await asyncio.gather(*self._relays, return_exceptions=True)
         await self._server.wait_closed()
 
     def cut(self) -> None:
@@ -42,8 +46,11 @@ class NetworkPath:
         for one in (self._listener, *accepted):
             one.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, program)
 
-    async def _relay(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._accepted.append(writer)
+        self._relays.append(asyncio.create_task(self._relay(reader, writer)))
+
+    async def _relay(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         answers, onward = await asyncio.open_connection("127.0.0.1", self.port)
         self._onward.append(onward)
         await asyncio.gather(self._copy(reader, onward), self._copy(answers, writer))

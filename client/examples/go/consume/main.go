@@ -16,12 +16,10 @@ import (
 	"syscall"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
+	"odradek.dev/client/examples/go/channels"
 	pb "odradek.dev/client/examples/go/odradek/v1"
 )
 
@@ -60,11 +58,7 @@ func main() {
 
 // consume reads at one node for as long as that goes well; nil when it ended because this program wanted so.
 func (r *reader) consume(stop context.Context, address string) error {
-	connection, err := grpc.NewClient(address,
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithNoProxy(),              // HTTPS_PROXY is meant for the web
-		grpc.WithDisableServiceConfig(), // do not wait for a DNS lookup of TXT records
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second})) // notice a node that vanished
+	connection, err := channels.Open(address)
 	if err != nil {
 		return err
 	}

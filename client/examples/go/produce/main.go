@@ -13,9 +13,9 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"odradek.dev/client/examples/go/channels"
 	pb "odradek.dev/client/examples/go/odradek/v1"
 )
 
@@ -81,10 +81,7 @@ func (s *sender) send(request *pb.PublishRequest) {
 
 func (s *sender) try(request *pb.PublishRequest) error {
 	if s.connection == nil {
-		connection, err := grpc.NewClient(s.addresses[s.at],
-			grpc.WithTransportCredentials(insecure.NewCredentials()),
-			grpc.WithNoProxy(),              // HTTPS_PROXY is meant for the web
-			grpc.WithDisableServiceConfig()) // do not wait for a DNS lookup of TXT records
+		connection, err := channels.Open(s.addresses[s.at])
 		if err != nil {
 			log.Fatal(err)
 		}

@@ -10,12 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
+	"odradek.dev/client/examples/go/channels"
 	pb "odradek.dev/client/examples/go/odradek/v1"
 )
 
@@ -32,11 +30,7 @@ func handle(id int64, value []byte) *pb.Settlement {
 }
 
 func work(address, queue string) error {
-	connection, err := grpc.NewClient(address,
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithNoProxy(),              // HTTPS_PROXY is meant for the web
-		grpc.WithDisableServiceConfig(), // do not wait for a DNS lookup of TXT records
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second})) // notice a node that vanished
+	connection, err := channels.Open(address)
 	if err != nil {
 		return err
 	}

@@ -12,8 +12,9 @@ use tonic::{Code, Status};
 /// A node's address with the options of its channel.
 pub fn endpoint(address: &str) -> Result<Endpoint, Error> {
     Ok(Endpoint::from_shared(format!("http://{address}"))?
-        .connect_timeout(Duration::from_secs(10)) // by default, an address that drops packets costs minutes
-        .http2_keep_alive_interval(Duration::from_secs(10))) // notice a node that vanished
+        .connect_timeout(Duration::from_secs(3)) // by default, an address that drops packets costs minutes
+        .http2_keep_alive_interval(Duration::from_secs(1)) // ping a node that has been silent for a second
+        .keep_alive_timeout(Duration::from_secs(5))) // long enough for a node that only pauses
 }
 
 /// True when the same may go well at another node, or later. Everything else means that the request is wrong.

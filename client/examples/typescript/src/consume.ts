@@ -5,7 +5,7 @@ import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { TopicPartitionOffset } from "../generated/odradek/v1/record.js";
 import { ConsumeRequest, RecordServiceClient, type Records } from "../generated/odradek/v1/record_service.js";
-import { OPTIONS } from "./options.js";
+import { exit, limitConnecting, OPTIONS } from "./options.js";
 
 const CREDIT = 1000; // how many records the node may send ahead
 const TRY_AGAIN = [status.UNAVAILABLE, status.DEADLINE_EXCEEDED, status.UNKNOWN, status.CANCELLED];
@@ -35,12 +35,14 @@ for (let at = 0; !isLeaving; at++) {
     await sleep(100);
   }
 }
+exit();
 
 /** Reads at one node for as long as that goes well; returns when it ended because this program wanted so. */
 async function consume(address: string): Promise<void> {
   const node = new RecordServiceClient(address, credentials.createInsecure(), OPTIONS);
   try {
     const stream = node.consume();
+    limitConnecting(node, stream);
     halfClose = () => stream.end();
     stream.write(ConsumeRequest.fromPartial({ subscribe: { topics: [topic], groupId, instanceId }, credit: CREDIT }));
     for await (const response of stream) {

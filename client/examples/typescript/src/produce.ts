@@ -3,7 +3,7 @@ import { credentials, Metadata, status, type ServiceError } from "@grpc/grpc-js"
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { PublishRequest, RecordServiceClient } from "../generated/odradek/v1/record_service.js";
-import { OPTIONS } from "./options.js";
+import { exit, limitConnecting, OPTIONS } from "./options.js";
 
 const RECORDS_PER_REQUEST = 100;
 const KEYS = 100;
@@ -34,6 +34,7 @@ for (let first = 0; first < count; first += RECORDS_PER_REQUEST) {
   console.log("acknowledged", first, last);
 }
 node.close();
+exit();
 
 function connect(): RecordServiceClient {
   return new RecordServiceClient(addresses[at], credentials.createInsecure(), OPTIONS);
@@ -55,6 +56,7 @@ async function send(request: PublishRequest): Promise<void> {
 
 function attempt(request: PublishRequest): Promise<ServiceError | null> {
   return new Promise((done) => {
-    node.publish(request, new Metadata(), { deadline: Date.now() + DEADLINE_MS }, done);
+    const call = node.publish(request, new Metadata(), { deadline: Date.now() + DEADLINE_MS }, done);
+    limitConnecting(node, call);
   });
 }

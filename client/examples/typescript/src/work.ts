@@ -2,7 +2,7 @@
 import { credentials, status, type ServiceError } from "@grpc/grpc-js";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Outcome, QueueServiceClient, ReceiveRequest, type ReceiveResponse } from "../generated/odradek/v1/queue_service.js";
-import { OPTIONS } from "./options.js";
+import { limitConnecting, OPTIONS } from "./options.js";
 
 const CREDIT = 100; // how many messages this worker holds at once
 const TRY_AGAIN = [status.UNAVAILABLE, status.DEADLINE_EXCEEDED, status.UNKNOWN, status.CANCELLED];
@@ -18,6 +18,7 @@ async function work(address: string, queue: string): Promise<void> {
   const node = new QueueServiceClient(address, credentials.createInsecure(), OPTIONS);
   try {
     const stream = node.receive();
+    limitConnecting(node, stream);
     stream.write(ReceiveRequest.fromPartial({ join: { queue }, credit: CREDIT }));
     for await (const response of stream as AsyncIterable<ReceiveResponse>) {
       for (const { firstId, records } of response.deliveries) {
