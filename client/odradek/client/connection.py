@@ -180,7 +180,7 @@ class ClusterConnection:
             if link.fault:
                 text += f"; no answer from {link.address}: {link.fault}"
             elif refusal := link.refusal:
-                text += f"; {link.address} has refused a call: {refusal}"
+                text += f"; {link.address} refuses calls: {refusal}"
         return text
 
     # -- calls
@@ -371,8 +371,10 @@ class ClusterConnection:
             return preferred
         links = self._candidates()
         found = await self._first_ready(links, deadline_s)
-        if found is not None and found.refusal is not None and not self._learnt:
-            await self._ask_for_nodes(found, deadline_s)
+        if found is not None and found.refusal is not None:
+            # While the given node answers all calls, stay with it: an operator may want to examine that very node.
+            if found.has_refused and not self._learnt:
+                await self._ask_for_nodes(found, deadline_s)
             links = self._candidates()
             found = await self._first_ready(links, deadline_s)
         if found is None and (successor := self._successor()) and _after(0) < deadline_s:

@@ -135,6 +135,8 @@ class NodeLink:
         """What the node said of itself when the link last connected."""
         self.has_answered = False
         """Whether a node of the client's cluster has ever answered here."""
+        self.has_refused = False
+        """Whether a call here has ever ended with BROKER_NOT_AVAILABLE."""
         self.error: OdradekError | None = None
         """Why the last attempt to connect failed."""
         self.other_cluster_id = ""
@@ -152,7 +154,7 @@ class NodeLink:
 
     @property
     def refusal(self) -> str | None:
-        """Why the node that last answered here has lately refused a call; None if it has not."""
+        """Why the node that last answered here is avoided; None if it is not."""
         return self._client.refusals.recent(self.node.answered_by, _now_s()) if self.has_answered else None
 
     def disconnect(self) -> None:
@@ -184,7 +186,13 @@ class NodeLink:
         finally:
             channel.calls -= 1
         self.fault = ""
+        if isinstance(response, GetClusterResponse):
+            self._note_service(response)
         return response
+
+    def _note_service(self, node: GetClusterResponse) -> None:
+        if node.why_out_of_service:
+            self._client.refusals.note(node.answered_by, node.why_out_of_service, _now_s())
 
     def open_stream(self, method: Rpc[Any, Any], metadata: CallMetadata) -> Stream:
         channel = self._channel
@@ -211,6 +219,7 @@ class NodeLink:
             self._keepalive.on_broken(error.message, _now_s())
             self._on_fault(self, error.message)
         elif error.reason == REFUSED:
+            self.has_refused = True
             if self.is_given and self.refusal is not None:
                 self.disconnect()  # behind a load balancer, the next connection may reach another node
             self._client.refusals.note(self.node.answered_by, error.message, _now_s())
@@ -310,6 +319,7 @@ class NodeLink:
             log.info("%s answers again", self.address)
         self._channel = channel
         self.node = node
+        self._note_service(node)
         self.has_answered = True
         self.error = None
         self.other_cluster_id = ""

@@ -1,7 +1,7 @@
 """Remembers which nodes have lately refused calls, so that the client prefers the others.
 
 A node that is out of service accepts connections and answers Metadata, but its view of the leaders is stale. The client
-learns of that state only from a call that ends with BROKER_NOT_AVAILABLE.
+learns of that state from a call that ends with BROKER_NOT_AVAILABLE, or from the answer to a GetCluster.
 """
 
 from __future__ import annotations
@@ -14,6 +14,8 @@ MEMORY_S: Final = 10.0
 
 
 class _Refusal(NamedTuple):
+    """The reason that a node gave, and when."""
+
     message: str
     at_s: float
 

@@ -25,7 +25,7 @@ class GetClusterRequest(_message.Message):
     def __init__(self, identity_only: _Optional[bool] = ...) -> None: ...
 
 class GetClusterResponse(_message.Message):
-    __slots__ = ("cluster_id", "controller_id", "nodes", "topic_count", "partition_count", "leaderless_partition_count", "under_replicated_partition_count", "under_min_in_sync_partition_count", "answered_by", "version", "time_ms", "http_port", "http_tls", "forwards_to_leaders")
+    __slots__ = ("cluster_id", "controller_id", "nodes", "topic_count", "partition_count", "leaderless_partition_count", "under_replicated_partition_count", "under_min_in_sync_partition_count", "answered_by", "version", "time_ms", "http_port", "http_tls", "forwards_to_leaders", "why_out_of_service")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     CONTROLLER_ID_FIELD_NUMBER: _ClassVar[int]
     NODES_FIELD_NUMBER: _ClassVar[int]
@@ -40,6 +40,7 @@ class GetClusterResponse(_message.Message):
     HTTP_PORT_FIELD_NUMBER: _ClassVar[int]
     HTTP_TLS_FIELD_NUMBER: _ClassVar[int]
     FORWARDS_TO_LEADERS_FIELD_NUMBER: _ClassVar[int]
+    WHY_OUT_OF_SERVICE_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     controller_id: int
     nodes: _containers.RepeatedCompositeFieldContainer[ClusterNode]
@@ -54,7 +55,8 @@ class GetClusterResponse(_message.Message):
     http_port: int
     http_tls: bool
     forwards_to_leaders: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., controller_id: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[ClusterNode, _Mapping]]] = ..., topic_count: _Optional[int] = ..., partition_count: _Optional[int] = ..., leaderless_partition_count: _Optional[int] = ..., under_replicated_partition_count: _Optional[int] = ..., under_min_in_sync_partition_count: _Optional[int] = ..., answered_by: _Optional[int] = ..., version: _Optional[str] = ..., time_ms: _Optional[int] = ..., http_port: _Optional[int] = ..., http_tls: _Optional[bool] = ..., forwards_to_leaders: _Optional[bool] = ...) -> None: ...
+    why_out_of_service: str
+    def __init__(self, cluster_id: _Optional[str] = ..., controller_id: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[ClusterNode, _Mapping]]] = ..., topic_count: _Optional[int] = ..., partition_count: _Optional[int] = ..., leaderless_partition_count: _Optional[int] = ..., under_replicated_partition_count: _Optional[int] = ..., under_min_in_sync_partition_count: _Optional[int] = ..., answered_by: _Optional[int] = ..., version: _Optional[str] = ..., time_ms: _Optional[int] = ..., http_port: _Optional[int] = ..., http_tls: _Optional[bool] = ..., forwards_to_leaders: _Optional[bool] = ..., why_out_of_service: _Optional[str] = ...) -> None: ...
 
 class ClusterNode(_message.Message):
     __slots__ = ("node_id", "alive", "rack", "listeners", "leader_count", "replica_count", "same_host_ids")

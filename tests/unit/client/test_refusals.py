@@ -9,13 +9,14 @@ from tests.support.network_path import NetworkPath
 from tests.unit.client.fake_node import FakeLog, FakeNode, refuse
 from tests.unit.client.fake_stream import Streams
 
-from odradek.client import Consumer, DeliveryTimeoutError, NodeUnavailableError, Producer
+from odradek.client import Admin, Consumer, DeliveryTimeoutError, NodeUnavailableError, Producer
 from odradek.client.connection import ClusterConnection, rpc_of
 from odradek.client.refusals import MEMORY_S, Refusals
 from odradek.v1 import cluster_service_pb2 as cluster_pb
 from odradek.v1 import log_service_pb2 as pb
 
 METADATA = rpc_of(pb.MetadataRequest)
+GET_CLUSTER = rpc_of(cluster_pb.GetClusterRequest)
 INIT = rpc_of(pb.InitProducerIdRequest)
 
 pytestmark = pytest.mark.timeout(60)
@@ -28,6 +29,8 @@ class OutOfService(FakeNode):
         super().__init__()
         self._stale = FakeLog(leaders=[1], nodes={one.node_id: one for one in others})
         self._stale.serve(1, self)
+        self.why_out = ""
+        """What it says in GetCluster. While it says nothing, only a refusal tells."""
         self.unary["LogService/Produce"] = self.unary["LogService/InitProducerId"] = self._refuse
         self.stream = lambda context: self._refuse(None, context)
 
@@ -36,6 +39,7 @@ class OutOfService(FakeNode):
 
     async def _identify(self, request, context):
         cluster = await super()._identify(request, context)
+        cluster.why_out_of_service = self.why_out
         for node_id, node in self._stale.nodes.items():
             listeners = cluster.nodes.add(node_id=node_id, alive=True).listeners
             listeners.add(name="GRPC", host="127.0.0.1", port=node.port)
@@ -87,6 +91,29 @@ async def test_a_consumer_that_knows_only_such_a_node_asks_it_for_the_others():
             await (await streams.opened()).hears("subscribe")
 
 
+@pytest.mark.parametrize("was_connected", [False, True])
+async def test_a_node_that_says_so_is_left_before_it_refuses_a_call(was_connected):
+    async with (
+        healthy_node() as (node, _),
+        OutOfService(node) as out,
+        ClusterConnection(f"{out.address},{node.address}") as connection,
+    ):
+        await connection.call_at(node.address, METADATA, pb.MetadataRequest())
+        if was_connected:
+            await connection.call_at(out.address, METADATA, pb.MetadataRequest())
+        out.why_out = "set aside"
+        method = GET_CLUSTER if was_connected else METADATA  # a new connection asks by itself
+        await connection.call_at(out.address, method, method.request())
+        connection.avoid(node.address)
+        assert await connection.choose() == node.address
+
+
+async def test_an_operator_can_examine_such_a_node():
+    async with healthy_node() as (node, _), OutOfService(node) as out, Admin(out.address) as admin:
+        out.why_out = "set aside"
+        assert [(await admin.get_cluster()).answered_by for _ in range(3)] == [1, 1, 1]
+
+
 async def test_a_load_balancer_gets_a_new_connection():
     async with (
         healthy_node() as (node, _),
@@ -97,7 +124,7 @@ async def test_a_load_balancer_gets_a_new_connection():
         await connection.choose()
         balancer.port = node.port
         await connection.call(INIT, pb.InitProducerIdRequest())
-        cluster = await connection.call(rpc_of(cluster_pb.GetClusterRequest), cluster_pb.GetClusterRequest())
+        cluster = await connection.call(GET_CLUSTER, cluster_pb.GetClusterRequest())
         assert cluster.answered_by == 2
 
 
@@ -105,7 +132,7 @@ async def test_with_no_other_node_the_client_retries_and_then_names_the_cause(de
     async with OutOfService() as out, ClusterConnection(f"{out.address},{deaf}") as connection:
         with pytest.raises(NodeUnavailableError):
             await connection.call_at(out.address, INIT, pb.InitProducerIdRequest())
-        assert f"; {out.address} has refused a call: refused" in connection.explain()
+        assert f"; {out.address} refuses calls: refused" in connection.explain()
         calling = asyncio.create_task(connection.call(INIT, pb.InitProducerIdRequest()))
         await asyncio.sleep(0.1)
         out.unary["LogService/InitProducerId"] = FakeLog().init_producer_id

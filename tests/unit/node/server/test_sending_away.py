@@ -9,7 +9,7 @@ from tests.support.clients.grpc_carrier import Refused
 from tests.support.waiting import until
 
 from odradek.testing import Broker
-from odradek.v1 import log_service_pb2, log_service_pb2_grpc
+from odradek.v1 import cluster_service_pb2, cluster_service_pb2_grpc, log_service_pb2, log_service_pb2_grpc
 
 
 async def test_a_waiting_grpc_call_ends_and_the_health_follows():
@@ -28,6 +28,9 @@ async def test_a_waiting_grpc_call_ends_and_the_health_follows():
         assert str(Refused.of(raised.value)) == f"UNAVAILABLE BROKER_NOT_AVAILABLE: {state.why_out}"
         assert (await health.read()).status == health_pb2.HealthCheckResponse.NOT_SERVING
         assert (await log.Metadata(log_service_pb2.MetadataRequest())).nodes
+        cluster = cluster_service_pb2_grpc.ClusterServiceStub(channel)
+        identity = await cluster.GetCluster(cluster_service_pb2.GetClusterRequest(identity_only=True))
+        assert identity.why_out_of_service == state.why_out
 
         state.on_confirmed()
         assert (await health.read()).status == health_pb2.HealthCheckResponse.SERVING

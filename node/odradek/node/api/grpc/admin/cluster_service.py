@@ -68,6 +68,7 @@ async def get_cluster(call: GrpcCall, request: pb.GetClusterRequest) -> pb.GetCl
     answer.answered_by = call.node.node_id
     answer.version = VERSION
     answer.forwards_to_leaders = True
+    answer.why_out_of_service = call.node.service_state.why_out
     return answer
 
 
