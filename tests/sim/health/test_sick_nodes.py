@@ -74,7 +74,9 @@ def test_only_the_commands_find_a_node_that_no_other_node_reaches():
             stage.asked = node
             assert stage.doctor().tone == "warning", stage.findings()
             assert stage.doctor().alerts & {"OdradekLinkCut", *MISLEADING} == {"OdradekLinkCut"}
-            assert stage.health().report()["nodes_down"] == []
+            report = stage.health().report()
+            assert report["nodes_down"] == []
+            assert report["under_replicated_partitions"] == 1, "only the nodes that are well know that"
         stage.asked = well[0]
         stage.reaches_all_nodes = False
         assert stage.doctor().alerts & {"OdradekLinkCut", *MISLEADING} == {"OdradekBrokerDown"}
