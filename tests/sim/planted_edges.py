@@ -63,7 +63,7 @@ def full_disk_not_reported(patch: Patches) -> None:
 
 
 def hanging_disk_not_reported(patch: Patches) -> None:
-    patch.setattr(SlowDisks, "check", lambda self, log_dirs, now_ms, others_ms: [])
+    patch.setattr(SlowDisks, "check", lambda *_, **__: [])
     patch.setattr(Writability, "_hanging", lambda self, flusher, now_ms, step: None)
 
 

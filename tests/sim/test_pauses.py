@@ -274,6 +274,22 @@ def test_a_leader_whose_large_packets_are_lost_is_set_aside(start, monkeypatch):
     assert producer.acknowledged > before and sick.node_id not in orders(world).isr
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("port", [None, 9093], ids=["cut", "port"])
+def test_a_controller_that_no_broker_reaches_lets_another_take_over(start, port):
+    world = start(controllers=3)
+    active = controller(world)
+    for broker in world.cluster.brokers:
+        world.network.cut(broker.machine, active.machine, port)
+    world.until(lambda: not active.is_controller(), 3, "another controller is active")
+    for _ in range(8):
+        world.run(0.5)
+        assert len(fenced(world)) < 2
+    assert all(
+        one.broker._node.lease.is_held() for one in world.cluster.brokers if one.node_id not in fenced(world)
+    )
+
+
 def slow_down(*nodes):
     for node in nodes:
         node.disk.health = DiskHealth(sync_min_us=2_000_000, sync_max_us=2_000_000)

@@ -354,7 +354,7 @@ class Node:
             self.reachability,
             self.replication.fetchers,
         )
-        self.service_state = ServiceState(config, new_timer, lambda: bool(self.unreachable_peers.find()))
+        self.service_state = ServiceState(config, new_timer, lambda: self.reachability.has_silent)
         if self._quorum is not None:
             self._quorum.may_coordinate = self._may_coordinate
             self.service_state.subscribe(self._quorum.place_shards)

@@ -18,9 +18,9 @@ from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.node.runtime.running_timer import RunningTimer
 
 ELECTION_MS: Final = 2_000
-"""How long a lease may have lapsed while a node is unreachable. A lost controller is replaced sooner."""
+"""How long a lease may have lapsed while a machine is silent. A lost controller is replaced sooner."""
 PAUSE_MS: Final = 5_000
-"""How long a lease may have lapsed while all nodes are reachable, so that the controllers may only be paused."""
+"""How long a lease may have lapsed otherwise, when the controllers may only be paused or restarting."""
 REPEAT_MS: Final = 1_000
 _RECHECK_MS: Final = 250
 
@@ -30,10 +30,10 @@ log = logging.getLogger(__name__)
 class ServiceState:
     """Follows the responses to this broker's heartbeats. A broker that has never served is not out of service."""
 
-    def __init__(self, config: NodeConfig, new_timer: NewTimer, lacks_a_peer: Callable[[], bool]) -> None:
+    def __init__(self, config: NodeConfig, new_timer: NewTimer, is_a_peer_silent: Callable[[], bool]) -> None:
         self._shortest_ms = lease_ms(config) + ELECTION_MS
         self._longest_ms = max(lease_ms(config) + PAUSE_MS, config.broker_session_timeout_ms)
-        self._lacks_a_peer = lacks_a_peer
+        self._is_a_peer_silent = is_a_peer_silent
         self._timer = RunningTimer(new_timer, self._on_due)
         self._confirmed_ms = 0
         self._repeat_ms = 0
@@ -75,7 +75,7 @@ class ServiceState:
             silent_ms = now_ms - self._confirmed_ms
             if silent_ms < self._shortest_ms:
                 return self._confirmed_ms + self._shortest_ms
-            if silent_ms < self._longest_ms and not self._lacks_a_peer():
+            if silent_ms < self._longest_ms and not self._is_a_peer_silent():
                 return now_ms + _RECHECK_MS
             self._go_out("this node has no contact with the active controller")
         if now_ms >= self._repeat_ms:

@@ -60,10 +60,10 @@ class _Syncs:
         if flusher.is_syncing:
             self.running_ms += passed_ms
 
-    def sample(self, flusher: Flusher, now_ms: int) -> None:
+    def sample(self, flusher: Flusher, now_ms: int, *, is_comparable: bool) -> None:
         samples = self.samples
         rounds, total_ns = flusher.rounds, flusher.durations[SUM]
-        if rounds > self.rounds:
+        if rounds > self.rounds and (is_comparable or now_ms < self.slow_until_ms):
             mean_ns = (total_ns - self.total_ns) / (rounds - self.rounds)
             samples.append((now_ms, max(1, math.ceil(mean_ns / 1_000_000))))
         self.rounds = rounds
@@ -85,8 +85,12 @@ class SlowDisks:
         self.usual_ms = 0
         """How long a sync usually takes in the slowest directory, or 0 if there have been too few."""
 
-    def check(self, log_dirs: Iterable[LogDirectory], now_ms: int, others_ms: int) -> list[str]:
-        """Return the paths of the slow directories. `others_ms` is the `usual_ms` of the other hosts, or 0."""
+    def check(
+        self, log_dirs: Iterable[LogDirectory], now_ms: int, others_ms: int, *, is_catching_up: bool = False
+    ) -> list[str]:
+        """Return the paths of the slow directories. `others_ms` is the `usual_ms` of the other hosts, or 0.
+
+        A broker that `is_catching_up` writes more than the others, so its syncs then make no disk slow."""
         passed_ms = min(now_ms - self._checked_ms, _COUNTED_MS_MAX)
         self._checked_ms = now_ms
         is_sample_due = now_ms >= self._sampled_ms + _SAMPLE_MS
@@ -94,7 +98,7 @@ class SlowDisks:
             syncs = self._by_path[log_dir.path]
             syncs.follow_running(log_dir.flusher, passed_ms)
             if is_sample_due:
-                syncs.sample(log_dir.flusher, now_ms)
+                syncs.sample(log_dir.flusher, now_ms, is_comparable=not is_catching_up)
             if syncs.previous_ms + syncs.running_ms >= SLOW_MS:
                 longest_ms = max(syncs.previous_ms, syncs.running_ms)
                 self._note_slow(log_dir.path, longest_ms, "writes wait more than 2 s for its disk")

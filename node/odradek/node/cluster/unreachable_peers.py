@@ -22,6 +22,13 @@ from odradek.raft.ports import Address
 AddressOf = Callable[[int], Address | None]
 
 
+class PeerFailure(NamedTuple):
+    """Where another node cannot be reached, and what fails there."""
+
+    address: str
+    reason: str
+
+
 class _Stall(NamedTuple):
     """How long a fetcher's `progress` has stayed the same while it waited for its leader."""
 
@@ -70,25 +77,24 @@ class UnreachablePeers:
                 stalls[fetcher] = _Stall(progress, 0)
         self._stalls = stalls
 
-    def find(self) -> dict[int, str]:
-        """Return the ids of the unreachable nodes, each with what fails. Nodes that are down are among them."""
+    def find(self) -> dict[int, PeerFailure]:
+        """Return the unreachable nodes by id. Nodes that are down are among them."""
         image = self._image()
         found = {}
         for fetcher, stall in self._stalls.items():
             if stall.length_ms >= self._stalled_after_ms:
-                found[fetcher.leader_id] = f"a Fetch has had no response for {stall.length_ms // 1000} s"
+                reason = f"a Fetch has had no response for {stall.length_ms // 1000} s"
+                found[fetcher.leader_id] = _failure(self._addresses_of(fetcher.leader_id)[:1], reason)
         if self._reachability.has_unreachable:
             for node_id in sorted(image.brokers.keys() | self._voters()):
-                addresses = filter(None, (address_of(node_id) for address_of in self._addresses))
-                failing = [
-                    format_address(*one) for one in addresses if self._reachability.is_unreachable(one)
-                ]
+                failing = list(filter(self._reachability.is_unreachable, self._addresses_of(node_id)))
                 if failing:
-                    found[node_id] = f"no connection can be made to {' or '.join(failing)}"
-        return {node_id: why for node_id, why in found.items() if image.host_of(node_id) != self._host_id}
+                    found[node_id] = _failure(failing, "no connection can be made")
+        return {node_id: one for node_id, one in found.items() if image.host_of(node_id) != self._host_id}
 
-    def failing_address(self, node_id: int) -> str:
-        """Return the addresses of a node that accept no connection, or else the first one, where its Fetches go."""
-        addresses = list(filter(None, (address_of(node_id) for address_of in self._addresses)))
-        failing = [one for one in addresses if self._reachability.is_unreachable(one)]
-        return " or ".join(format_address(*one) for one in failing or addresses[:1])
+    def _addresses_of(self, node_id: int) -> list[Address]:
+        return list(filter(None, (address_of(node_id) for address_of in self._addresses)))
+
+
+def _failure(addresses: list[Address], reason: str) -> PeerFailure:
+    return PeerFailure(" or ".join(format_address(*one) for one in addresses), reason)

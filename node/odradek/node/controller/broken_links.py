@@ -16,7 +16,10 @@ from odradek.node.metadata.image import MetadataImage
 SETTLE_MS: Final = 750
 """In this time a broker withdraws a report that was out of date, and the other brokers add theirs."""
 RETURN_MS: Final = 2_000
-"""A broker that returns, and the others, get this much longer to find that they reach each other again."""
+"""A broker that returns gets this much longer to find that it reaches the others again."""
+ANNOUNCE_MS: Final = 20_000
+"""The others get this much longer to reach a broker that returns. Its address may work only once it is ready, as behind
+a load balancer, and it leads hardly anything meanwhile."""
 
 
 class BrokenLink(NamedTuple):
@@ -53,12 +56,18 @@ class BrokenLinks:
         before = self._reports.pop(source, _Report())
         report = _Report(bound_clients=heartbeat.bound_clients)
         for target in heartbeat.unreachable_nodes:
-            if counts(source) and counts(target):
-                report.since_ms[target] = before.since_ms.get(target, now_ms)
-            else:
+            if not counts(target):
+                report.since_ms[target] = now_ms + ANNOUNCE_MS
+            elif not counts(source):
                 report.since_ms[target] = now_ms + RETURN_MS
+            else:
+                report.since_ms[target] = before.since_ms.get(target, now_ms)
         if report.since_ms:
             self._reports[source] = report
+        if not counts(source):
+            for other in self._reports.values():
+                if source in other.since_ms:
+                    other.since_ms[source] = now_ms + ANNOUNCE_MS
 
     def reported(self, counts: Callable[[int], bool]) -> Iterator[BrokenLink]:
         """Yield the reported links between nodes that count, also those whose ends have not been heard since."""

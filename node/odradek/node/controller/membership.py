@@ -22,7 +22,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import replace
 from random import Random
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from odradek.common.addresses import format_address
 from odradek.common.slices import Steps, finish, run, spawn
@@ -39,7 +39,7 @@ from odradek.node.controller.elections import RulesOf
 from odradek.node.controller.operations import ControllerError, OperationQueue, not_controller
 from odradek.node.controller.sessions import BrokerSession, BrokerSessions
 from odradek.node.controller.set_aside import SetAside, SickHosts
-from odradek.node.controller.settings import ControllerSettings
+from odradek.node.controller.settings import LEASE_MS_MIN, ControllerSettings
 from odradek.node.controller.slow_brokers import is_dispensable, others_sync_ms, with_slow_as_unwritable
 from odradek.node.controller.state import MetadataState
 from odradek.node.metadata.image import BrokerImage, MetadataImage
@@ -48,6 +48,9 @@ from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.node.runtime.running_timer import RunningTimer
 from odradek.proto.kafka.errors import ErrorCode
+
+_RESIGN_AGAIN_MS: Final = 30_000
+"""If the brokers are really gone, each controller resigns once, and then one fences them."""
 
 log = logging.getLogger(__name__)
 
@@ -91,6 +94,7 @@ class BrokerMembership:
         self._leaving: dict[int, asyncio.Task[None]] = {}
         self._takeovers: list[_PendingTakeover] = []
         self._has_deferred_shrinks = False
+        self._resigned_ms: int | None = None
 
     # -- leadership
 
@@ -464,6 +468,8 @@ class BrokerMembership:
         check_s = self.settings.reachability_check_ms / 1000
         has_vanished = self._probe is not None and await self._probe.has_vanished(broker_id)
         has_vanished = has_vanished or await self.watch.has_vanished(broker_id, session.epoch, check_s)
+        if (has_vanished or self._is_silent(broker_id)) and self._should_resign():
+            await self._resign()
         if has_vanished:
             try:
                 # To a controller that is cut off, all others seem gone. Its fences must not get into its log.
@@ -473,6 +479,24 @@ class BrokerMembership:
         self._sessions.on_probed(session, heard_ms, has_vanished, self._timer.monotonic_ms())
         self._timer.schedule(self._sessions.next_deadline_ms())
 
+    def _should_resign(self) -> bool:
+        """Whether most hosts have fallen silent at once, so that the fault may be this controller's network."""
+        now_ms = self._timer.monotonic_ms()
+        if self._resigned_ms is not None and now_ms < self._resigned_ms + _RESIGN_AGAIN_MS:
+            return False
+        live = self._state.image.live_brokers
+        hosts = {broker.host_id for broker in live}
+        recent_ms = now_ms - self.settings.reachability_check_ms
+        heard = {broker.host_id for broker in live if self._heard_ms(broker.broker_id) > recent_ms}
+        return len(hosts) > 1 and 2 * len(heard) < len(hosts)
+
+    async def _resign(self) -> None:
+        self._resigned_ms = self._timer.monotonic_ms()
+        successor = self._operations.find_successor()
+        if successor is not None:
+            log.warning("this controller hears few of the brokers, and lets node %d take over", successor)
+            await self._operations.hand_over(successor)
+
     def _start_probe(self, broker_id: int, epoch: int) -> None:
         if broker_id not in self._probed:
             self._probed.add(broker_id)
@@ -481,7 +505,8 @@ class BrokerMembership:
     async def _probe_and_fence(self, broker_id: int, epoch: int) -> None:
         try:
             is_there = self._probe is None or await self._probe.is_listening(broker_id)
-            is_there = is_there and not await self.watch.has_ended(broker_id, epoch)
+            if is_there and not self._may_have_given_up(broker_id):
+                is_there = not await self.watch.has_ended(broker_id, epoch)
         finally:
             self._probed.discard(broker_id)
         session = self._sessions.get(broker_id)
@@ -489,6 +514,14 @@ class BrokerMembership:
             return
         if session.is_connection_gone or not session.heard:  # else it has sent a heartbeat since
             await self._fence(broker_id, epoch, "its listener refuses connections")
+
+    def _may_have_given_up(self, broker_id: int) -> bool:
+        """Whether a broker has been silent for so long that it may have closed its connections itself, and lives."""
+        session = self._sessions.get(broker_id)
+        broker = self._state.image.brokers.get(broker_id)
+        if session is None or broker is None or not session.heard:
+            return False
+        return self._timer.monotonic_ms() - session.heard_ms >= max(LEASE_MS_MIN, broker.lease_ms) // 2
 
     async def _fence(self, broker_id: int, epoch: int, reason: str | None) -> None:
         """Fence a broker for `reason`. None means an expired session: then a heartbeat can still prevent the fence."""

@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, TypeVar
@@ -97,6 +98,18 @@ class OperationQueue:
         """Whether another controller has lately responded to this one, which is active."""
         members = () if self._log is None else self._log.status().members
         return any(member.node_id == node_id and member.answers for member in members)
+
+    def find_successor(self) -> int | None:
+        """Return another voter that has lately responded to this one, if there is any."""
+        members = () if self._log is None else self._log.status().members
+        others = (one for one in members if one.is_voter and one.node_id != self.leader_id)
+        return next((one.node_id for one in others if one.answers), None)
+
+    async def hand_over(self, successor: int) -> None:
+        """Try to make another voter the active controller."""
+        assert self._log is not None, "a successor was found in it"
+        with suppress(RaftError):
+            await self._log.transfer_leadership(successor)
 
     def require_active(self) -> None:
         if not self.is_active:

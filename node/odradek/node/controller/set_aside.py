@@ -2,7 +2,8 @@
 
 A partition, a group or a queue needs the links between all nodes. So of two nodes that cannot talk, one has to go
 (`broken_links`). The controller sets aside one host at most, only while most hosts remain, and never the last holder of
-a replicated partition. When that no longer holds, the host is admitted again at once.
+a replicated partition. When that no longer holds, the host is admitted again at once. Of two hosts that would
+do, it prefers one without which the partitions still have `min.insync.replicas`.
 
 Otherwise it is admitted after its links have worked for a while. That time grows with each relapse, so that a link
 that comes and goes stops the cluster only a few times. A broker that is fenced for its silence again and again waits in
@@ -110,6 +111,8 @@ class SickHosts:
         self, image: MetadataImage, heartbeat: BrokerHeartbeat, is_first: bool, now_ms: int
     ) -> None:
         """Note a heartbeat. `is_first`: it begins the broker's session with this controller."""
+        if self.aside is not None:
+            self._admit_if_outdated(image, self.aside.host_id)
         if self._links or heartbeat.unreachable_nodes:
             self._links.on_heartbeat(heartbeat, self._counter(image), now_ms)
         host_id = image.host_of(heartbeat.broker_id)
@@ -117,12 +120,11 @@ class SickHosts:
             self._on_return(image, host_id, 0, "it has lost the controller again and again", now_ms)
         elif is_first and heartbeat.set_aside_id:
             self._on_return(image, host_id, 1, "the previous controller has found its links broken", now_ms)
-        if self.aside is None:
-            return
-        faults = self._faults[self.aside.host_id]
-        if faults.epochs != _epochs(image, self.aside.host_id):
+
+    def _admit_if_outdated(self, image: MetadataImage, host_id: int) -> None:
+        if self._faults[host_id].epochs != _epochs(image, host_id):
             self._admit("it has restarted")
-        elif not _most_remain(image, self.aside.host_id):
+        elif not _most_remain(image, host_id):
             self._admit("another node is out")
 
     def review(self, image: MetadataImage, rules_of: RulesOf, clock: Callable[[], int]) -> Steps[None]:
@@ -133,19 +135,16 @@ class SickHosts:
         if self.aside is not None:
             yield from self._review_aside(self.aside, image, rules_of, suspects, clock())
             return
-        # Without replicas, a fence would stop more partitions than the link does.
-        if not any(len(replicas) > 1 for replicas, _, _ in image.layouts):
-            return
+        needs = {}
         for host_id in suspects:
-            if (
-                _most_remain(image, host_id)
-                and not (yield from self._need(image, host_id, rules_of)).for_leader
-            ):
-                if self.aside is None:
-                    now_ms = clock()
-                    self._note_fault(image, host_id, 1, now_ms)
-                    self._set_aside(host_id, ", ".join(map(str, broken)), now_ms)
-                return
+            if _may_set_aside(image, host_id):
+                needs[host_id] = yield from self._need(image, host_id, rules_of)
+        candidates = [host_id for host_id, need in needs.items() if not need.for_leader]
+        if candidates and self.aside is None:
+            host_id = min(candidates, key=lambda one: needs[one].for_min_isr)
+            now_ms = clock()
+            self._note_fault(image, host_id, 1, now_ms)
+            self._set_aside(host_id, ", ".join(map(str, broken)), now_ms)
 
     def _review_aside(
         self, aside: SetAside, image: MetadataImage, rules_of: RulesOf, suspects: list[int], now_ms: int
@@ -156,11 +155,15 @@ class SickHosts:
         if self.aside is not aside:
             return
         faults = self._faults[host_id]
-        if need.for_leader:
+        if self._is_silent(host_id):
+            # It may be down for long, and another host may have to be set aside. Its return counts as a relapse.
+            self.on_fenced_for_silence(host_id, image.brokers[host_id].epoch)
+            self.aside = None
+        elif need.for_leader:
             self._admit("a partition has no other replica that may lead")
         elif suspects and host_id not in suspects:
             self._admit(f"the broken links are those of node {suspects[0]}")
-        elif host_id in ends or self._is_silent(host_id):
+        elif host_id in ends:
             faults.last_fault_ms = max(faults.last_fault_ms, now_ms)
         elif need.for_min_isr:
             self._admit("its links work, and a partition needs its replica")
@@ -172,7 +175,7 @@ class SickHosts:
     ) -> None:
         """Count the fault of a host that is heard again, and let it wait if its level says so."""
         faults = self._note_fault(image, host_id, lowest_level, now_ms)
-        if faults.level and self.aside is None and _most_remain(image, host_id):
+        if faults.level and self.aside is None and _may_set_aside(image, host_id):
             self._set_aside(host_id, reason, now_ms)
 
     def _note_fault(self, image: MetadataImage, host_id: int, lowest_level: int, now_ms: int) -> _Faults:
@@ -233,6 +236,12 @@ def need_of(image: MetadataImage, host_id: int, rules_of: RulesOf) -> Steps[Host
             if len(others.intersection(partition.isr)) < partition.needed_in_sync(min_isr):
                 for_min_isr = True
     return HostNeed(for_leader=False, for_min_isr=for_min_isr)
+
+
+def _may_set_aside(image: MetadataImage, host_id: int) -> bool:
+    """Whether the cluster could gain by it. Without replicas, a fence stops more partitions than a link does."""
+    has_replicas = any(len(replicas) > 1 for replicas, _, _ in image.layouts)
+    return has_replicas and host_id in image.brokers and _most_remain(image, host_id)
 
 
 def _most_remain(image: MetadataImage, host_id: int) -> bool:

@@ -31,7 +31,7 @@ _RECOVERY_S: Final = 0.5
 """How long one attempt to connect to an unreachable address waits."""
 CLOSED_AFTER_S: Final = (0, 0.005, 0.02, 0.1)
 """The kernel closes the sockets of a killed process one by one."""
-_OUT_OF_RESOURCES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
+_OUT_OF_RESOURCES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL)
 """An attempt that fails so says nothing about the other node, which then counts as reachable."""
 
 log = logging.getLogger(__name__)
@@ -103,6 +103,11 @@ class Reachability:
     def has_unreachable(self) -> bool:
         return any(route.is_unreachable for route in self._routes.values())
 
+    @property
+    def has_silent(self) -> bool:
+        """Whether an unreachable node has left its connections open. One whose process has ended closes them."""
+        return any(route.is_unreachable and route.has_aborted for route in self._routes.values())
+
     def is_unreachable(self, address: Address) -> bool:
         """Whether the last check of an address has failed. Asking also tries it again, in the background."""
         route = self._routes.get(address)
@@ -170,8 +175,10 @@ class Reachability:
                     route.has_aborted = True
                     transport.abort()
             return
-        route.is_unreachable = True
         silent = route.open_transports()
+        if silent and not is_repeating(silent[0].get_extra_info("socket")):
+            return  # only new connections fail, as with a full table in a firewall
+        route.is_unreachable = True
         if silent:
             log.warning("the node at %s has become unreachable", format_address(*address))
             route.has_aborted = True

@@ -218,7 +218,12 @@ def _health(node: Node) -> BrokerHealth:
     """Take the measurements for a heartbeat."""
     assert node.lifecycle is not None, "it sends the heartbeats"
     now_ms = node.monotonic_ms()
-    slow = node.slow_disks.check(node.log_dirs.dirs, now_ms, node.lifecycle.others_sync_ms)
+    slow = node.slow_disks.check(
+        node.log_dirs.dirs,
+        now_ms,
+        node.lifecycle.others_sync_ms,
+        is_catching_up=node.replication.fetchers.is_catching_up,
+    )
     node.unreachable_peers.check_fetchers(now_ms, is_set_aside=node.service_state.is_set_aside)
     unreachable = sorted(node.unreachable_peers.find())
     return node.health()._replace(

@@ -8,9 +8,9 @@ from odradek.node.config import NodeConfig
 
 
 class Broker:
-    def __init__(self, lacks_a_peer=False):
+    def __init__(self, is_a_peer_silent=False):
         self.clock = ManualClock()
-        self.state = ServiceState(NodeConfig(), self.clock.new_timer, lambda: lacks_a_peer)
+        self.state = ServiceState(NodeConfig(), self.clock.new_timer, lambda: is_a_peer_silent)
         self.calls = []
         self.state.subscribe(lambda: self.calls.append(self.state.why_out))
 
@@ -20,9 +20,9 @@ class Broker:
         return len(self.calls)
 
 
-@pytest.mark.parametrize(("lacks_a_peer", "after_ms"), [(True, 3_500), (False, 6_500)])
-def test_without_a_controller_it_goes_out_sooner_if_a_node_is_unreachable(lacks_a_peer, after_ms):
-    broker = Broker(lacks_a_peer)
+@pytest.mark.parametrize(("is_a_peer_silent", "after_ms"), [(True, 3_500), (False, 6_500)])
+def test_without_a_controller_it_goes_out_sooner_if_a_node_is_unreachable(is_a_peer_silent, after_ms):
+    broker = Broker(is_a_peer_silent)
     assert broker.run_ms(10_000) == 0, "it has not served yet"
     broker.state.on_confirmed()
     assert broker.run_ms(after_ms - 100) == 0
@@ -35,7 +35,7 @@ def test_without_a_controller_it_goes_out_sooner_if_a_node_is_unreachable(lacks_
 
 
 def test_its_own_pause_does_not_count():
-    broker = Broker(lacks_a_peer=True)
+    broker = Broker(is_a_peer_silent=True)
     broker.state.on_confirmed()
     broker.clock.stall(60_000)
     assert broker.run_ms(500) == 0

@@ -18,13 +18,13 @@ class Disk:
         self.slow_disks = SlowDisks()
         self.now_ms = 0
 
-    def run(self, seconds, sync_ms, others_ms=2):
+    def run(self, seconds, sync_ms, others_ms=2, is_catching_up=False):
         for _ in range(4 * seconds):
             self.now_ms += 250
             if sync_ms:
                 self.flusher.rounds += 1
                 self.flusher.durations[SUM] += sync_ms * 1_000_000
-            self.slow_disks.check([self], self.now_ms, others_ms)
+            self.slow_disks.check([self], self.now_ms, others_ms, is_catching_up=is_catching_up)
         return self.slow_disks.slow_ms()
 
 
@@ -52,3 +52,10 @@ def test_a_burst_before_an_idle_time_is_not_a_slow_disk():
     disk.run(8, 400)
     for _ in range(20):
         assert disk.run(1, 0) == {}
+
+
+def test_the_writes_of_a_replica_that_catches_up_make_no_disk_slow_but_keep_one_so():
+    disk = Disk()
+    assert disk.run(30, 400, is_catching_up=True) == {}
+    assert list(disk.run(15, 400)) == ["data"]
+    assert list(disk.run(60, 400, is_catching_up=True)) == ["data"]

@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import replace
 from random import Random
+from types import SimpleNamespace
 
 from tests.support.in_process.image_world import broker, shown
 from tests.unit.node.controller.manual_timer import ManualClock
@@ -47,6 +48,9 @@ class SteppedLog:
         self.entries = []
         self.waiting = []
         self.snapshots = []
+
+    def status(self):
+        return SimpleNamespace(members=())
 
     def take_snapshot(self):
         self.snapshots.append(self.machine.snapshot())

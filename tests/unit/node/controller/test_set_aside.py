@@ -142,11 +142,14 @@ async def test_each_relapse_makes_the_host_wait_longer_until_it_restarts(brokers
         await brokers.world.propose(3, 1, 2, number=1)
     brokers.cut(2, 3)
     assert await brokers.run_ms(2_000) == [2]
-    brokers.broken.clear()
+    brokers.broken = {(3, 2)}  # a report that is out of date
     brokers.world.controller.on_broker_lost(2)
     await brokers.world.register(2, incarnation=1)
     brokers.echoes.clear()
+    brokers.silent = {3}
     assert await brokers.run_ms(500) == []
+    brokers.silent = set()
+    assert await brokers.run_ms(2_000) == []
 
 
 async def test_a_broker_that_vanishes_again_waits_until_its_link_has_worked_for_a_while(brokers):
@@ -157,9 +160,9 @@ async def test_a_broker_that_vanishes_again_waits_until_its_link_has_worked_for_
 
     await vanish()
     assert await brokers.run_ms(500) == []
-    for _ in range(3):
+    for wait_ms in 10_000, 30_000:
         await vanish()
-        assert await brokers.run_ms(9_000) == [2]
+        assert await brokers.run_ms(wait_ms - 1_000) == [2]
     assert await brokers.run_ms(2_000) == []
 
 
@@ -197,6 +200,26 @@ async def test_a_cluster_without_replicas_sets_no_host_aside():
     brokers = Brokers(world)
     brokers.cut(2, 3)
     assert await brokers.run_ms(5_000) == []
+    for _ in range(2):
+        brokers.silent = {2}
+        assert await brokers.run_ms(7_000) == [2]
+        brokers.silent = set()
+        assert await brokers.run_ms(500) == []
+
+
+async def test_the_end_that_is_out_of_sync_goes(brokers):
+    await brokers.world.propose(2, 1)
+    brokers.cut(2, 3)
+    assert await brokers.run_ms(2_000) == [3]
+
+
+async def test_a_broker_that_returns_has_time_until_its_address_works(brokers):
+    brokers.silent = brokers.world.listeners.vanished = {2}
+    brokers.broken = {(1, 2), (3, 2)}
+    assert await brokers.run_ms(2_000) == [2]
+    brokers.silent = brokers.world.listeners.vanished = set()
+    assert await brokers.run_ms(19_000) == []
+    assert await brokers.run_ms(3_000) == [2]
 
 
 async def test_a_new_controller_keeps_the_host_aside(brokers):

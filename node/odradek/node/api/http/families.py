@@ -323,7 +323,7 @@ def _links(page: Page, sources: Sources) -> None:
     set_aside.add(int(node.service_state.is_set_aside), own)
     failing = node.unreachable_peers.find()
     for peer in sorted({*node.image.brokers, *node.image.controllers, *failing}):
-        address = node.unreachable_peers.failing_address(peer) if peer in failing else ""
+        address = failing[peer].address if peer in failing else ""
         unreachable.add(int(peer in failing), labels(node_id=node.node_id, peer=peer, address=address))
 
 

@@ -57,6 +57,11 @@ class ReplicaFetchers:
             source.stop()
             self._sources = {key: one for key, one in self._sources.items() if one is not source}
 
+    @property
+    def is_catching_up(self) -> bool:
+        """Whether a replica lags behind its leader's high watermark."""
+        return any(len(source.by_kind[FetcherKind.LAGGING]) for source in self._sources.values())
+
     def waiting(self, *, only_main: bool) -> Iterator[ReplicaFetcher]:
         """Yield the fetchers that wait for a response of their leader."""
         for source in self._sources.values():

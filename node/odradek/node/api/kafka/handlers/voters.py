@@ -166,9 +166,7 @@ async def _relay(node: Node, node_id: int) -> FindQuorumResponse:
 
 def _condition_of(node: Node) -> FindQuorumResponse.Condition:
     peers = []
-    for node_id, why in sorted(node.unreachable_peers.find().items()):
-        address = node.unreachable_peers.failing_address(node_id)
-        reason = why.removesuffix(f" to {address}")
+    for node_id, (address, reason) in sorted(node.unreachable_peers.find().items()):
         peers.append(FindQuorumResponse.Peer(node_id=node_id, address=address, reason=reason))
     controller_id = node.controller.active_controller_id
     return FindQuorumResponse.Condition(
