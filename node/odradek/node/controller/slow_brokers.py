@@ -1,7 +1,8 @@
 """Decides whether a broker's slow log directories count as unwritable, so that its replicas there leave the ISR.
 
 Slow writes are better than refused ones. So that happens for one broker at a time, and only while each replicated
-partition of that broker has `min.insync.replicas` without it. Otherwise its replicas stay, or join again.
+partition of that broker has `min.insync.replicas` without it, and at least two of three. Otherwise its replicas stay,
+or join again.
 """
 
 from __future__ import annotations
@@ -29,11 +30,12 @@ def others_sync_ms(image: MetadataImage, sessions: BrokerSessions, broker_id: in
 def is_dispensable(image: MetadataImage, broker_id: int, rules_of: RulesOf) -> Steps[bool]:
     """Whether the partitions that the broker shares with others have enough replicas in sync without it."""
     for topic in image.topics_by_id.values():
-        needed = rules_of(topic.name).min_insync_replicas
+        min_isr = rules_of(topic.name).min_insync_replicas
         for number, partition in enumerate(topic.partitions):
             if number % PARTITIONS_PER_STEP == 0:
                 yield
             is_shared = broker_id in partition.replicas and len(partition.replicas) > 1
+            needed = max(min_isr, min(2, len(partition.replicas) - 1))
             if is_shared and len(partition.isr) - (broker_id in partition.isr) < needed:
                 return False
     return True

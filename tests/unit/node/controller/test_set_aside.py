@@ -3,6 +3,9 @@
 import pytest
 from tests.unit.node.controller.active_world import ActiveWorld
 
+from odradek.common.slices import finish
+from odradek.node.controller.slow_brokers import is_dispensable
+
 LEASE_MS = 1_500
 
 
@@ -234,3 +237,11 @@ async def test_a_broker_learns_the_sync_time_of_the_slower_other_host(brokers):
     await brokers.world.beat(1, sync_ms=2)
     await brokers.world.beat(2, sync_ms=40)
     assert (await brokers.world.beat(3, sync_ms=300)).others_sync_ms == 40
+
+
+async def test_a_slow_disk_stays_if_only_one_of_three_replicas_would_be_left():
+    world = await ActiveWorld({"min.insync.replicas": "1"}).start()
+    await world.create([1, 2, 3])
+    assert finish(is_dispensable(world.image, 3, world.controller.rules_of(world.image)))
+    await world.propose(1, 3)
+    assert not finish(is_dispensable(world.image, 3, world.controller.rules_of(world.image)))
