@@ -69,6 +69,8 @@ class SickWorld(Simulation):
         self.fenced_max = 1
         self.fences = 0
         """How often a node was fenced since the lanes began."""
+        self._terms_of_fenced: set[tuple[int, int]] = set()
+        """The shards that a fenced node has led, each with its term."""
         self._sickness = sickness or SICKNESSES[(seed - 1) % len(SICKNESSES)]
         self.cluster = self._new_cluster()
         records, *others = _KINDS
@@ -197,14 +199,27 @@ class SickWorld(Simulation):
 
     def _look(self) -> None:
         fenced = [node for node in self.cluster.brokers if self.image.brokers[node.node_id].fenced]
+        if fenced != self.fenced:
+            self._terms_of_fenced.clear()
         self.fences += sum(node not in self.fenced for node in fenced)
         self.fenced = fenced
         self.verdict.check(
             len(fenced) <= self.fenced_max, "L7 one node of three at most is fenced", self.story, *fenced
         )
+        for node in fenced:
+            self._check_shards(node)
         for lane in self._lanes:
             for probe in lane.probes:
                 probe.look()
+
+    def _check_shards(self, fenced: Node) -> None:
+        """The node may have led a shard when it was fenced, and may win one election that was running then."""
+        for number, group in fenced.groups.items():
+            if number != METADATA_GROUP and group.is_leader:
+                self._terms_of_fenced.add((number, group.term))
+                terms = sorted(term for shard, term in self._terms_of_fenced if shard == number)
+                name = "L8 a shard does not return to a fenced node"
+                self.verdict.check(len(terms) <= 2, name, self.story, fenced, number, terms)
 
     def _recover(self) -> None:
         """End the fault. The lanes go on while the node returns, and then they are emptied."""
