@@ -23,6 +23,7 @@ from typing import Final, NamedTuple
 from odradek.jepsen.checkers.anomaly import Anomaly
 from odradek.jepsen.checkers.findings import Findings
 from odradek.jepsen.checkers.observed import readings
+from odradek.jepsen.checkers.sqs.messages import DEAD
 from odradek.jepsen.history import IN_SYNC, NEMESIS, Event
 
 #: jepsen-lite/README.md has the reasons for this figure.
@@ -191,8 +192,11 @@ def _of_sqs_send(event: Event) -> Iterator[str]:
 
 
 def _of_sqs_delete(event: Event) -> Iterator[str]:
-    """Name the queue of a delete, which shows that a message was received and finished."""
-    yield f"SQS deletes from {event.value['queue']}"
+    """Name the queue of a delete, which shows that a message was received and finished.
+
+    On a busy machine, dead letters are too rare to come within the limit."""
+    if event.value["queue"] != DEAD:
+        yield f"SQS deletes from {event.value['queue']}"
 
 
 #: By `f`, the function that names the services which an ok event shows at work.

@@ -38,10 +38,13 @@ class BlockingLink:
         self._writer = writer
         self._operations = count(1)
         self._wires: dict[tuple[HostPort, str], Wire] = {}
+        self._failed_host: str | None = None
 
     def any_address(self) -> HostPort:
-        host, _, port = self.random.choice(self._spec.bootstrap.split(",")).rpartition(":")
-        return host, int(port)
+        """Choose a node other than the last that failed, where each further attempt may cost a whole timeout."""
+        servers = [server.rpartition(":") for server in self._spec.bootstrap.split(",")]
+        addresses = [(host, int(port)) for host, _, port in servers]
+        return self.random.choice([one for one in addresses if one[0] != self._failed_host] or addresses)
 
     def among_brokers(self, address: HostPort) -> HostPort:
         return address[0], KAFKA_PORTS[INTERNAL]
@@ -57,6 +60,7 @@ class BlockingLink:
                     _CONNECT_S,
                 )
             except OSError:
+                self._failed_host = address[0]
                 wire.close()
                 raise
             self._wires[address, purpose] = wire
@@ -69,6 +73,7 @@ class BlockingLink:
         try:
             return wire.ask(request, version, answer)
         except OSError:
+            self._failed_host = address[0]
             self._wires.pop((address, purpose)).close()
             raise
 

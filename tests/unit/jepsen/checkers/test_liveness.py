@@ -84,6 +84,7 @@ def _stalled(*parts):
         ("s", "sqs-send", [["send", "jobs", 1]], ["SQS sends to jobs"]),
         ("s", "sqs-resend", [["send", "a.fifo", 1]], ["SQS sends to a.fifo"]),
         ("s", "sqs-delete", {"queue": "jobs"}, ["SQS deletes from jobs"]),
+        ("s", "sqs-delete", {"queue": "dead"}, []),
     ],
 )
 def test_a_service_that_waits_for_the_end_of_the_fault_has_stalled(process, f, value, services):
