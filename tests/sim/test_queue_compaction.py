@@ -7,9 +7,11 @@ from tests.sim.staged_queue import QUEUE, managed, offsets, staged, start_at
 from tests.support.clients.kafka_messages import build
 
 from odradek.node.log_dirs.cleaner import LogCleaner
+from odradek.node.queues.management.actions import manage
 from odradek.node.queues.upkeep import compaction
 from odradek.node.queues.upkeep.retention import RetentionUpkeep
 from odradek.proto.kafka.api import ApiKey, request_class
+from odradek.proto.kafka.messages.between_nodes import ManageSharePartitionRequest, ShareAction
 
 FINISHED = bytes(500)
 FREED_S = 15
@@ -117,6 +119,30 @@ def test_the_original_of_a_dead_letter_stays_for_a_redrive(stage):
     assert worker.acknowledge([14], ACCEPT) == "NONE"
     stage.wait(FREED_S)
     assert managed(stage, "DESCRIBE").counts.lag == 1
+
+
+@pytest.mark.ci
+def test_the_original_of_a_letter_that_is_redriven_by_its_id_during_a_round_stays(stage, monkeypatch):
+    worker = Worker(stage, "t")
+    stage.write("t", b"delayed", headers=delay(1000))
+    for value in b"dead", b"redriven":
+        stage.write("t", value)
+        assert worker.acknowledge(worker.fetch(), REJECT) == "NONE"
+    make_list = compaction._PartitionCompaction._list
+    request = ManageSharePartitionRequest(
+        group_id="t", topic_id=stage.topic_ids["t"], action=ShareAction.REDRIVE_ONE, offset=3
+    )
+
+    async def redrive_and_list(self, *arguments):
+        monkeypatch.setattr(compaction._PartitionCompaction, "_list", make_list)
+        await manage(self._shares, request)
+        return await make_list(self, *arguments)
+
+    pass_traffic(stage, worker)
+    monkeypatch.setattr(compaction._PartitionCompaction, "_list", redrive_and_list)
+    stage.wait(FREED_S)
+    assert kept(stage) == [b"delayed", b"dead", b"redriven"]
+    assert worker.fetch() == [3]
 
 
 def test_a_queue_that_is_reset_into_gaps_gets_only_the_records_that_are_left(stage):

@@ -9,7 +9,7 @@ A consumer group on the dead-letter topic could not guarantee that, because its 
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_left, insort
+from bisect import bisect_left
 from collections.abc import AsyncIterator
 from copy import copy
 from typing import Final, NamedTuple
@@ -240,7 +240,7 @@ async def remove_letter(
     if is_first:
         _advance(share, queue, place, place.end if place.count == 1 else letter.offset + 1, 1)
     else:
-        insort(place.removed, letter.offset)
+        place.removed = sorted([*place.removed, letter.offset])
         place.count -= 1
         queue.has_progressed = True
     share.serve_soon()

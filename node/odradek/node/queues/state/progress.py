@@ -23,7 +23,9 @@ _CURSOR_FIELDS: Final = 1 + len(Cursor._fields)
 
 
 class DeadLetterPlace(Struct):
-    """The offsets of a dead-letter partition among which a share partition's `count` letters are."""
+    """The offsets of a dead-letter partition among which a share partition's `count` letters are.
+
+    Its lists are replaced, never changed, because the copy in a compaction's snapshot shares them."""
 
     topic_id: bytes = uuid("0+")
     partition: int = int32("0+")
