@@ -276,18 +276,17 @@ def test_a_leader_whose_large_packets_are_lost_is_set_aside(start, monkeypatch):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("port", [None, 9093], ids=["cut", "port"])
-def test_a_controller_that_no_broker_reaches_lets_another_take_over(start, port):
+def test_a_controller_that_no_broker_reaches_gives_up_all_that_it_leads(start, port):
     world = start(controllers=3)
     active = controller(world)
     for broker in world.cluster.brokers:
         world.network.cut(broker.machine, active.machine, port)
     world.until(lambda: not active.is_controller(), 3, "another controller is active")
-    for _ in range(8):
-        world.run(0.5)
-        assert len(fenced(world)) < 2
-    assert all(
-        one.broker._node.lease.is_held() for one in world.cluster.brokers if one.node_id not in fenced(world)
-    )
+    world.until(lambda: not active.leads_something(), 3, "its shards have moved")
+    for _ in range(12):
+        world.run(0.25)
+        assert not active.leads_something()
+    assert all(one.broker._node.lease.is_held() for one in world.cluster.brokers)
 
 
 def slow_down(*nodes):

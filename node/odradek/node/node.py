@@ -357,14 +357,17 @@ class Node:
         self.service_state = ServiceState(config, new_timer, lambda: self.reachability.has_silent)
         if self._quorum is not None:
             self._quorum.may_coordinate = self._may_coordinate
+            self._quorum.live_brokers = lambda: {broker.broker_id for broker in self.image.live_brokers}
             self.service_state.subscribe(self._quorum.place_shards)
 
     def _may_coordinate(self, node_id: int) -> bool:
-        """Whether a voter is in service, as far as this node knows. One that is only a controller always is."""
+        """Whether a voter is in service, as far as this node knows."""
         if node_id == self.node_id and self.service_state.why_out:
             return False
         broker = self.broker(node_id)
-        return broker is None or not broker.fenced
+        if broker is None:
+            return not self.quorum.broker_contact.is_cut_off(node_id)
+        return not broker.fenced
 
     def _make_gateway(self, ports: NodePorts) -> None:
         self.publish = PublishService(

@@ -15,6 +15,8 @@ from odradek.node.metadata.image import MetadataImage
 
 SETTLE_MS: Final = 750
 """In this time a broker withdraws a report that was out of date, and the other brokers add theirs."""
+HEALING_MS: Final = 750
+"""After a report is withdrawn, the others need this much longer. The last one of a fault that heals blames no host."""
 RETURN_MS: Final = 2_000
 """A broker that returns gets this much longer to find that it reaches the others again."""
 ANNOUNCE_MS: Final = 20_000
@@ -46,6 +48,7 @@ class BrokenLinks:
     def __init__(self, controller_id: int) -> None:
         self._controller_id = controller_id
         self._reports: dict[int, _Report] = {}
+        self._healing_until_ms = 0
 
     def __bool__(self) -> bool:
         return bool(self._reports)
@@ -62,6 +65,8 @@ class BrokenLinks:
                 report.since_ms[target] = now_ms + RETURN_MS
             else:
                 report.since_ms[target] = before.since_ms.get(target, now_ms)
+        if before.since_ms.keys() - report.since_ms.keys():
+            self._healing_until_ms = now_ms + HEALING_MS
         if report.since_ms:
             self._reports[source] = report
         if not counts(source):
@@ -80,7 +85,8 @@ class BrokenLinks:
         """Return the links whose ends are both alive. `heard_ms` says when the controller has last heard a node."""
         broken = []
         for link in self.reported(counts):
-            settled_ms = self._reports[link.source].since_ms[link.target] + SETTLE_MS
+            since_ms = self._reports[link.source].since_ms[link.target]
+            settled_ms = max(since_ms, self._healing_until_ms) + SETTLE_MS
             if heard_ms(link.source) >= settled_ms and heard_ms(link.target) >= settled_ms:
                 broken.append(link)
         return broken

@@ -22,6 +22,7 @@ from odradek.node.coordinator.shard_count import check_shard_count, note_shard_c
 from odradek.node.log_dirs.identity import METADATA_FOLDER
 from odradek.node.ports import NodePorts, OnAsk, RaftTransport
 from odradek.node.quorum import shard_leaders
+from odradek.node.quorum.broker_contact import BrokerContact
 from odradek.node.quorum.known_voters import KnownVoters, VotersFile, read_known_voters, write_known_voters
 from odradek.node.quorum.raft_peers import RaftPeers
 from odradek.node.quorum.voter_setting import VoterSetting
@@ -126,7 +127,9 @@ class LocalQuorum:
         self._announced_id: int | None = None
         """The active controller that was last logged."""
         self.may_coordinate: Callable[[int], bool] = lambda node_id: True
-        """Whether a voter may lead coordinator shards: it is not a fenced broker."""
+        """Whether a voter may lead coordinator shards: it is neither fenced nor cut off from the brokers."""
+        self.live_brokers: Callable[[], set[int]] = set
+        self.broker_contact = BrokerContact(config.node_id)
         self.balance_interval_s = _BALANCE_INTERVAL_S
         self.settled_after_s = _SETTLED_S
         self.patience_s = _PATIENCE_S
@@ -448,10 +451,11 @@ class LocalQuorum:
         if self.voter_changes is not None and self.metadata.is_leader:
             self.voter_changes.add_learners(self._registered)
         self._announce_controller()
+        self.broker_contact.check(self.live_brokers() - self.metadata.membership.members)
         self.place_shards()
 
     def place_shards(self) -> None:
-        """Start to move this node's coordinator shards to their preferred leaders, or all away if it is fenced."""
+        """Start to move this node's coordinator shards to their preferred leaders, or all away if it may lead none."""
         node_id = self._config.node_id
         if self.may_coordinate(node_id):
             shard_leaders.balance(node_id, self._shards, self._is_settled)

@@ -78,6 +78,8 @@ class RemoteQuorum:
         """For each controller that answers, the terms of the Raft groups that it leads."""
         self._terms = [0] * (1 + config.coordinator_shards)
         self._polling: set[int] = set()
+        self._unreachable: set[int] = set()
+        """The controllers whose last poll has failed."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._applying = asyncio.Lock()
         self._news = asyncio.Event()
@@ -131,6 +133,7 @@ class RemoteQuorum:
                 response = await self._poll(node_id, working_on, wants_snapshot)
             except _FAILURES as error:
                 failures += 1
+                self._unreachable.add(node_id)
                 self._note_leads(node_id, {})
                 if failures > _SILENT_FAILURES:
                     reason = str(error) or "no answer in time"
@@ -142,6 +145,7 @@ class RemoteQuorum:
                     )
                 await asyncio.sleep(min(_PAUSE_S_MIN * failures, _PAUSE_S_MAX))
                 continue
+            self._unreachable.discard(node_id)
             failures, wants_snapshot = 0, response.needs_snapshot
             self._note_voters(response, address)
             if node_id < 0:
@@ -154,6 +158,7 @@ class RemoteQuorum:
             self._note_leads(node_id, {one.group: one.term for one in response.leads})
             await self._apply(response)
         self._polling.discard(node_id)
+        self._unreachable.discard(node_id)
         self._note_leads(node_id, {})
 
     async def _poll(self, node_id: int, working_on: set[int], wants_snapshot: bool) -> PollControllerResponse:
@@ -167,6 +172,7 @@ class RemoteQuorum:
             groups=sorted(self._leads.get(node_id, ())),
             working_on=sorted(working_on),
             broker_epoch=self._broker_epoch(),
+            unreachable_controllers=sorted(one for one in self._unreachable if one >= 0),
         )
         if node_id >= 0 and self._node_id in image.brokers:
             request.topic_ids = list(islice(image.topics_by_id, _SAMPLED_TOPICS))

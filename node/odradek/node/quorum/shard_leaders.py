@@ -29,7 +29,7 @@ def balance(node_id: int, shards: Sequence[RaftGroup], is_settled: Callable[[int
 
 
 def give_up(node_id: int, shards: Sequence[RaftGroup], may_take_over: Callable[[int], bool]) -> None:
-    """Start to move each coordinator shard that this fenced node leads to another voter that answers.
+    """Start to move each coordinator shard that this node leads, but may not, to another voter that answers.
 
     The successor need not be caught up, because Raft completes its log during the transfer."""
     moves: list[str] = []
@@ -44,7 +44,7 @@ def give_up(node_id: int, shards: Sequence[RaftGroup], may_take_over: Callable[[
             moves.append(f"{number} to node {successor}")
             group.transfer_leadership(successor).add_done_callback(_log_failed_transfer)
     if moves:
-        log.info("this node is fenced, and gives up its coordinators: shard %s", ", ".join(moves))
+        log.info("this node is fenced or cut off, and gives up its coordinators: shard %s", ", ".join(moves))
 
 
 async def hand_over(node_id: int, groups: Sequence[RaftGroup]) -> None:

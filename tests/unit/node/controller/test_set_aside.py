@@ -127,6 +127,15 @@ async def test_a_report_that_is_soon_withdrawn_fences_no_broker(brokers):
         assert await brokers.run_ms(250) == []
 
 
+async def test_the_last_report_of_a_fault_that_heals_fences_no_broker(brokers):
+    brokers.broken = {(1, 2), (2, 3), (3, 1)}
+    assert await brokers.run_ms(5_000) == []
+    brokers.broken = {(2, 3)}
+    assert await brokers.run_ms(1_000) == []
+    brokers.broken.clear()
+    assert await brokers.run_ms(2_000) == []
+
+
 async def test_a_broker_of_an_earlier_release_is_fenced_a_lease_after_its_last(brokers):
     brokers.old = {3}
     brokers.broken = {(2, 3)}

@@ -48,7 +48,7 @@ class PollControllerRequest(Message, key=10001, versions="0", flexible="0+"):
 
     `groups`: the Raft groups that this controller led in its last response. `working_on`: the ids of its relayed
     requests that the broker has taken and not answered yet. `topic_ids`: a few topics of the broker's metadata, if
-    that has its registration.
+    that has its registration. `unreachable_controllers`: those whose last poll has failed.
     """
 
     broker_id: int = int32("0+")
@@ -59,6 +59,7 @@ class PollControllerRequest(Message, key=10001, versions="0", flexible="0+"):
     working_on: list[int] = array(int64, "0+")
     topic_ids: list[bytes] = array(uuid, "0+", tag=0)
     broker_epoch: int = int64("0+", default=-1, tag=1)
+    unreachable_controllers: list[int] = array(int32, "0+", tag=2)
 
 
 class PollControllerResponse(Message, key=10001, versions="0", flexible="0+"):

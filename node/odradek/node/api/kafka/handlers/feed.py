@@ -42,6 +42,7 @@ async def poll_controller(
     response = PollControllerResponse(node_id=node.node_id)
     if request.broker_id >= 0:
         node.controller.on_broker_request(request.broker_id, request.broker_epoch, context.liveness)
+        node.quorum.broker_contact.on_poll(request.broker_id, request.unreachable_controllers)
         response = await node.feed.poll(request, node.quorum.groups)
     addresses = node.quorum.peers.addresses_at(context.listener, node.image.controllers)
     for voter in sorted(node.quorum.metadata.membership.voters):
