@@ -1,5 +1,6 @@
 """What the clients of each protocol see of a node that reaches no other node, in virtual time."""
 
+import asyncio
 from unittest.mock import patch
 
 import pytest
@@ -14,8 +15,10 @@ from tests.support.clients.kafka_messages import build
 from tests.support.clients.schema_registry import record
 
 from odradek.common.slices import finish
+from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.queues.queue_service import receive
-from odradek.node.api.grpc.records.record_service import consume
+from odradek.node.api.grpc.records.record_service import consume, publish_stream
+from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.api.kafka.handlers.offset_report import report_offsets
 from odradek.node.api.management.health import _why_not_serving
 from odradek.node.net.listener import STAY_S
@@ -237,3 +240,29 @@ def test_the_registry_answers_from_memory_and_lets_no_other_request_wait_long(st
             clients.http("POST /subjects/s/versions", record("a"))
         assert stage.now_ms() - began_ms < 1000 * MOVED_S
         assert clients.http("GET /subjects") == ["s"]
+
+
+@pytest.mark.ci
+def test_a_publishing_stream_that_is_sent_away_says_how_many_records_it_has_written(stage):
+    node = stage.node
+    call = GrpcCall(node.broker._node, node.broker._node.router.own)
+    requests = [record_service_pb2.PublishStreamRequest(topic="t", records=[{}, {}])]
+    refusals = []
+
+    class Requests:
+        async def read(self):
+            if requests:
+                return requests.pop()
+            call.why_sent_away = NO_CONTACT
+            asyncio.current_task().cancel()
+            return await asyncio.sleep(1)
+
+    async def publish():
+        try:
+            await publish_stream(call, Requests())
+        except StatusError as refusal:
+            refusals.append((refusal.message, refusal.metadata["records"]))
+
+    node.machine.loop.call_soon(lambda: node._lives.append(asyncio.create_task(publish())))
+    stage.wait(1)
+    assert refusals == [(NO_CONTACT, "2")]

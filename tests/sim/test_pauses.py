@@ -289,6 +289,20 @@ def test_a_controller_that_no_broker_reaches_gives_up_all_that_it_leads(start, p
     assert all(one.broker._node.lease.is_held() for one in world.cluster.brokers)
 
 
+@pytest.mark.long
+def test_brokers_with_a_longer_heartbeat_interval_do_not_make_the_controller_resign(start):
+    world = start(controllers=3)
+    for broker in world.cluster.brokers:
+        world.cluster.settings_of[broker.node_id]["broker.heartbeat.interval.ms"] = "1000"
+        broker.kill()
+        broker.start()
+        world.run(2)
+    active, victim = controller(world), world.cluster.brokers[0]
+    victim.cut_power()
+    world.run(6.5)
+    assert controller(world) is active and fenced(world) == [victim.node_id]
+
+
 def slow_down(*nodes):
     for node in nodes:
         node.disk.health = DiskHealth(sync_min_us=2_000_000, sync_max_us=2_000_000)

@@ -27,6 +27,8 @@ NOTICEABLE_MS: Final = 100
 """A disk whose syncs usually take less is not compared with the others."""
 SLOWER_FACTOR: Final = 5
 QUICK_AGAIN_MS: Final = 10_000
+CATCH_UP_MS_MAX: Final = 60_000
+"""How long the writes of a replica that catches up excuse a disk. A throttled move may last for hours."""
 _SAMPLE_MS: Final = 1_000
 _SPAN_MS_MIN: Final = 10_000
 _SAMPLE_AGE_MS_MAX: Final = 15_000
@@ -82,6 +84,7 @@ class SlowDisks:
         self._by_path: defaultdict[str, _Syncs] = defaultdict(_Syncs)
         self._checked_ms = 0
         self._sampled_ms = 0
+        self._catching_up_ms = 0
         self.usual_ms = 0
         """How long a sync usually takes in the slowest directory, or 0 if there have been too few."""
 
@@ -90,15 +93,17 @@ class SlowDisks:
     ) -> list[str]:
         """Return the paths of the slow directories. `others_ms` is the `usual_ms` of the other hosts, or 0.
 
-        A broker that `is_catching_up` writes more than the others, so its syncs then make no disk slow."""
+        A broker that `is_catching_up` writes more than the others, so for a while its syncs make no disk slow."""
         passed_ms = min(now_ms - self._checked_ms, _COUNTED_MS_MAX)
         self._checked_ms = now_ms
+        self._catching_up_ms = self._catching_up_ms + passed_ms if is_catching_up else 0
+        is_excused = 0 < self._catching_up_ms <= CATCH_UP_MS_MAX
         is_sample_due = now_ms >= self._sampled_ms + _SAMPLE_MS
         for log_dir in log_dirs:
             syncs = self._by_path[log_dir.path]
             syncs.follow_running(log_dir.flusher, passed_ms)
             if is_sample_due:
-                syncs.sample(log_dir.flusher, now_ms, is_comparable=not is_catching_up)
+                syncs.sample(log_dir.flusher, now_ms, is_comparable=not is_excused)
             if syncs.previous_ms + syncs.running_ms >= SLOW_MS:
                 longest_ms = max(syncs.previous_ms, syncs.running_ms)
                 self._note_slow(log_dir.path, longest_ms, "writes wait more than 2 s for its disk")

@@ -486,8 +486,7 @@ class BrokerMembership:
             return False
         live = self._state.image.live_brokers
         hosts = {broker.host_id for broker in live}
-        recent_ms = now_ms - self.settings.reachability_check_ms
-        heard = {broker.host_id for broker in live if self._heard_ms(broker.broker_id) > recent_ms}
+        heard = {one.host_id for one in live if self._heard_ms(one.broker_id) > now_ms - _check_ms(one)}
         return len(hosts) > 1 and 2 * len(heard) < len(hosts)
 
     async def _resign(self) -> None:
@@ -521,7 +520,7 @@ class BrokerMembership:
         broker = self._state.image.brokers.get(broker_id)
         if session is None or broker is None or not session.heard:
             return False
-        return self._timer.monotonic_ms() - session.heard_ms >= max(LEASE_MS_MIN, broker.lease_ms) // 2
+        return self._timer.monotonic_ms() - session.heard_ms >= _check_ms(broker)
 
     async def _fence(self, broker_id: int, epoch: int, reason: str | None) -> None:
         """Fence a broker for `reason`. None means an expired session: then a heartbeat can still prevent the fence."""
@@ -568,6 +567,11 @@ class BrokerMembership:
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             log.error("watching brokers failed", exc_info=error)
+
+
+def _check_ms(broker: BrokerImage) -> int:
+    """Return the `reachability_check_ms` of a broker, in which it sends at least one heartbeat."""
+    return max(LEASE_MS_MIN, broker.lease_ms) // 2
 
 
 def _log_fence(broker_id: int, session: BrokerSession | None, reason: str | None) -> None:

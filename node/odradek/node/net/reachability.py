@@ -31,7 +31,7 @@ _RECOVERY_S: Final = 0.5
 """How long one attempt to connect to an unreachable address waits."""
 CLOSED_AFTER_S: Final = (0, 0.005, 0.02, 0.1)
 """The kernel closes the sockets of a killed process one by one."""
-_OUT_OF_RESOURCES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL)
+_OUT_OF_RESOURCES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 """An attempt that fails so says nothing about the other node, which then counts as reachable."""
 
 log = logging.getLogger(__name__)

@@ -59,3 +59,7 @@ def test_the_writes_of_a_replica_that_catches_up_make_no_disk_slow_but_keep_one_
     assert disk.run(30, 400, is_catching_up=True) == {}
     assert list(disk.run(15, 400)) == ["data"]
     assert list(disk.run(60, 400, is_catching_up=True)) == ["data"]
+
+
+def test_a_long_move_does_not_hide_a_slow_disk():
+    assert list(Disk().run(75, 400, is_catching_up=True)) == ["data"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from typing import Final
 
@@ -16,6 +17,7 @@ from odradek.node.gateway.publish import PublishCommand, PublishError
 from odradek.node.partition.replicas import ACKS_ALL
 from odradek.node.queues.catalog.mistaken_names import warning_for_publisher
 from odradek.node.requests.router import after
+from odradek.proto.kafka.errors import ErrorCode
 from odradek.v1 import record_service_pb2 as pb
 
 PRODUCER_NAME_BYTES_MAX: Final = 255
@@ -80,6 +82,12 @@ async def publish_stream(call: GrpcCall, stream: Stream) -> pb.PublishStreamResp
     except StatusError as refusal:
         refusal.metadata["records"] = str(done)
         raise
+    except asyncio.CancelledError:
+        if not call.why_sent_away:
+            raise
+        sent_away = refused(ErrorCode.BROKER_NOT_AVAILABLE, call.why_sent_away)
+        sent_away.metadata["records"] = str(done)
+        raise sent_away from None
     if first is None:
         raise invalid("the stream ended before its first request")
     answer = pb.PublishStreamResponse(
