@@ -245,21 +245,24 @@ def test_the_registry_answers_from_memory_and_lets_no_other_request_wait_long(st
 @pytest.mark.ci
 def test_a_publishing_stream_that_is_sent_away_says_how_many_records_it_has_written(stage):
     node = stage.node
-    call = GrpcCall(node.broker._node, node.broker._node.router.own)
     requests = [record_service_pb2.PublishStreamRequest(topic="t", records=[{}, {}])]
     refusals = []
 
     class Requests:
+        def __init__(self, call):
+            self._call = call
+
         async def read(self):
             if requests:
                 return requests.pop()
-            call.why_sent_away = NO_CONTACT
+            self._call.why_sent_away = NO_CONTACT
             asyncio.current_task().cancel()
             return await asyncio.sleep(1)
 
     async def publish():
+        call = GrpcCall(node.broker._node, node.broker._node.router.own)
         try:
-            await publish_stream(call, Requests())
+            await publish_stream(call, Requests(call))
         except StatusError as refusal:
             refusals.append((refusal.message, refusal.metadata["records"]))
 
