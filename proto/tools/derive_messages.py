@@ -114,6 +114,21 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
             "tag": 10_001,
         },
         {"name": "SlowLogDirs", "type": "[]uuid", "versions": "0+", "taggedVersions": "0+", "tag": 10_002},
+        {"name": "SyncMs", "type": "int32", "versions": "0+", "taggedVersions": "0+", "tag": 10_003},
+        {
+            "name": "UnreachableNodes",
+            "type": "[]int32",
+            "versions": "0+",
+            "taggedVersions": "0+",
+            "tag": 10_004,
+        },
+        {"name": "BoundClients", "type": "int32", "versions": "0+", "taggedVersions": "0+", "tag": 10_005},
+        {"name": "SetAsideId", "type": "int64", "versions": "0+", "taggedVersions": "0+", "tag": 10_006},
+    ],
+    "BrokerHeartbeatResponse": [
+        {"name": "SetAsideId", "type": "int64", "versions": "0+", "taggedVersions": "0+", "tag": 10_000},
+        {"name": "SetAsideReason", "type": "string", "versions": "0+", "taggedVersions": "0+", "tag": 10_001},
+        {"name": "OthersSyncMs", "type": "int32", "versions": "0+", "taggedVersions": "0+", "tag": 10_002},
     ],
     "BrokerRegistrationRequest": [
         {
