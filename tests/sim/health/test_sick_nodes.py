@@ -14,7 +14,6 @@ from tests.sim.health.states import (
     slow_down,
 )
 
-pytestmark = pytest.mark.ci
 
 MISLEADING = {"OdradekBrokerDown", "OdradekShardWithoutLeader", "OdradekNoController"}
 
@@ -33,6 +32,7 @@ def only(findings, alert):
     return found[0]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("name", "state"),
     [
@@ -64,6 +64,7 @@ def test_each_node_names_a_cut_link(name, state):
             assert not report["quorums_without_leader"] and not report["any_node_may_stop"]
 
 
+@pytest.mark.ci
 def test_only_the_commands_find_a_node_that_no_other_node_reaches():
     with sound_cluster(COMBINED) as stage:
         sick, *well = sorted(stage.cluster.nodes, key=lambda one: one is active_controller(stage))
@@ -82,6 +83,7 @@ def test_only_the_commands_find_a_node_that_no_other_node_reaches():
         assert stage.doctor().alerts & {"OdradekLinkCut", *MISLEADING} == {"OdradekBrokerDown"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("failure", ["kill", "freeze", "cut_power"])
 def test_a_node_that_is_down_is_no_cut_link(failure):
     with sound_cluster(COMBINED) as stage:
@@ -99,6 +101,7 @@ def test_a_node_that_is_down_is_no_cut_link(failure):
             )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("layout", [COMBINED, SEPARATE])
 def test_a_node_that_has_returned_is_no_cut_link(layout):
     with sound_cluster(layout) as stage:
@@ -111,6 +114,7 @@ def test_a_node_that_has_returned_is_no_cut_link(layout):
         assert [one for one in statuses if one.condition.unreachable_peers] == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("needed", "effect"), [(2, "are taken out of"), (3, "are not taken out of")])
 def test_a_slow_disk_is_named_with_what_became_of_its_replicas(needed, effect):
     with sound_cluster(COMBINED) as stage:
