@@ -14,7 +14,6 @@ from tests.sim.health.states import (
     slow_down,
 )
 
-
 MISLEADING = {"OdradekBrokerDown", "OdradekShardWithoutLeader", "OdradekNoController"}
 
 
