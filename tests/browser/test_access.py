@@ -139,6 +139,7 @@ def test_a_read_only_console_says_so_and_offers_no_change(new_page, tmp_path):
         expect(page.get_by_role("button", name="Create topic")).to_be_disabled()
         expect(page.locator("main")).to_contain_text("The cluster is well")
         screenshot(page, "new-cluster")
+        page.goto("about:blank")  # or its next poll would find the node gone
 
 
 @pytest.fixture
