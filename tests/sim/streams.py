@@ -125,7 +125,7 @@ class _Kernel:
 
     def __init__(self, network: Network, transport: SimTransport) -> None:
         self._network = network
-        self._transport = weakref.proxy(transport)
+        self._transport = weakref.ref(transport)
         self._scheduler = network.scheduler
         self._silent_since_us: int | None = None
         self.has_ended = False
@@ -145,7 +145,7 @@ class _Kernel:
 
     def _is_repeating(self) -> bool:
         """A silence counts from the first time that the process asks during it."""
-        own, now_us = self._transport, self._scheduler.now_us
+        own, now_us = self._transport(), self._scheduler.now_us
         is_silent = self._network.is_silent(own.machine, own.remote, own.remote_port)
         if not is_silent and not self._network.is_cut(own.remote, own.machine):
             self._silent_since_us = None
