@@ -70,6 +70,8 @@ class DeclaredUpkeep:
         self._shares = shares
         self._catalog = catalog
         self._led: dict[str, _LedQueue] = {}
+        self._without_lease: dict[str, None] = {}
+        """The queues whose visits wait for the lease."""
         self._unvisited: set[str] = set()
         self._visits = VisitSchedule(self._ports.new_timer, self._visit)
         self._grown: dict[str, LogConfig] = {}
@@ -237,6 +239,9 @@ class DeclaredUpkeep:
         image = self._ports.image()
         if led is None or (queue := image.amqp_queue_of(name)) is None:
             return NEVER
+        if not self._ports.lease.is_held():
+            self._without_lease[name] = None
+            self._ports.wakeups.with_lease(self._visit_with_lease)
         if self._must_wait(name):
             return _RETRY_MS
         try:
@@ -249,6 +254,12 @@ class DeclaredUpkeep:
             _put_off(name, failure)
             return _RETRY_MS
         return wait_ms
+
+    def _visit_with_lease(self) -> None:
+        if self._ports.lease.is_held():
+            for name in self._without_lease:
+                self.visit_in(name, 0)
+        self._without_lease.clear()
 
     def _must_wait(self, name: str) -> bool:
         return self._ports.image().is_being_restored(name) or not self._ports.lease.is_held()
