@@ -31,6 +31,7 @@ def _rabbitmq(words, what):
     ]
 
 
+_MACHINES = "Vanished machines and cut links"
 _REQUESTS = "Small requests and latency"
 _SMALL_WRITES = _kafka(
     "One-record writes to 100 partitions, per second", _REQUESTS, "One-record requests, 100 partitions"
@@ -41,6 +42,18 @@ COPIES = [
         "Pause in writes after the node receiving them is killed, seconds",
         "Start and faults of three nodes",
         "A leader is killed: gap in acknowledged writes, librdkafka",
+    ),
+    _kafka(
+        "Pause in writes after that node's machine vanishes, seconds",
+        _MACHINES,
+        "Kafka's protocol: a leader's machine vanishes",
+    ),
+    Copy(
+        "AMQP: pause in writes after that node's machine vanishes, seconds",
+        "RabbitMQ, quorum queue",
+        _MACHINES,
+        "AMQP: a leader's machine vanishes",
+        RABBITMQ,
     ),
     _kafka("Batched writes of 100 bytes, records/s", "Bulk records", "Produce 100 B"),
     _SMALL_WRITES,
