@@ -13,6 +13,7 @@ from odradek.node.controller.state import MetadataState
 from odradek.node.metadata.records import EMPTY_FRAME, ProducerIdsRecord, append_records
 from odradek.node.net.peer import PeerNotReachedError, PeerUnavailableError
 from odradek.node.quorum import feed as feed_module
+from odradek.node.quorum.broker_contact import BrokerContact
 from odradek.node.quorum.feed import MetadataFeed
 from odradek.node.quorum.remote_quorum import RemoteQuorum
 from odradek.proto.kafka.errors import ErrorCode
@@ -49,6 +50,7 @@ def controller(node_id):
     node.quorum = SimpleNamespace(
         groups=groups,
         metadata=groups[0],
+        broker_contact=BrokerContact(node_id),
         peers=SimpleNamespace(addresses_at=lambda *_: {1: ("h", 1), 2: ("h", 2)}),
     )
     node.feed = MetadataFeed(node, lambda: 0)
