@@ -38,7 +38,7 @@ _RETRIABLE: Final = PASSING | {E.SHARE_SESSION_NOT_FOUND, E.INVALID_SHARE_SESSIO
 
 
 class Probe:
-    """`home` is the node that it connects to, or that it asks for leaders and coordinators."""
+    """A client that connects to the node `home`, or asks it for leaders and coordinators."""
 
     def __init__(self, world: SickWorld, client: Client, home: Node, *, is_patient: bool) -> None:
         self.client = client
