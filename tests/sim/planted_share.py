@@ -297,7 +297,12 @@ def share_redrive_by_id_drops_the_record(patch: Patches) -> None:
 
 
 def share_letter_removed_by_id_is_redriven_with_the_rest(patch: Patches) -> None:
-    patch.setattr(redrive, "insort", lambda *_: None)
+    async def unnoted(share: SharePartition, queue: ShareQueue, offset: int, **keywords: Any) -> None:
+        await redrive.remove_letter(share, queue, offset, **keywords)
+        for place in queue.progress.letters:
+            place.removed = []
+
+    patch.setattr(management, "remove_letter", unnoted)
 
 
 def share_untaken_records_expire_only_at_a_fetch(patch: Patches) -> None:
