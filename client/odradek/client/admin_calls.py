@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any, Final
 
@@ -9,6 +10,8 @@ from odradek.client.connection import ClusterConnection, Rpc, rpc_of
 from odradek.v1 import cluster_service_pb2 as cluster_pb
 
 PAGE_SIZE: Final = 500
+RECHECK_S: Final = 1.0
+"""How long queries go to a node before the client asks again whether it is in service."""
 
 AdminTransport = Callable[[Rpc[Any, Any], Any], Awaitable[Any]]
 """Answers a request in place of a connection. A node's console gives one to `Admin` instead of addresses. It serves
@@ -20,6 +23,7 @@ class AdminCalls:
 
     _transport: ClusterConnection | AdminTransport
     _timeout_ms: int
+    _checked_s: float | None = None
 
     @property
     def _connection(self) -> ClusterConnection:
@@ -31,7 +35,22 @@ class AdminCalls:
         method = rpc_of(type(request))
         if callable(self._transport):
             return await self._transport(method, request)
+        await self._check_node_if_due()
         return await self._transport.call(method, request, timeout_ms=self._timeout_ms)
+
+    async def _check_node_if_due(self) -> None:
+        """Leave a node that has gone out of service. It would answer queries with outdated data, and refuse none."""
+        now_s = asyncio.get_running_loop().time()
+        if self._checked_s is None:
+            self._checked_s = now_s  # connecting checks the node
+        elif now_s >= self._checked_s + RECHECK_S and len(self._connection.addresses) > 1:
+            await self._check_node()
+
+    async def _check_node(self) -> None:
+        """Test the connection with a GetCluster, whose response also says whether the node is in service."""
+        request = cluster_pb.GetClusterRequest(identity_only=True)
+        await self._connection.call(rpc_of(type(request)), request, timeout_ms=self._timeout_ms)
+        self._checked_s = asyncio.get_running_loop().time()
 
     async def _call_at(self, address: str, request: Any) -> Any:
         method = rpc_of(type(request))
@@ -48,7 +67,7 @@ class AdminCalls:
 
         If there are several nodes, or the connection may have broken while idle, a GetCluster first tests it."""
         if len(self._connection.addresses) > 1 or self._connection.cluster_id:
-            await self._call(cluster_pb.GetClusterRequest(identity_only=True))
+            await self._check_node()
         method = rpc_of(type(request))
         return await self._connection.call(method, request, timeout_ms=self._timeout_ms, is_repeatable=False)
 

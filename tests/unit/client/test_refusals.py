@@ -108,6 +108,21 @@ async def test_a_node_that_says_so_is_left_before_it_refuses_a_call(was_connecte
         assert await connection.choose() == node.address
 
 
+async def test_an_admin_that_only_queries_leaves_such_a_node(monkeypatch):
+    monkeypatch.setattr("odradek.client.admin_calls.RECHECK_S", 0)
+    async with (
+        healthy_node() as (node, _),
+        OutOfService(node) as out,
+        Admin(f"{out.address},{node.address}") as admin,
+    ):
+        await admin._call_at(out.address, pb.MetadataRequest())
+        await admin._call_at(node.address, pb.MetadataRequest())
+        admin._connection.avoid(node.address)
+        assert (await admin.get_cluster()).answered_by == 1
+        out.why_out = "set aside"
+        assert (await admin.get_cluster()).answered_by == 2
+
+
 async def test_an_operator_can_examine_such_a_node():
     async with healthy_node() as (node, _), OutOfService(node) as out, Admin(out.address) as admin:
         out.why_out = "set aside"
