@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 import time
 from typing import Any
 
@@ -58,6 +60,34 @@ def test_two_members_share_and_the_second_leaves(node: Server, topic: CreateTopi
 
     second.close()
     confluent.poll_until([first], lambda: len(partitions(first)) == 6)
+    first.close()
+
+
+JOINING = """
+import sys
+from confluent_kafka import Consumer
+servers, group, topic = sys.argv[1:]
+consumer = Consumer({"bootstrap.servers": servers, "group.id": group, "session.timeout.ms": 120_000})
+consumer.subscribe([topic])
+consumer.poll(60)
+"""
+
+
+@pytest.mark.ci
+def test_a_consumer_that_is_killed_while_it_joins_gets_no_partitions(node, topic):
+    """The rebalance waits for the first member, which is not polled meanwhile."""
+    name = topic(4)
+    group = f"group-{name}"
+    assignments = []
+    first = confluent.consumer(node, group, session_timeout_ms=120_000)
+    first.subscribe([name], on_assign=lambda client, found: assignments.append(found))
+    confluent.poll_until([], lambda: describe(node, group).state == ConsumerGroupState.STABLE)
+    with subprocess.Popen([sys.executable, "-c", JOINING, node.bootstrap, group, name]) as second:
+        confluent.poll_until([], lambda: len(describe(node, group).members) == 2)
+        second.kill()
+    confluent.poll_until([first], lambda: len(assignments) >= 2)
+    assert len(describe(node, group).members) == 1
+    assert partitions(first) == set(range(4))
     first.close()
 
 

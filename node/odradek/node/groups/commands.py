@@ -31,7 +31,8 @@ class GroupProtocol(NamedTuple):
 class JoinGroup(NamedTuple):
     """A JoinGroup request. `member_id` is "" for a new member. With `known_member_id_required` (version 4+), a new
     dynamic member first gets an id and must join again with it. With `can_skip_assignment` (9+), a returning static
-    leader can be told to skip the assignment."""
+    leader can be told to skip the assignment. `is_connected` says whether the client can still get the response, and
+    is None if another node has forwarded the request."""
 
     group_id: str
     member_id: str
@@ -45,6 +46,7 @@ class JoinGroup(NamedTuple):
     known_member_id_required: bool = True
     can_skip_assignment: bool = True
     reason: str | None = None
+    is_connected: Callable[[], bool] | None = None
 
 
 class JoinedMember(NamedTuple):

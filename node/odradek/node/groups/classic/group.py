@@ -10,7 +10,7 @@ Source: KIP-62, KIP-345; Kafka's `ClassicGroup` for the edge cases.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from enum import Enum
 from itertools import groupby
@@ -58,7 +58,8 @@ TRANSITIONS: Final[dict[GroupState, frozenset[GroupState]]] = {
 @dataclass(slots=True)
 class ClassicMember:
     """A member of a classic group. `join_token` and `sync_token` are its parked JoinGroup and SyncGroup requests.
-    `is_new` means that its first join is still parked, so it cannot heartbeat yet and has a fixed timeout."""
+    `is_new` means that its first join is still parked, so it cannot heartbeat yet and has a fixed timeout.
+    `was_assigned` is false until its first rebalance is complete, so that it cannot own partitions."""
 
     member_id: str
     instance_id: str | None
@@ -71,6 +72,12 @@ class ClassicMember:
     join_token: Token | None = None
     sync_token: Token | None = None
     is_new: bool = False
+    was_assigned: bool = True
+    is_connected: Callable[[], bool] | None = None  # that of its parked JoinGroup
+
+    def has_abandoned_join(self) -> bool:
+        """Whether the client has closed the connection of its parked JoinGroup."""
+        return self.is_connected is not None and not self.is_connected()
 
     def metadata(self, protocol_name: str | None) -> bytes:
         for protocol in self.protocols:
@@ -279,14 +286,16 @@ class ClassicGroup(AnyGroup):
         member.rebalance_timeout_ms, member.session_timeout_ms = timeouts_ms
         self._count_support(member, 1)
 
-    def park_join(self, member: ClassicMember, token: Token) -> None:
+    def park_join(self, member: ClassicMember, token: Token, is_connected: Callable[[], bool] | None) -> None:
         assert member.join_token is None, f"{member.member_id} joins twice"
         member.join_token = token
+        member.is_connected = is_connected
         self.awaiting_joins += 1
 
     def take_join(self, member: ClassicMember) -> Token | None:
         """Remove and return the token of the member's parked JoinGroup, which the caller must answer."""
         token, member.join_token = member.join_token, None
+        member.is_connected = None
         self.awaiting_joins -= token is not None
         return token
 
@@ -301,7 +310,7 @@ class ClassicGroup(AnyGroup):
             if member.instance_id is not None:
                 self.static_members.pop(member.instance_id, None)
         if self.leader_id == member_id:
-            self.leader_id = next(iter(self.members), None)
+            self.leader_id = next(reversed(self.members), None)  # see `elect_joined_leader`
         self.pending_joins.pop(member_id, None)
         self.pending_syncs.pop(member_id, None)
         return member
@@ -325,15 +334,18 @@ class ClassicGroup(AnyGroup):
         return old
 
     def elect_joined_leader(self) -> bool:
-        """Keep the group leader if it has rejoined, or else elect the first member that has. False if none has."""
+        """Keep the group leader if it waits for its JoinGroup response, or else elect the newest member that does.
+
+        A leader that is gone stops the whole group for a session, and the newest member is the least likely to be gone.
+        Returns False if no member has rejoined."""
+        joined = [member for member in self.members.values() if member.join_token is not None]
+        if not joined:
+            return False
         leader = self.members.get(self.leader_id or "")
-        if leader is not None and leader.join_token is not None:
-            return True
-        for member in self.members.values():
-            if member.join_token is not None:
-                self.leader_id = member.member_id
-                return True
-        return False
+        if leader is None or leader.join_token is None or leader.has_abandoned_join():
+            waiting = (member for member in reversed(joined) if not member.has_abandoned_join())
+            self.leader_id = next(waiting, joined[-1]).member_id
+        return True
 
     def start_generation(self, now_wall_ms: int) -> None:
         """Begin the next generation after the join phase. The group becomes Empty if no member is left."""

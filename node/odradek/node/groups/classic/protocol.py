@@ -172,7 +172,7 @@ class ClassicProtocol:
         older = JoinResult(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id)
         self._rebalances.answer_join(group, member, older, out)
         group.update(member, command.protocols, (command.rebalance_timeout_ms, command.session_timeout_ms))
-        group.park_join(member, token)
+        group.park_join(member, token, command.is_connected)
 
     def _add_member(
         self,
@@ -192,11 +192,12 @@ class ClassicProtocol:
             command.session_timeout_ms,
             command.protocols,
             is_new=True,
+            was_assigned=False,
         )
         if group.initial_delay is not None:
             group.new_member_added = True
         group.add(member, command.protocol_type)
-        group.park_join(member, token)
+        group.park_join(member, token, command.is_connected)
         self._rebalances.note(group, member, RebalanceCause.MEMBER_JOINED, "joined", now)
         timeout_ms = self._config.new_member_join_timeout_ms
         self._rebalances.start_session(group, member_id, now.monotonic_ms, timeout_ms)

@@ -197,6 +197,7 @@ class Rebalances:
         for member in missing:
             self.note(group, member, RebalanceCause.REBALANCE_TIMEOUT, "did not join again in time", now)
             self.drop_member(group, member, out)
+        self._drop_abandoned_joins(group, now, out)
         if group.members and not group.elect_joined_leader():
             # Only static members are left and none has come back: wait until they do or their sessions end.
             group.initial_delay = None
@@ -214,6 +215,17 @@ class Rebalances:
             member.is_new = False
             group.pending_syncs[member.member_id] = None
         self._timers.set((SYNC, group.group_id, ""), now.monotonic_ms + group.rebalance_timeout_ms)
+
+    def _drop_abandoned_joins(self, group: ClassicGroup, now: MachineContext, out: Result[object]) -> None:
+        """Remove the dynamic members that have disconnected from their JoinGroup, and were never assigned anything.
+
+        A cooperative consumer of librdkafka that is closed without partitions may send no LeaveGroup. It would hold up
+        the next rebalance for its session, in which time further consumers may be closed."""
+        newcomers = [one for one in group.members.values() if not one.was_assigned]
+        for member in newcomers:
+            if member.instance_id is None and member.has_abandoned_join():
+                self.note(group, member, RebalanceCause.MEMBER_LEFT, "disconnected while it joined", now)
+                self.drop_member(group, member, out)
 
     def current_generation(self, group: ClassicGroup, member: ClassicMember) -> JoinResult:
         """Build the JoinGroup response for a member of the current generation."""
@@ -257,6 +269,7 @@ class Rebalances:
         """Make the group Stable and answer its SyncGroup requests, once the assignment is committed."""
         for member in group.members.values():
             member.assignment = assignments.get(member.member_id, b"")
+            member.was_assigned = True
         group.move_to(STABLE, now.wall_ms)
         self.answer_all_syncs(group, ErrorCode.NONE, now, out)
         self._history.end(group, group.generation, now, out)

@@ -1,7 +1,7 @@
 """Barriers and sessions where a script would hide the point; the rest is in tests/scenarios/group."""
 
 from tests.support.in_process.coordinator_config import coordinator_config
-from tests.support.in_process.group_world import World, join
+from tests.support.in_process.group_world import World, join, stable
 
 from odradek.node.coordinator.result import Result
 from odradek.node.groups.classic.group import GroupState
@@ -44,3 +44,52 @@ def test_only_static_members_are_left_and_none_comes_back():
     world.advance(8_000)
     joined = world.answer(back)
     assert isinstance(joined, JoinResult) and joined.leader_id == "i2-2"
+
+
+def disconnected():
+    return False
+
+
+def test_a_new_member_that_has_disconnected_is_left_out_unless_it_is_static():
+    world = World()
+    leader = stable(world).member_id
+    gone = world.do(GroupShard.join, join(is_connected=disconnected))
+    world.do(GroupShard.join, join(instance="static", is_connected=disconnected))
+    world.do(GroupShard.join, join(is_connected=lambda: True))
+    joined = world.ask(GroupShard.join, join(leader))
+    assert [one.member_id for one in joined.members] == [leader, "static-3", "c-4"]
+    assert joined.leader_id == leader
+    assert world.answer(gone).error is ErrorCode.UNKNOWN_MEMBER_ID
+
+
+def test_a_leader_that_has_disconnected_stays_a_member_and_another_leads():
+    """It may own partitions, and may only have lost its connection."""
+    world = World()
+    leader = stable(world).member_id
+    waiting = world.do(GroupShard.join, join())
+    world.do(GroupShard.join, join(instance="static", is_connected=disconnected))
+    world.ask(GroupShard.join, join(leader, is_connected=disconnected))
+    joined = world.answer(waiting)
+    assert joined.leader_id == joined.member_id
+    assert leader in [one.member_id for one in joined.members]
+
+
+def test_the_newest_member_succeeds_a_leader_whose_session_ends():
+    world = World()
+    stable(world)
+    world.do(GroupShard.join, join())
+    newest = world.do(GroupShard.join, join())
+    world.advance(10_000)
+    joined = world.answer(newest)
+    assert joined.leader_id == joined.member_id
+
+
+def test_a_member_whose_first_rebalance_failed_is_left_out_when_it_disconnects():
+    world = World()
+    leader = stable(world).member_id
+    world.do(GroupShard.join, join())
+    world.ask(GroupShard.join, join(leader))
+    world.do(GroupShard.join, join())
+    world.do(GroupShard.join, join("c-2", is_connected=disconnected))
+    joined = world.ask(GroupShard.join, join(leader))
+    assert [one.member_id for one in joined.members] == [leader, "c-3"]

@@ -180,6 +180,7 @@ def join_group(
         known_member_id_required=version >= 4,
         can_skip_assignment=version >= 9,
         reason=request.reason,
+        is_connected=None if context.liveness is None else context.liveness.is_connected,
     )
     return _write(node, GroupShard.join, command).map(respond)
 
