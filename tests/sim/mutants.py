@@ -285,6 +285,7 @@ MUTANTS = [
     Mutant(sick.sick_vanished_machine_keeps_its_session, 3, sickness="vanished_broker"),
     Mutant(sick.sick_paused_process_taken_for_vanished, 3, sickness="pauses"),
     Mutant(sick.sick_silent_raft_connections_stay_open, 5, sickness="vanished_controller"),
+    Mutant(sick.sick_silent_broker_is_not_asked, 5, sickness="blocked_way_to_the_controller"),
     Mutant(sick.sick_node_is_never_set_aside, 3, sickness="cut_link"),
     Mutant(sick.sick_node_keeps_its_shards, 10, sickness="cut_link"),
     Mutant(sick.sick_node_gets_its_shards_back, 10, sickness="cut_link"),

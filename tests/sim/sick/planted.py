@@ -10,27 +10,35 @@ from odradek.node.controller import set_aside
 from odradek.node.controller.broken_links import BrokenLinks
 from odradek.node.controller.sessions import BrokerSession, BrokerSessions
 from odradek.node.controller.slow_brokers import others_sync_ms
+from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.reachability import Reachability
 from odradek.node.quorum import shard_leaders
 from odradek.node.quorum.quorum import LocalQuorum
 from odradek.node.server.server import Server
 
 
-def _probes_find(patch: Patches, has_vanished: bool) -> None:
+def _probes_find(patch: Patches, is_cut_off: bool) -> None:
     original = BrokerSessions.on_probed
 
     def on_probed(self: BrokerSessions, session: BrokerSession, heard_ms: int, _: bool, now_ms: int) -> None:
-        original(self, session, heard_ms, has_vanished, now_ms)
+        original(self, session, heard_ms, is_cut_off, now_ms)
 
     patch.setattr(BrokerSessions, "on_probed", on_probed)
 
 
 def sick_vanished_machine_keeps_its_session(patch: Patches) -> None:
-    _probes_find(patch, has_vanished=False)
+    _probes_find(patch, is_cut_off=False)
 
 
 def sick_paused_process_taken_for_vanished(patch: Patches) -> None:
-    _probes_find(patch, has_vanished=True)
+    _probes_find(patch, is_cut_off=True)
+
+
+def sick_silent_broker_is_not_asked(patch: Patches) -> None:
+    async def none(*_: object) -> list[int]:
+        return []
+
+    patch.setattr(ControllerRequests, "unreachable_from", none)
 
 
 def sick_silent_raft_connections_stay_open(patch: Patches) -> None:
@@ -88,10 +96,10 @@ def sick_vanished_machine_is_fenced_within_its_lease(patch: Patches) -> None:
     original = BrokerSessions.on_probed
 
     def on_probed(
-        self: BrokerSessions, session: BrokerSession, heard_ms: int, has_vanished: bool, now_ms: int
+        self: BrokerSessions, session: BrokerSession, heard_ms: int, is_cut_off: bool, now_ms: int
     ) -> None:
         session.lease_ends_ms = now_ms
-        original(self, session, heard_ms, has_vanished, now_ms)
+        original(self, session, heard_ms, is_cut_off, now_ms)
 
     patch.setattr(BrokerSessions, "on_probed", on_probed)
 

@@ -20,6 +20,8 @@ VANISHED_CONTROLLER_S: Final = 3.5
 CUT_S: Final = 5
 SLOW_DISK_S: Final = 45
 _SLOW_SYNC_US: Final = 300_000
+_SESSION_GAP_S: Final = 7.5
+"""A controller cannot ask a node that is only a broker why it is silent, and waits for its session."""
 _FLAPS: Final = 4
 _LONG_LEASE_MS: Final = 4_500
 _ELECTION_S: Final = 1.5
@@ -84,6 +86,16 @@ def blocked_broker_port(world: SickWorld) -> None:
 
 def blocked_controller_port(world: SickWorld) -> None:
     _block(world, world.random.choice(world.cluster.voters), RAFT_PORT)
+
+
+def blocked_way_to_the_controller(world: SickWorld) -> None:
+    """One broker cannot connect to the active controller's port, and accepts the controller's connections."""
+    victim = world.choose_broker()
+    controller = world.controller
+    world.start_lanes(victim, controller)
+    world.network.cut(victim.machine, controller.machine, RAFT_PORT)
+    gap_s = CUT_S if victim in world.cluster.voters else _SESSION_GAP_S
+    world.watch(f"{victim} cannot connect to {controller}", gap_s)
 
 
 def slow_disk(world: SickWorld) -> None:
@@ -176,4 +188,5 @@ SICKNESSES: Final[tuple[Sickness, ...]] = (
     long_lease,
     flapping_link,
     slow_disk,
+    blocked_way_to_the_controller,
 )

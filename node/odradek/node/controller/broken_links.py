@@ -17,6 +17,8 @@ SETTLE_MS: Final = 750
 """In this time a broker withdraws a report that was out of date, and the other brokers add theirs."""
 HEALING_MS: Final = 750
 """After a report is withdrawn, the others need this much longer. The last one of a fault that heals blames no host."""
+SILENCE_MS: Final = 1_000
+"""A broker that was not heard for this long may have lost its whole network, which has now healed."""
 RETURN_MS: Final = 2_000
 """A broker that returns gets this much longer to find that it reaches the others again."""
 ANNOUNCE_MS: Final = 20_000
@@ -73,6 +75,16 @@ class BrokenLinks:
             for other in self._reports.values():
                 if source in other.since_ms:
                     other.since_ms[source] = now_ms + ANNOUNCE_MS
+
+    def on_heard(self, broker_id: int, previous_ms: int, now_ms: int) -> None:
+        """Give the others time to withdraw the reports about a broker that they have made during its silence.
+
+        `previous_ms` is the time of the broker's previous heartbeat, or -1."""
+        if now_ms - previous_ms < SILENCE_MS:
+            return
+        for report in self._reports.values():
+            if previous_ms < report.since_ms.get(broker_id, -1) <= now_ms:
+                self._healing_until_ms = now_ms + HEALING_MS
 
     def reported(self, counts: Callable[[int], bool]) -> Iterator[BrokenLink]:
         """Yield the reported links between nodes that count, also those whose ends have not been heard since."""

@@ -5,7 +5,7 @@ response renews the broker's lease (its time-limited right to act as partition l
 background tasks. No response renews a lease while a change that fences the broker is queued or being written.
 
 A broker is fenced
-* when its session expires, which is early if its machine has vanished (`sessions`),
+* when its session expires, which is early if its machine has vanished or cannot reach this one (`sessions`),
 * when its connection breaks and its listener refuses a new one (a probe),
 * when its connection ends after a controlled shutdown, or
 * when its links to other nodes fail (`set_aside`).
@@ -190,8 +190,7 @@ class BrokerMembership:
     ) -> BrokerSession:
         """Extend the broker's session, and start the background work that its heartbeat calls for."""
         broker_id, now_ms = broker.broker_id, self._timer.monotonic_ms()
-        known = self._sessions.get(broker_id)
-        is_first = known is None or not known.heard
+        previous_ms = self._heard_ms(broker_id)
         session = self._sessions.touch(
             broker_id, broker.epoch, heartbeat.metadata_offset, now_ms, heartbeat.lease_ms
         )
@@ -199,7 +198,7 @@ class BrokerMembership:
         self._timer.schedule(self._sessions.next_deadline_ms())
         if session.takeover is not None:
             self._resume_takeovers(broker_id)
-        if is_first and self._has_deferred_shrinks:
+        if previous_ms < 0 and self._has_deferred_shrinks:
             self._start(self._shrink_deferred(broker_id))
         self._note_state(broker_id, session)
         if broker.unwritable and session.unwritable_checked_at != (
@@ -208,7 +207,7 @@ class BrokerMembership:
         ):
             session.unwritable_checked_at = (image.applied_index, self._sessions.heard())
             self._start(self._leave_if_unwritable(broker_id, session))
-        self._sick.on_heartbeat(image, heartbeat, is_first, now_ms)
+        self._sick.on_heartbeat(image, heartbeat, previous_ms, now_ms)
         if self._sick.wants_review and (self._review is None or self._review.done()):
             self._review = spawn(self._sick.review(image, self._rules_of(image), self._timer.monotonic_ms))
         return session
@@ -463,34 +462,46 @@ class BrokerMembership:
         return min(deadlines, default=None)
 
     async def _probe_machine(self, broker_id: int, session: BrokerSession) -> None:
-        """End the session of a silent broker with its lease, if its machine accepts no connection."""
+        """End the session of a silent broker with its lease, if it is cut off and not only busy."""
         heard_ms = session.heard_ms
-        check_s = self.settings.reachability_check_ms / 1000
-        has_vanished = self._probe is not None and await self._probe.has_vanished(broker_id)
-        has_vanished = has_vanished or await self.watch.has_vanished(broker_id, session.epoch, check_s)
-        if (has_vanished or self._is_silent(broker_id)) and self._should_resign():
+        is_cut_off = await self._is_cut_off(broker_id, session.epoch)
+        if (is_cut_off or self._is_silent(broker_id)) and self._hears_few():
+            is_cut_off = False  # early fences would leave too few brokers to take over
             await self._resign()
-        if has_vanished:
+        if is_cut_off:
             try:
                 # To a controller that is cut off, all others seem gone. Its fences must not get into its log.
                 await self._operations.confirm_active()
             except ControllerError:
-                has_vanished = False
-        self._sessions.on_probed(session, heard_ms, has_vanished, self._timer.monotonic_ms())
+                is_cut_off = False
+        self._sessions.on_probed(session, heard_ms, is_cut_off, self._timer.monotonic_ms())
         self._timer.schedule(self._sessions.next_deadline_ms())
 
-    def _should_resign(self) -> bool:
-        """Whether most hosts have fallen silent at once, so that the fault may be this controller's network."""
+    async def _is_cut_off(self, broker_id: int, epoch: int) -> bool:
+        """Whether a broker's machine accepts no connection, or the broker says that it cannot reach this node."""
+        check_ms = self.settings.reachability_check_ms
+        if self._probe is not None:
+            if await self._probe.has_vanished(broker_id):
+                return True
+            if self._node_id in await self._probe.unreachable_from(broker_id, check_ms):
+                return True
+        return await self.watch.has_vanished(broker_id, epoch, check_ms / 1000)
+
+    def _hears_few(self) -> bool:
+        """Whether half of the hosts, and at least two, are silent, so that the fault may be this controller's."""
         now_ms = self._timer.monotonic_ms()
-        if self._resigned_ms is not None and now_ms < self._resigned_ms + _RESIGN_AGAIN_MS:
-            return False
         live = self._state.image.live_brokers
         hosts = {broker.host_id for broker in live}
         heard = {one.host_id for one in live if self._heard_ms(one.broker_id) > now_ms - _check_ms(one)}
-        return len(hosts) > 1 and 2 * len(heard) < len(hosts)
+        silent_count = len(hosts - heard)
+        return silent_count > 1 and 2 * silent_count >= len(hosts)
 
     async def _resign(self) -> None:
-        self._resigned_ms = self._timer.monotonic_ms()
+        """Let another voter become the active controller, unless this one has tried that lately."""
+        now_ms = self._timer.monotonic_ms()
+        if self._resigned_ms is not None and now_ms < self._resigned_ms + _RESIGN_AGAIN_MS:
+            return
+        self._resigned_ms = now_ms
         successor = self._operations.find_successor()
         if successor is not None:
             log.warning("this controller hears few of the brokers, and lets node %d take over", successor)
@@ -575,8 +586,8 @@ def _check_ms(broker: BrokerImage) -> int:
 
 
 def _log_fence(broker_id: int, session: BrokerSession | None, reason: str | None) -> None:
-    if reason is None and session is not None and session.has_vanished:
-        reason = "its lease has ended, and its machine accepts no connection"
+    if reason is None and session is not None and session.is_cut_off:
+        reason = "its lease has ended, and its machine is gone or cut off from this controller"
     level = logging.INFO if session is not None and session.is_shutdown_granted else logging.WARNING
     log.log(
         level,

@@ -5,7 +5,8 @@ each heartbeat. Its session lasts for this controller's timeout, and at least as
 is elected while this one may still acknowledge writes, whatever the settings of the two nodes are.
 
 The rest of the session is patience with a busy process. So after half a lease without a heartbeat, the controller
-probes the broker's machine. If that accepts no connection, the session ends with the lease.
+probes the broker's machine. If that accepts no connection, or the broker says that it cannot reach the controller, the
+session ends with the lease.
 
 A new active controller gives every broker a fresh session and a fresh lease. That outlasts any lease from the previous
 controller, which renewed leases only before this election (a quorum confirmed each), and only for a length that is
@@ -39,7 +40,7 @@ class BrokerSession:
     """No lease that any controller has granted to the broker lasts beyond this time."""
     probe_ms: int | None = None
     """When to probe the broker's machine, unless a heartbeat arrives. None while a probe runs, or could not help."""
-    has_vanished: bool = False
+    is_cut_off: bool = False
     heard_ms: int = -1
     metadata_offset: int = -1
     is_connection_gone: bool = False
@@ -122,7 +123,7 @@ class BrokerSessions:
         session.lapses_ms = now_ms + max(self._timeout_ms, lease_ms)
         session.lease_ends_ms = now_ms + lease_ms
         session.probe_ms = now_ms + lease_ms // 2 if lease_ms < self._timeout_ms else None
-        session.has_vanished = False
+        session.is_cut_off = False
 
     def pop_silent(self, now_ms: int) -> list[tuple[int, BrokerSession]]:
         """Return the brokers whose machines are to be probed now. Each is returned once, until `on_probed`."""
@@ -133,12 +134,12 @@ class BrokerSessions:
                 silent.append((broker_id, session))
         return silent
 
-    def on_probed(self, session: BrokerSession, heard_ms: int, has_vanished: bool, now_ms: int) -> None:
+    def on_probed(self, session: BrokerSession, heard_ms: int, is_cut_off: bool, now_ms: int) -> None:
         """Apply the result of a probe that began when the broker was last heard at `heard_ms`."""
         if session.heard_ms != heard_ms:
             return
-        if has_vanished:
-            session.has_vanished = True
+        if is_cut_off:
+            session.is_cut_off = True
             session.lapses_ms = session.lease_ends_ms
         else:
             session.probe_ms = now_ms + self._heartbeat_ms

@@ -50,6 +50,11 @@ class _Faults:
     def admission_ms(self) -> int:
         return self.last_fault_ms + WAITS_MS[self.level]
 
+    @property
+    def early_admission_ms(self) -> int:
+        """When the host is admitted if a partition takes no writes without it: at once, unless its link flaps."""
+        return self.last_fault_ms + (WAITS_MS[1] if self.level > 1 else 0)
+
 
 @dataclass(frozen=True, slots=True)
 class SetAside:
@@ -108,17 +113,18 @@ class SickHosts:
         self._fenced_epochs[broker_id] = epoch
 
     def on_heartbeat(
-        self, image: MetadataImage, heartbeat: BrokerHeartbeat, is_first: bool, now_ms: int
+        self, image: MetadataImage, heartbeat: BrokerHeartbeat, previous_ms: int, now_ms: int
     ) -> None:
-        """Note a heartbeat. `is_first`: it begins the broker's session with this controller."""
+        """Note a heartbeat. `previous_ms` is when this controller has last heard the broker, or -1."""
         if self.aside is not None:
             self._admit_if_outdated(image, self.aside.host_id)
         if self._links or heartbeat.unreachable_nodes:
+            self._links.on_heard(heartbeat.broker_id, previous_ms, now_ms)
             self._links.on_heartbeat(heartbeat, self._counter(image), now_ms)
         host_id = image.host_of(heartbeat.broker_id)
         if self._fenced_epochs.pop(heartbeat.broker_id, None) == heartbeat.broker_epoch:
             self._on_return(image, host_id, 0, "it has lost the controller again and again", now_ms)
-        elif is_first and heartbeat.set_aside_id:
+        elif previous_ms < 0 and heartbeat.set_aside_id:
             self._on_return(image, host_id, 1, "the previous controller has found its links broken", now_ms)
 
     def _admit_if_outdated(self, image: MetadataImage, host_id: int) -> None:
@@ -165,7 +171,7 @@ class SickHosts:
             self._admit(f"the broken links are those of node {suspects[0]}")
         elif host_id in ends:
             faults.last_fault_ms = max(faults.last_fault_ms, now_ms)
-        elif need.for_min_isr:
+        elif need.for_min_isr and now_ms >= faults.early_admission_ms:
             self._admit("its links work, and a partition needs its replica")
         elif self._heard_ms(host_id) >= faults.admission_ms:
             self._admit(f"its links have worked for {WAITS_MS[faults.level] // 1000} s")

@@ -1,6 +1,6 @@
 """Decides whether a broker's slow log directories count as unwritable, so that its replicas there leave the ISR.
 
-Slow writes are better than refused ones. So that happens for one broker at a time, and only while each replicated
+Slow writes are better than refused ones. So that happens for one host at a time, and only while each replicated
 partition of that broker has `min.insync.replicas` without it, and at least two of three. Otherwise its replicas stay,
 or join again.
 """
@@ -28,7 +28,9 @@ def others_sync_ms(image: MetadataImage, sessions: BrokerSessions, broker_id: in
 
 
 def is_dispensable(image: MetadataImage, broker_id: int, rules_of: RulesOf) -> Steps[bool]:
-    """Whether the partitions that the broker shares with others have enough replicas in sync without it."""
+    """Whether the partitions that the broker shares with others have enough replicas in sync without its host."""
+    host_id = image.host_of(broker_id)
+    own = {one.broker_id for one in image.brokers.values() if one.host_id == host_id}
     for topic in image.topics_by_id.values():
         min_isr = rules_of(topic.name).min_insync_replicas
         for number, partition in enumerate(topic.partitions):
@@ -36,16 +38,17 @@ def is_dispensable(image: MetadataImage, broker_id: int, rules_of: RulesOf) -> S
                 yield
             is_shared = broker_id in partition.replicas and len(partition.replicas) > 1
             needed = max(min_isr, min(2, len(partition.replicas) - 1))
-            if is_shared and len(partition.isr) - (broker_id in partition.isr) < needed:
+            if is_shared and len(set(partition.isr) - own) < needed:
                 return False
     return True
 
 
 def with_slow_as_unwritable(image: MetadataImage, heartbeat: BrokerHeartbeat) -> BrokerHeartbeat:
-    """Count a dispensable broker's slow directories as unwritable, unless another broker has unwritable ones."""
-    if not heartbeat.slow_directories or any(
-        other.unwritable and other.broker_id != heartbeat.broker_id for other in image.live_brokers
-    ):
+    """Count a dispensable broker's slow directories as unwritable, unless another host has unwritable ones."""
+    if not heartbeat.slow_directories:
+        return heartbeat
+    host_id = image.host_of(heartbeat.broker_id)
+    if any(other.unwritable and other.host_id != host_id for other in image.live_brokers):
         return heartbeat
     both = {*heartbeat.unwritable_directories, *heartbeat.slow_directories}
     return replace(heartbeat, unwritable_directories=sorted(both))

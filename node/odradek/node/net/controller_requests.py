@@ -18,6 +18,7 @@ from odradek.node.net.peer import (
     is_listening,
 )
 from odradek.node.net.reachability import Reachability
+from odradek.proto.kafka.messages.between_nodes import FindQuorumRequest, FindQuorumResponse
 from odradek.proto.kafka.schema import Message
 from odradek.raft.ports import Address, CannotBeAskedError, NotAskedError
 
@@ -63,3 +64,16 @@ class ControllerRequests:
         """Whether a node's controller listener accepts no connection. False for a node without one."""
         address = self._address_of(node_id)
         return address is not None and not await self._reachability.accepts(address)
+
+    async def unreachable_from(self, node_id: int, timeout_ms: int) -> list[int]:
+        """Ask another controller which nodes it cannot reach. Empty if it is no controller, or does not say."""
+        if self._address_of(node_id) is None:
+            return []
+        try:
+            response = await self.request(node_id, FindQuorumRequest(), 0, timeout_ms)
+        except (ConnectionError, TimeoutError):
+            return []
+        assert isinstance(response, FindQuorumResponse), response
+        if response.condition is None:
+            return []
+        return [peer.node_id for peer in response.condition.unreachable_peers]

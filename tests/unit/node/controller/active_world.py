@@ -27,10 +27,14 @@ class Listeners:
     def __init__(self):
         self.refusing = set()
         self.vanished = set()
+        self.unreachable = {}
         self.asked = []
 
     async def has_vanished(self, broker_id):
         return broker_id in self.vanished
+
+    async def unreachable_from(self, broker_id, timeout_ms):
+        return self.unreachable.get(broker_id, [])
 
     async def is_listening(self, broker_id):
         self.asked.append(broker_id)

@@ -1,10 +1,15 @@
 """The active controller fences a vanished broker with its lease, and sets aside one end of broken links."""
 
+from dataclasses import replace
+
 import pytest
+from tests.support.in_process.image_world import broker
 from tests.unit.node.controller.active_world import ActiveWorld
 
 from odradek.common.slices import finish
+from odradek.node.controller.brokers import Registration
 from odradek.node.controller.slow_brokers import is_dispensable
+from odradek.node.controller.topics import NewTopic
 
 LEASE_MS = 1_500
 
@@ -82,6 +87,45 @@ async def test_a_machine_that_vanishes_during_a_pause_is_noticed(brokers):
     await brokers.run_ms(3_000)
     brokers.world.listeners.vanished = {2}
     assert await brokers.run_ms(500) == [2]
+
+
+@pytest.mark.parametrize(("unreachable", "fenced"), [([1], [2]), ([3], [])])
+async def test_a_broker_that_cannot_reach_the_controller_is_fenced_with_its_lease(
+    brokers, unreachable, fenced
+):
+    brokers.silent = {2}
+    brokers.world.listeners.unreachable = {2: unreachable}
+    assert await brokers.run_ms(1_250) == []
+    assert await brokers.run_ms(250) == fenced
+
+
+async def test_a_controller_that_loses_most_brokers_waits_for_their_sessions(brokers):
+    brokers.silent = brokers.world.listeners.vanished = {2, 3}
+    assert await brokers.run_ms(6_250) == []
+    assert await brokers.run_ms(250) == [2, 3]
+
+
+async def test_reports_from_an_outage_that_has_ended_fence_no_broker(brokers):
+    brokers.silent = {2}
+    brokers.broken = {(1, 2), (3, 2)}
+    await brokers.run_ms(2_000)
+    brokers.silent = set()
+    assert await brokers.run_ms(1_000) == []
+    brokers.broken.clear()
+    assert await brokers.run_ms(2_000) == []
+
+
+async def test_a_partition_that_needs_the_host_shortens_its_wait_but_lets_no_link_flap(brokers):
+    await brokers.world.controller.create_topics([NewTopic("strict", assignments=[(0, [1, 2]), (1, [1, 3])])])
+    brokers.broken = {(1, 2), (3, 2)}
+    assert await brokers.run_ms(2_000) == [2]
+    brokers.broken.clear()
+    assert await brokers.run_ms(2_000) == []
+    brokers.broken = {(1, 2), (3, 2)}
+    assert await brokers.run_ms(2_000) == [2]
+    brokers.broken.clear()
+    assert await brokers.run_ms(9_500) == [2]
+    assert await brokers.run_ms(1_500) == []
 
 
 async def test_a_new_controller_waits_a_whole_lease(brokers):
@@ -254,3 +298,13 @@ async def test_a_slow_disk_stays_if_only_one_of_three_replicas_would_be_left():
     assert finish(is_dispensable(world.image, 3, world.controller.rules_of(world.image)))
     await world.propose(1, 3)
     assert not finish(is_dispensable(world.image, 3, world.controller.rules_of(world.image)))
+
+
+async def test_all_processes_of_a_host_leave_their_slow_disk():
+    world = await ActiveWorld().start()
+    await world.controller.register_broker(Registration(replace(broker(4), first_process_id=3), "c"))
+    await world.beat(4)
+    await world.create([1, 2, 3], [1, 2, 4])
+    for broker_id in 3, 4:
+        await world.beat(broker_id, slow_directories=world.image.brokers[broker_id].directories)
+    assert [list(world.image.partition("t", number).isr) for number in (0, 1)] == [[1, 2], [1, 2]]
