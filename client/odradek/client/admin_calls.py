@@ -35,8 +35,11 @@ class AdminCalls:
         method = rpc_of(type(request))
         if callable(self._transport):
             return await self._transport(method, request)
+        loop = asyncio.get_running_loop()
+        began_s = loop.time()
         await self._check_node_if_due()
-        return await self._transport.call(method, request, timeout_ms=self._timeout_ms)
+        used_ms = int((loop.time() - began_s) * 1000)
+        return await self._transport.call(method, request, timeout_ms=max(1, self._timeout_ms - used_ms))
 
     async def _check_node_if_due(self) -> None:
         """Leave a node that has gone out of service. It would answer queries with outdated data, and refuse none."""
