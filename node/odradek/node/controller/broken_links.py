@@ -83,6 +83,7 @@ class BrokenLinks:
         if now_ms - previous_ms < SILENCE_MS:
             return
         for report in self._reports.values():
+            # A report that is dated in the future has its time already.
             if previous_ms < report.since_ms.get(broker_id, -1) <= now_ms:
                 self._healing_until_ms = now_ms + HEALING_MS
 

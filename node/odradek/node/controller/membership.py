@@ -466,15 +466,9 @@ class BrokerMembership:
         heard_ms = session.heard_ms
         is_cut_off = await self._is_cut_off(broker_id, session.epoch)
         if (is_cut_off or self._is_silent(broker_id)) and self._hears_few():
-            is_cut_off = False  # early fences would leave too few brokers to take over
             await self._resign()
-        if is_cut_off:
-            try:
-                # To a controller that is cut off, all others seem gone. Its fences must not get into its log.
-                await self._operations.confirm_active()
-            except ControllerError:
-                is_cut_off = False
-        self._sessions.on_probed(session, heard_ms, is_cut_off, self._timer.monotonic_ms())
+        ends_early = is_cut_off and await self._is_well_connected()
+        self._sessions.on_probed(session, heard_ms, ends_early, self._timer.monotonic_ms())
         self._timer.schedule(self._sessions.next_deadline_ms())
 
     async def _is_cut_off(self, broker_id: int, epoch: int) -> bool:
@@ -487,14 +481,26 @@ class BrokerMembership:
                 return True
         return await self.watch.has_vanished(broker_id, epoch, check_ms / 1000)
 
+    async def _is_well_connected(self) -> bool:
+        """Whether this controller's own network works. To one that is cut off, all brokers seem gone."""
+        if self._hears_few() and self._heard_hosts() <= {self._node_id}:
+            return False  # the only voter is a quorum by itself
+        try:
+            await self._operations.confirm_active()
+        except ControllerError:
+            return False
+        return True
+
     def _hears_few(self) -> bool:
-        """Whether half of the hosts, and at least two, are silent, so that the fault may be this controller's."""
+        """Whether at least two hosts, and at least half, are silent, so that the fault may be this controller's."""
+        hosts = {broker.host_id for broker in self._state.image.live_brokers}
+        silent_count = len(hosts - self._heard_hosts())
+        return silent_count > 1 and 2 * silent_count >= len(hosts)
+
+    def _heard_hosts(self) -> set[int]:
         now_ms = self._timer.monotonic_ms()
         live = self._state.image.live_brokers
-        hosts = {broker.host_id for broker in live}
-        heard = {one.host_id for one in live if self._heard_ms(one.broker_id) > now_ms - _check_ms(one)}
-        silent_count = len(hosts - heard)
-        return silent_count > 1 and 2 * silent_count >= len(hosts)
+        return {one.host_id for one in live if self._heard_ms(one.broker_id) > now_ms - _check_ms(one)}
 
     async def _resign(self) -> None:
         """Let another voter become the active controller, unless this one has tried that lately."""

@@ -99,7 +99,14 @@ async def test_a_broker_that_cannot_reach_the_controller_is_fenced_with_its_leas
     assert await brokers.run_ms(250) == fenced
 
 
-async def test_a_controller_that_loses_most_brokers_waits_for_their_sessions(brokers):
+async def test_half_of_the_machines_are_fenced_with_their_leases_if_another_is_heard(brokers):
+    await brokers.world.register(4)
+    await brokers.world.beat(4, lease_ms=LEASE_MS)
+    brokers.silent = brokers.world.listeners.vanished = {3, 4}
+    assert await brokers.run_ms(1_500) == [3, 4]
+
+
+async def test_a_controller_that_loses_all_other_brokers_waits_for_their_sessions(brokers):
     brokers.silent = brokers.world.listeners.vanished = {2, 3}
     assert await brokers.run_ms(6_250) == []
     assert await brokers.run_ms(250) == [2, 3]

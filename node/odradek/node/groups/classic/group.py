@@ -59,7 +59,7 @@ TRANSITIONS: Final[dict[GroupState, frozenset[GroupState]]] = {
 class ClassicMember:
     """A member of a classic group. `join_token` and `sync_token` are its parked JoinGroup and SyncGroup requests.
     `is_new` means that its first join is still parked, so it cannot heartbeat yet and has a fixed timeout.
-    `was_assigned` is false until its first rebalance is complete, so that it cannot own partitions."""
+    `was_assigned` is false for a member that has joined here and has completed no rebalance: it owns no partitions."""
 
     member_id: str
     instance_id: str | None
