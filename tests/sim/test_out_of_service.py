@@ -87,6 +87,38 @@ def open_stream(stage, method, first):
     return responses, stage.client.loop.create_task(use())
 
 
+def fetch(stage, offset):
+    topics = [{"topic": "t", "partitions": [{"fetch_offset": offset, "partition_max_bytes": 1000}]}]
+    return stage.ask("FETCH", 12, topics=topics, connection="reader").responses[0].partitions[0]
+
+
+def list_offset(stage, timestamp):
+    topics = [{"name": "t", "partitions": [{"timestamp": timestamp}]}]
+    return (
+        stage.ask("LIST_OFFSETS", 7, replica_id=-1, topics=topics, connection="reader")
+        .topics[0]
+        .partitions[0]
+    )
+
+
+def test_a_new_kafka_client_gets_no_outdated_end_and_another_node_as_controller(stage):
+    cut_off(stage)
+    until_out(stage)
+    assert fetch(stage, 1).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+    assert list_offset(stage, -1).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+    assert list_offset(stage, -2).offset == 0
+    assert stage.ask("METADATA", 12, topics=[], connection="reader").controller_id == 2
+
+
+@pytest.mark.ci
+def test_a_node_whose_controllers_have_ended_tells_the_end(stage):
+    stage.cluster.voters[0].kill()
+    until_out(stage)
+    assert fetch(stage, 1).high_watermark == 1
+    assert list_offset(stage, -1).offset == 1
+    assert stage.ask("METADATA", 12, topics=[], connection="reader").controller_id == 1
+
+
 def test_a_kafka_client_is_disconnected_again_and_again_and_reads_in_between(stage):
     idle = connect(stage, "idle")
     batch = build_batch([Record(0, stage.now_ms(), None, b"v", ())])
@@ -101,7 +133,7 @@ def test_a_kafka_client_is_disconnected_again_and_again_and_reads_in_between(sta
     new = connect(stage, "new")
     stage.wait(STAY_S - 0.1)
     assert not new.is_lost
-    assert len(stage.batches("t")) == 1
+    assert fetch(stage, 0).records
     stage.wait(1.2)
     assert new.is_lost
     stage.cluster.network.mend()

@@ -323,6 +323,7 @@ class Node:
             self.memory.limit_bytes // 2,
             lambda: ports.random.randrange(1, 2**31),
             new_timer,
+            self.may_be_replaced,
         )
         self.cleaner = LogCleaner(
             log_dirs,
@@ -359,6 +360,10 @@ class Node:
             self._quorum.may_coordinate = self._may_coordinate
             self._quorum.live_brokers = lambda: {broker.broker_id for broker in self.image.live_brokers}
             self.service_state.subscribe(self._quorum.place_shards)
+
+    def may_be_replaced(self) -> bool:
+        """Whether this node is out of service, and the others may go on without it. Not so if they have ended."""
+        return bool(self.service_state.why_out) and not self.reachability.has_only_ended
 
     def _may_coordinate(self, node_id: int) -> bool:
         """Whether a voter is in service, as far as this node knows."""

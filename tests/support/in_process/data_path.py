@@ -113,7 +113,15 @@ def parts(replication, topic_name, new_timer, call_soon, partition_image=lambda 
         loaded_schema_gate=None,
         internal_topics=no_internal,
         fetch=FetchService(
-            replication, topic_name, no_internal, 1 << 24, 100, 1 << 30, count(1).__next__, new_timer
+            replication,
+            topic_name,
+            no_internal,
+            1 << 24,
+            100,
+            1 << 30,
+            count(1).__next__,
+            new_timer,
+            lambda: False,
         ),
         topic_name=topic_name,
         image=SimpleNamespace(partition=partition_image),

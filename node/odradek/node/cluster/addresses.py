@@ -61,10 +61,13 @@ class BrokerAddresses:
         }
         self._image = image
 
-    @property
-    def controller_id(self) -> int:
-        """The controller id for Metadata responses: a live broker, which forwards to the real one, or -1."""
+    def controller_id(self, *, avoids_own_host: bool) -> int:
+        """Return the controller id for Metadata responses: a live broker, which forwards to the real one, or -1."""
         image = self._image()
+        if avoids_own_host:
+            for broker in image.live_brokers:
+                if broker.host_id != image.host_of(self._node_id):
+                    return broker.broker_id
         own = image.brokers.get(self._node_id)
         if own is not None and not own.fenced:
             return self._node_id

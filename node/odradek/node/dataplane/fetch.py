@@ -80,8 +80,9 @@ class FetchService:
         session_bytes_max: int,
         new_session_id: Callable[[], int],
         new_timer: NewTimer,
+        may_be_replaced: Callable[[], bool],
     ) -> None:
-        self.reader = FetchReader(replication, topic_name, internal_topics)
+        self.reader = FetchReader(replication, topic_name, internal_topics, may_be_replaced)
         self.bytes_max = bytes_max
         self.watchers = replication.replicas.watchers
         self.wake_all = replication.replicas.wake_fetches

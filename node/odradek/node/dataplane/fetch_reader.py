@@ -7,7 +7,8 @@ Compaction leaves empty batches (`storage/segment/gaps`). A consumer gets one on
 position. If a follower refetches an offset, it may have rejected corrupt batches, so the leader verifies its own copy.
 
 A node without a lease returns NOT_LEADER_OR_FOLLOWER instead of OFFSET_OUT_OF_RANGE. Another node may lead by now with
-a longer log, and the second error would reset the consumer's position.
+a longer log, and the second error would reset the consumer's position. A node that is cut off also returns the first
+error at the end of its log, which a Kafka consumer would take for the end of the partition.
 
 Source: KIP-320 (fencing), KIP-392 (reading from followers), KIP-595 (diverging epochs).
 """
@@ -111,7 +112,9 @@ class FetchReader:
         replication: Replication,
         topic_name: Callable[[bytes], str | None],
         internal_topics: InternalTopics,
+        may_be_replaced: Callable[[], bool],
     ) -> None:
+        self._may_be_replaced = may_be_replaced
         self._internal_topics = internal_topics
         self._replication = replication
         self._replicas = replication.replicas
@@ -180,8 +183,14 @@ class FetchReader:
         read = PartitionRead(asked, _NONE, (high, stable, offsets.log_start), end, b"", offset >= end)
         # The fetch quota counts what is sent, so nothing else may be read.
         if read.is_at_end or fetch.omits_records:
-            return read
+            return self._unless_outdated(fetch, read)
         return self._records(fetch, read, partition, room, is_first, offset)
+
+    def _unless_outdated(self, fetch: FetchParams, read: PartitionRead) -> PartitionRead:
+        """Return a read that has only offsets, or an error if another leader may have a later end."""
+        if fetch.is_kafka_consumer and self._may_be_replaced():
+            return PartitionRead(read.asked, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        return read
 
     def _check_position(
         self, fetch: FetchParams, asked: FetchPartition, partition: LocalPartition

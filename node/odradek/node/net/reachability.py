@@ -108,6 +108,11 @@ class Reachability:
         """Whether an unreachable node has left its connections open. One whose process has ended closes them."""
         return any(route.is_unreachable and route.has_aborted for route in self._routes.values())
 
+    @property
+    def has_only_ended(self) -> bool:
+        """Whether nodes are unreachable, and all of them have closed their connections."""
+        return self.has_unreachable and not self.has_silent
+
     def is_unreachable(self, address: Address) -> bool:
         """Whether the last check of an address has failed. Asking also tries it again, in the background."""
         route = self._routes.get(address)

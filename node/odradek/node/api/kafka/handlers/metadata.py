@@ -80,7 +80,7 @@ def _describe(
         for one in node.cluster.brokers(context, include_fenced=True)
         if not one.fenced or one.broker_id in lost
     ]
-    controller_id = node.cluster.controller_id
+    controller_id = node.cluster.controller_id(avoids_own_host=node.may_be_replaced())
     topics = yield from _TopicDescriber(node, context, request, version).describe_asked()
     asks_operations = request.include_cluster_authorized_operations
     return MetadataResponse(

@@ -65,7 +65,7 @@ def list_offsets(
             ):
                 in_view.append((listed := _Listed(), at.timestamp))
             else:
-                listed = yield from _list_offset(node, request, topic.name, at)
+                listed = yield from _list_offset(node, context, request, topic.name, at)
             listed.partition_index = at.partition_index
             response.topics[-1].partitions.append(listed)
             yield
@@ -90,7 +90,11 @@ async def _with_view(
 
 
 def _list_offset(
-    node: Node, request: ListOffsetsRequest, topic: str, at: ListOffsetsRequest.ListOffsetsPartition
+    node: Node,
+    context: RequestContext,
+    request: ListOffsetsRequest,
+    topic: str,
+    at: ListOffsetsRequest.ListOffsetsPartition,
 ) -> Steps[_Listed]:
     is_debugger = request.replica_id == _DEBUGGER
     yield from node.replicas.prepare(topic, at.partition_index)
@@ -112,9 +116,12 @@ def _list_offset(
     )
     is_catching_up = replica.is_catching_up
     found = yield from _look_up(partition, at, end)
-    depends_on_end = at.timestamp in (_LATEST, _MAX_TIMESTAMP) or (at.timestamp >= 0 and found.offset < 0)
+    depends_on_end = _depends_on_end(at.timestamp, found)
     if depends_on_end and is_catching_up:  # an earlier leader may have reported a higher end offset
         return _Listed(error_code=ErrorCode.OFFSET_NOT_AVAILABLE)
+    # Unlike gRPC's GetCluster, Kafka's protocol has no other way to say that this node's offsets may be outdated.
+    if depends_on_end and context.connected_ms is not None and node.may_be_replaced():
+        return _Listed(error_code=ErrorCode.NOT_LEADER_OR_FOLLOWER)
     if request.include_ids:
         local = partition.log.local
         found.leader_run_id = _digest(node.incarnation_id)  # which is a secret of the nodes
@@ -123,6 +130,11 @@ def _list_offset(
             progress = b"%d %b" % (local.swaps, local.cleaned.encode())
             found.compaction_id = _digest(node.incarnation_id + progress)
     return found
+
+
+def _depends_on_end(timestamp: int, found: _Listed) -> bool:
+    """Whether further records could change the result of a lookup."""
+    return timestamp in (_LATEST, _MAX_TIMESTAMP) or (timestamp >= 0 and found.offset < 0)
 
 
 def _digest(data: bytes) -> int:
