@@ -472,7 +472,9 @@ class BrokerMembership:
         self._timer.schedule(self._sessions.next_deadline_ms())
 
     async def _is_cut_off(self, broker_id: int, epoch: int) -> bool:
-        """Whether a broker's machine accepts no connection, or the broker says that it cannot reach this node."""
+        """Whether a broker is set aside, accepts no connection, or says that it cannot reach this node."""
+        if self._sick.decision_for(self._state.image, broker_id) is not None:
+            return True
         check_ms = self.settings.reachability_check_ms
         if self._probe is not None:
             if await self._probe.has_vanished(broker_id):

@@ -194,6 +194,14 @@ async def test_a_broker_of_an_earlier_release_is_fenced_a_lease_after_its_last(b
     assert await brokers.run_ms(750) == [3]
 
 
+async def test_a_broker_that_is_set_aside_and_falls_silent_is_fenced_with_its_lease(brokers):
+    brokers.old = {3}
+    brokers.broken = {(2, 3)}
+    assert await brokers.run_ms(1_750) == []
+    brokers.silent = {3}
+    assert await brokers.run_ms(1_500) == [3]
+
+
 async def test_each_relapse_makes_the_host_wait_longer_until_it_restarts(brokers):
     for wait_ms in 10_000, 30_000:
         brokers.cut(2, 3)
