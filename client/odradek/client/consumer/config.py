@@ -42,6 +42,7 @@ class ConsumerConfig:
     isolation_level: str = "read_uncommitted"
     exactly_once: bool = False
     group_protocol: str = "classic"
+    is_instance_id_random: bool = False
     _starts: dict[TopicPartition, Position | None] = field(default_factory=dict, init=False)
 
     def __post_init__(self) -> None:

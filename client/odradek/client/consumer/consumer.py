@@ -162,6 +162,7 @@ class Consumer(Generic[V, K]):
             raise ValueError(TOPICS_ARE_A_LIST)
         chosen["topics"] = tuple(topics)
         chosen["instance_id"] = settings.get("instance_id") or f"{client_id}-{uuid.uuid4().hex}"
+        chosen["is_instance_id_random"] = not settings.get("instance_id")
         self._config = ConsumerConfig(**chosen)  # type: ignore[arg-type]
         self._connection = ClusterConnection(
             bootstrap, client_id=client_id, security=settings.get("security")

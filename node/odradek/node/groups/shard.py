@@ -262,7 +262,7 @@ class GroupShard(Machine):
                 case AssignmentStored():
                     self._protocol.on_assignment_refused(stored, error, now, out)
                 case StaticMemberStored():
-                    self._protocol.on_static_member_refused(stored, now, out)
+                    self._protocol.on_static_member_refused(stored, error, now, out)
                 case GroupStored() | LineChanged():
                     return None  # the leader state has changed too
                 case _:

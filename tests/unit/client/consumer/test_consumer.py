@@ -222,7 +222,7 @@ async def test_a_callback_that_fails_is_heard_of():
     ],
 )
 async def test_what_is_final_ends_everything(status, reason, cls):
-    async with reading(group_id="g") as (consumer, end, _):
+    async with reading(group_id="g", instance_id="fixed") as (consumer, end, _):
         await end.say(assigned((0, 0)))
         commit = asyncio.create_task(consumer.commit({T0: 3}))
         await end.hears("commit")
@@ -238,6 +238,12 @@ async def test_what_is_final_ends_everything(status, reason, cls):
     del commit, consumer, end
     gc.collect()
     assert unheard == []
+
+
+async def test_a_consumer_with_a_random_instance_id_joins_again_when_it_is_fenced():
+    async with reading(group_id="g") as (_, end, streams):
+        end.end(grpc.StatusCode.ABORTED, "FENCED_INSTANCE_ID")
+        await (await streams.opened()).hears("subscribe")
 
 
 async def test_closing_ends_the_iteration():

@@ -312,18 +312,17 @@ class ClassicProtocol:
             self._rebalances.prepare(group, now, out)
 
     def on_static_member_refused(
-        self, stored: StaticMemberStored, now: MachineContext, out: Result[object]
+        self, stored: StaticMemberStored, error: ErrorCode, now: MachineContext, out: Result[object]
     ) -> None:
-        """Start a rebalance, because the log rejected the record of a static member's new id. Its join stays parked."""
+        """Fail the JoinGroup of a static member whose new id the log has rejected, as Kafka does.
+
+        The log rejects records while the shard moves, and the next coordinator would fence a member with that id."""
         group = self._groups.of_type(ClassicGroup, stored.group_id)
         member = group.members.get(stored.member_id) if group is not None else None
-        if (
-            group is not None
-            and member is not None
-            and member.join_token == stored.token
-            and group.is_in(STABLE)
-        ):
-            self._rebalances.prepare(group, now, out)
+        if group is None or member is None or member.join_token != stored.token:
+            return
+        self._rebalances.answer_join(group, member, JoinResult(error, NO_MEMBER_ID), out)
+        self._rebalances.extend_session(group, member, now.monotonic_ms)
 
     # Heartbeat and leave
 

@@ -93,3 +93,16 @@ def test_a_member_whose_first_rebalance_failed_is_left_out_when_it_disconnects()
     world.do(GroupShard.join, join("c-2", is_connected=disconnected))
     joined = world.ask(GroupShard.join, join(leader))
     assert [one.member_id for one in joined.members] == [leader, "c-3"]
+
+
+def test_a_static_member_does_not_learn_an_id_that_a_moving_shard_could_not_store():
+    """The next coordinator would fence it."""
+    world = World()
+    stable(world, instance="i")
+    world.hold = True
+    refused = world.do(GroupShard.join, join(instance="i"))
+    world.refuse(ErrorCode.COORDINATOR_NOT_AVAILABLE)
+    assert world.answer(refused) == JoinResult(ErrorCode.COORDINATOR_NOT_AVAILABLE, "")
+    world.release()
+    joined = world.ask(GroupShard.join, join(instance="i"))
+    assert (joined.error, joined.generation) == (ErrorCode.NONE, 1)
