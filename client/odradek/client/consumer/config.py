@@ -81,6 +81,12 @@ class ConsumerConfig:
         for tp, start in partitions.items():
             self._starts[TopicPartition(*tp)] = None if start is None else Position.of(start)
 
+    def is_fenced_by_itself(self, reason: str) -> bool:
+        """Whether an error says that a new coordinator still knows the member of this consumer's earlier stream.
+
+        No other consumer has a random instance id, so this one can join again."""
+        return reason == "FENCED_INSTANCE_ID" and self.is_instance_id_random
+
     @property
     def is_member(self) -> bool:
         """Whether the consumer joins a group, which assigns its partitions."""

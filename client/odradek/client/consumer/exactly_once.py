@@ -121,11 +121,16 @@ class ExactlyOnceState(ConsumerState):
         promise, self._transacted = self._transacted, None
         if promise is None or promise.done():
             return False
-        if error is None or error.status in _PASSING or error.reason == "ILLEGAL_GENERATION":
+        if error is None or self._is_passing(error):
             promise.set_result(False)
             return True
         promise.set_exception(error)
         return error.status in _REJECTING
+
+    def _is_passing(self, error: OdradekError) -> bool:
+        """Whether the next stream can go on after an error that has ended a transaction."""
+        must_rejoin = error.reason == "ILLEGAL_GENERATION" or self._config.is_fenced_by_itself(error.reason)
+        return must_rejoin or error.status in _PASSING
 
     def fail(self, error: OdradekError) -> None:
         super().fail(error)

@@ -291,10 +291,7 @@ class ConsumeStream(ReconnectingStream):
         return self._config.topics or sorted({topic for topic, _ in self._config.partitions or ()})
 
     def _is_final(self, error: OdradekError) -> bool:
-        if error.reason == "FENCED_INSTANCE_ID" and self._config.is_instance_id_random:
-            # No other consumer has this id: a new coordinator still knows the member of an earlier stream.
-            return False
-        return super()._is_final(error)
+        return not self._config.is_fenced_by_itself(error.reason) and super()._is_final(error)
 
     def _on_answered(self, address: str, first: pb.ConsumeResponse) -> None:
         super()._on_answered(address, first)

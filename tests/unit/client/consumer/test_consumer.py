@@ -246,6 +246,18 @@ async def test_a_consumer_with_a_random_instance_id_joins_again_when_it_is_fence
         await (await streams.opened()).hears("subscribe")
 
 
+@pytest.mark.ci
+async def test_such_a_fence_only_aborts_the_transaction_of_an_exactly_once_consumer():
+    async with reading(group_id="g", exactly_once=True) as (consumer, end, _):
+        await end.say(assigned((0, 0)))
+        await end.say(records(0, [0]))
+        await anext(consumer)
+        transaction = asyncio.create_task(consumer.transact([]))
+        await end.hears("transact")
+        end.end(grpc.StatusCode.ABORTED, "FENCED_INSTANCE_ID")
+        assert await transaction is False
+
+
 async def test_closing_ends_the_iteration():
     async with reading() as (consumer, end, _):
         await end.say(assigned((0, 0)))
