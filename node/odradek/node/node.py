@@ -363,6 +363,8 @@ class Node:
 
     def may_be_replaced(self) -> bool:
         """Whether this node is out of service, and the others may go on without it. Not so if they have ended."""
+        if self.service_state.is_set_aside:
+            return True
         return bool(self.service_state.why_out) and not self.reachability.has_only_ended
 
     def _may_coordinate(self, node_id: int) -> bool:

@@ -486,7 +486,7 @@ class BrokerMembership:
     async def _is_well_connected(self) -> bool:
         """Whether this controller's own network works. To one that is cut off, all brokers seem gone."""
         if self._hears_few() and self._heard_hosts() <= {self._node_id}:
-            return False  # the only voter is a quorum by itself
+            return False  # `confirm_active` proves nothing if this node is the only voter
         try:
             await self._operations.confirm_active()
         except ControllerError:
