@@ -64,6 +64,9 @@ def test_a_queue_is_found_by_its_binding_and_deleted_with_its_consumer(client, p
     faults.expect_refused(404)
     submit(open_dialog(page, "Delete"), "amqp.jobs")
     client.expect(1, "Basic.Cancel")
+    # The list has the queue until its group has gone too. The next test would ask for its details.
+    page.goto("#/queues")
+    expect(page.locator("main")).to_contain_text("No queues")
 
 
 def test_a_policy_is_set_shown_on_its_queue_and_deleted(client, page, tmp_path):
