@@ -65,7 +65,11 @@ def check_removed_voters_can_go(world: World) -> None:
     """All but the active controller are removed and switched off. In the end they are back."""
     cluster = world.cluster
     everybody = frozenset(node.node_id for node in cluster.nodes)
-    world.until(lambda: all(node.is_started for node in cluster.nodes), CHANGE_S, "L2 every node serves")
+
+    def all_serve() -> bool:
+        return all(node.is_started and not node.is_stopping for node in cluster.nodes)
+
+    world.until(all_serve, CHANGE_S, "L2 every node serves")
     left = _change_voters(world, everybody)
     voters = set(everybody)
     while len(voters) > 1:
