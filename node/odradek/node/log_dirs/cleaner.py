@@ -124,7 +124,12 @@ class LogCleaner:
         return sorted(due, key=due.__getitem__, reverse=True)
 
     def _plan(self, log: PartitionLog) -> Steps[CompactionPlan]:
-        if not self._is_wanted(log) or not log.log_dir.responds:
+        def can_compact() -> bool:
+            return self._is_wanted(log) and log.log_dir.responds
+
+        if can_compact():  # `find_local` would recover a log on the event loop
+            yield from self._replicas.prepare(log.topic, log.partition)
+        if not can_compact():
             return CompactionPlan()
         partition = self._replicas.find_local(log.topic, log.partition)  # for the high watermark
         if not isinstance(partition, LocalPartition) or partition.log is not log or partition.image is None:
