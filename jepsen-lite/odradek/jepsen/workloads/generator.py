@@ -75,6 +75,11 @@ class Sends:
                 return key, range(first, self._next)
         return None
 
+    def one_for_each_key(self) -> dict[str, int]:
+        first = self._next
+        self._next = first + len(self._keys)
+        return dict(zip(self._keys, range(first, self._next)))
+
 
 class Transaction(NamedTuple):
     """A planned transaction: its micro-operations and its ending. To abandon it is to drop the producer silently."""
@@ -95,6 +100,14 @@ def transaction(random: Random, sends: Sends) -> Transaction:
     return Transaction(
         steps, "abandon" if chance < ABANDON else "abort" if chance < ABANDON + ABORT else "commit"
     )
+
+
+def probe(sends: Sends) -> Transaction:
+    """Return a transaction that writes to every key and commits.
+
+    It follows a failure. Drawn transactions could leave out a key for so long that it would seem not to recover."""
+    steps: list[list[Any]] = [["send", key, value] for key, value in sends.one_for_each_key().items()]
+    return Transaction([*steps, ["poll"]], "commit")
 
 
 @dataclass(frozen=True, slots=True)

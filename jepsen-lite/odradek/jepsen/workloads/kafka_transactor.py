@@ -18,7 +18,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Produ
 from odradek.jepsen import payload
 from odradek.jepsen.history import SO_FAR, Type, Writer
 from odradek.jepsen.workloads import kafka_client
-from odradek.jepsen.workloads.generator import Sends, Transaction, transaction
+from odradek.jepsen.workloads.generator import Sends, Transaction, probe, transaction
 from odradek.jepsen.workloads.kafka_committed import committed
 from odradek.jepsen.workloads.kafka_reader import collect
 from odradek.jepsen.workloads.pace import Pace
@@ -169,11 +169,13 @@ def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
     sends = Sends(random, spec.keys, spec.first_value)
     transactor = Transactor(spec, Recorder(writer, spec.name))
     pace = Pace(spec.rate, monotonic_ns())
+    has_failed = False
     while not stopping.is_set():
-        planned = transaction(random, sends)
+        planned = probe(sends) if has_failed else transaction(random, sends)
         pace.take(len(planned.steps) - 1)
         began = monotonic_ns()
         error = transactor.carry_out(planned)
+        has_failed = error not in (None, planned.ending, *_FENCED)
         pace.due(now := monotonic_ns())
         slowness = min(max((now - began) / 1e9 / _USUAL_S, 1), _SLOWNESS_MAX) if error in _FENCED else 1
         stopping.wait(slowness * random.uniform(*_PAUSE_S) if transactor.producer is None else pace.wait_s())

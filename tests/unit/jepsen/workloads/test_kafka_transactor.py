@@ -1,5 +1,7 @@
 """Transactions through librdkafka: the history agrees with what is read in the end."""
 
+import threading
+
 from tests.unit.jepsen.workloads.bench import at_least, polled
 
 from odradek.jepsen import history
@@ -39,3 +41,24 @@ def test_a_commit_without_an_answer_is_unknown_and_no_abort_follows(bench, tmp_p
     transactor.carry_out(Transaction([["send", "unanswered/0", 2]], "commit"))
     last = list(history.read(tmp_path / "history"))[-1]
     assert (last.type, last.error, transactor.producer) == ("info", "_TIMED_OUT", None)
+
+
+def test_the_transaction_after_a_failure_writes_to_every_key_and_commits(bench, tmp_path, monkeypatch):
+    spec = bench.spec("kafka-txn-send", {"probed": 9}, 5_000.0, transactional_id="z")
+    errors, planned, stopping = ["_TIMED_OUT", "_FENCED", None], [], threading.Event()
+
+    def carry_out(self, transaction):
+        planned.append(transaction)
+        if len(planned) >= len(errors):
+            stopping.set()
+            return None
+        return errors[len(planned) - 1]
+
+    monkeypatch.setattr(Transactor, "carry_out", carry_out)
+    monkeypatch.setattr(kafka_transactor, "_PAUSE_S", (0, 0))
+    kafka_transactor.run(spec, history.Writer(tmp_path / "history"), stopping)
+    sends = [[step for step in one.steps if step[0] == "send"] for one in planned]
+    assert [len({key for _, key, _ in some}) == 9 for some in sends] == [False, True, False, False]
+    assert planned[1].ending == "commit"
+    values = [value for some in sends for _, _, value in some]
+    assert len(set(values)) == len(values)
