@@ -87,9 +87,9 @@ def open_stream(stage, method, first):
     return responses, stage.client.loop.create_task(use())
 
 
-def fetch(stage, offset):
+def fetch(stage, offset, **fields):
     topics = [{"topic": "t", "partitions": [{"fetch_offset": offset, "partition_max_bytes": 1000}]}]
-    return stage.ask("FETCH", 12, topics=topics, connection="reader").responses[0].partitions[0]
+    return stage.ask("FETCH", 12, topics=topics, connection="reader", **fields).responses[0].partitions[0]
 
 
 def list_offset(stage, timestamp):
@@ -108,6 +108,17 @@ def test_a_new_kafka_client_gets_no_outdated_end_and_another_node_as_controller(
     assert list_offset(stage, -1).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
     assert list_offset(stage, -2).offset == 0
     assert stage.ask("METADATA", 12, topics=[], connection="reader").controller_id == 2
+
+
+@pytest.mark.parametrize("session_epoch", [-1, 0])
+def test_a_fetch_at_an_outdated_end_waits_for_its_error(stage, session_epoch):
+    """Java's consumer repeats it at once."""
+    cut_off(stage)
+    until_out(stage)
+    began_ms = stage.now_ms()
+    refused = fetch(stage, 1, min_bytes=1, max_wait_ms=500, session_epoch=session_epoch)
+    assert refused.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+    assert stage.now_ms() - began_ms >= 500
 
 
 @pytest.mark.ci

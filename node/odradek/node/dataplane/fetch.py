@@ -386,6 +386,8 @@ class FetchOperation(FetchParams):
         """Add a read to the pass, and decide whether it ends the wait or fills the response."""
         asked = read.asked
         found.reads.append(read)
+        if read.is_outdated:
+            return  # this node's metadata still names it as the leader, so Java's consumer would retry in a busy loop
         if read.error and read.error in _UNKNOWN:
             found.unknown += 1
         elif read.end_offset < 0:

@@ -102,6 +102,8 @@ class PartitionRead:
     """For a follower: up to where compaction has removed tombstones and markers, if that is past its fetch offset."""
     behind_gap: int = -1
     """The offset at which to read again, if this read found only the empty batches that compaction leaves; else -1."""
+    is_outdated: bool = False
+    """Whether the error stands for an end offset that another leader may have passed."""
 
 
 class FetchReader:
@@ -189,7 +191,7 @@ class FetchReader:
     def _unless_outdated(self, fetch: FetchParams, read: PartitionRead) -> PartitionRead:
         """Return a read that has only offsets, or an error if another leader may have a later end."""
         if fetch.is_kafka_consumer and self._may_be_replaced():
-            return PartitionRead(read.asked, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+            return PartitionRead(read.asked, ErrorCode.NOT_LEADER_OR_FOLLOWER, is_outdated=True)
         return read
 
     def _check_position(
