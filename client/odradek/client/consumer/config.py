@@ -5,6 +5,7 @@ On a reconnect, Assign carries the consumer's positions. Subscribe cannot, so `C
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
@@ -87,6 +88,10 @@ class ConsumerConfig:
         No other consumer has a random instance id, so this one can join again."""
         return reason == "FENCED_INSTANCE_ID" and self.is_instance_id_random
 
+    def _own_instance_id(self) -> str:
+        """Return the instance id for this process. A fork copies a random id, which must stay unique."""
+        return f"{self.instance_id}-{os.getpid()}" if self.is_instance_id_random else self.instance_id
+
     @property
     def is_member(self) -> bool:
         """Whether the consumer joins a group, which assigns its partitions."""
@@ -107,7 +112,7 @@ class ConsumerConfig:
                 topics=self.topics,
                 topic_pattern=self.topic_pattern or "",
                 group_id=self.group_id or "",
-                instance_id=self.instance_id if self.group_id else "",
+                instance_id=self._own_instance_id() if self.group_id else "",
                 offset_reset=reset,
                 session_timeout_ms=session_ms if self.group_id and self.group_protocol == "classic" else 0,
                 rebalance_timeout_ms=self.rebalance_timeout_ms if self.group_id else 0,

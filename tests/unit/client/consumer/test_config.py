@@ -76,3 +76,13 @@ def test_partitions_and_where_they_begin():
 def test_partitions_are_a_dict_of_topic_partitions(partitions):
     with pytest.raises(TypeError, match="must be a dict"):
         ConsumerConfig(partitions=partitions)
+
+
+@pytest.mark.parametrize(("is_random", "count"), [(True, 2), (False, 1)])
+def test_forked_processes_share_only_a_chosen_instance_id(monkeypatch, is_random, count):
+    config = ConsumerConfig(topics=("t",), group_id="g", instance_id="i", is_instance_id_random=is_random)
+    ids = set()
+    for pid in 1, 1, 2:
+        monkeypatch.setattr("os.getpid", lambda pid=pid: pid)
+        ids.add(config.first_request({}, {}).subscribe.instance_id)
+    assert len(ids) == count
