@@ -72,7 +72,7 @@ class RecordServiceServicer:
     def PublishStream(self, request_iterator, context):
         """Writes the records of many requests, and responds once after the last request. It fails with the same statuses as
         Publish. A failed call's status details contain a `google.rpc.ErrorInfo`, whose `metadata["records"]` says how many
-        records were written before the failure.
+        records were written before the failure. The records of the request that failed may have been written too.
 
         After a broken connection, the number of written records is unknown. Repeating the stream without a `producer_name`
         can duplicate records. With a `producer_name`, the repeat fails with ABORTED if the first attempt wrote more than
@@ -100,7 +100,8 @@ class RecordServiceServicer:
         FAILED_PRECONDITION (INVALID_GROUP_ID) means that you tried to commit offsets on a stream without a `group_id`.
         FAILED_PRECONDITION (INCONSISTENT_GROUP_PROTOCOL) means that the stream cannot join this group, for example because
         `group_id` names a queue. ABORTED (FENCED_INSTANCE_ID) means that another stream with the same `instance_id`
-        replaced this stream. After UNAVAILABLE, reopen the stream at any node.
+        replaced this stream. After a move of the coordinator, that can be your own earlier stream, so reopen the stream if
+        no other consumer can have its `instance_id`. After UNAVAILABLE, reopen the stream at any node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -314,7 +314,7 @@ class ClassicProtocol:
     def on_static_member_refused(
         self, stored: StaticMemberStored, error: ErrorCode, now: MachineContext, out: Result[object]
     ) -> None:
-        """Fail the JoinGroup of a static member whose new id the log has rejected, as Kafka does.
+        """Fail the JoinGroup of a static member whose new id the log has rejected. Its retry replaces that id.
 
         The log rejects records while the shard moves, and the next coordinator would fence a member with that id."""
         group = self._groups.of_type(ClassicGroup, stored.group_id)
