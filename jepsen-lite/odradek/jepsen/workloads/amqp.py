@@ -76,13 +76,22 @@ class AmqpClient:
             self._closed,
             self._closed,
         )
-        self._connection.ioloop.start()
-        self._connection.ioloop.close()
+        self._run_connection()
         error = self._reasons[0]
         self._failed_host = host if error else None
         self._recorder.complete(op, "info" if error else "ok", "amqp-connection", host, error)
         self._stopping.wait(self._lives.away_s())
         return error is None
+
+    def _run_connection(self) -> None:
+        try:
+            self._connection.ioloop.start()
+        except ValueError as error:
+            # pika lets this escape if the connection is reset right after it was established.
+            if not isinstance(error.__context__, OSError):
+                raise
+            self._reasons.append(repr(error.__context__))
+        self._connection.ioloop.close()
 
     def _connected(self, connection: Any) -> None:
         channel = connection.channel(on_open_callback=self._begin)
