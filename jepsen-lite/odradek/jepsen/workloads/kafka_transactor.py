@@ -68,7 +68,7 @@ class Transactor:
                 producer.commit_transaction(_CALL_S)
                 type_, error = "ok", None
         except _FAILURES as failure:
-            error = failure.args[0].name() if isinstance(failure, KafkaException) else "_FATAL"
+            error = _error_name(failure)
         self._recorder.complete(op, type_, "txn", told, error, more)
         self._is_in_place = type_ == "ok"
         if type_ == "info" or planned.ending == "abandon":
@@ -147,6 +147,12 @@ class Transactor:
                 self.producer.abort_transaction(_CALL_S)
         except _FAILURES:
             self.producer = None
+
+
+def _error_name(failure: Exception) -> str:
+    """Return librdkafka's name for one of `_FAILURES`. A SystemError has the fatal error as its cause."""
+    cause = failure.__cause__ if isinstance(failure, SystemError) else failure
+    return cause.args[0].name() if isinstance(cause, KafkaException) else "_FATAL"
 
 
 def _places(offsets: dict[str, int]) -> list[TopicPartition]:

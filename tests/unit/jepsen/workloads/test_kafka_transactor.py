@@ -62,3 +62,11 @@ def test_the_transaction_after_a_failure_writes_to_every_key_and_commits(bench, 
     assert planned[1].ending == "commit"
     values = [value for some in sends for _, _, value in some]
     assert len(set(values)) == len(values)
+
+
+def test_a_fence_that_comes_with_a_delivery_report_is_named(bench, tmp_path):
+    spec = bench.spec("kafka-txn-send", bench.topic("fenced"), transactional_id="shared")
+    old, new = (Transactor(spec, Recorder(history.Writer(tmp_path / name), name)) for name in "ab")
+    assert old.carry_out(Transaction([["send", "fenced/0", 1]], "commit")) is None
+    assert new.carry_out(Transaction([["send", "fenced/0", 2]], "commit")) is None
+    assert old.carry_out(Transaction([["send", "fenced/0", 3]], "commit")) == "_FENCED"
