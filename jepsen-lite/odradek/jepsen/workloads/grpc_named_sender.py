@@ -32,6 +32,8 @@ _NAMES: Final = 4
 _RECORDS: Final = 8
 _DELIVERY_S: Final = 10.0
 _BACKOFF_S: Final = 0.05
+#: The timeout grows by this factor after it has expired. Otherwise no attempt would succeed on an overloaded machine.
+_PATIENCE_GROWTH: Final = 1.5
 
 
 def request_of(name: str, request: NamedRequest) -> record_service_pb2.PublishRequest:
@@ -74,12 +76,15 @@ class NamedSender:
     async def _deliver(self, request: NamedRequest) -> None:
         message = request_of(self._name, request)
         deadline = monotonic_ns() + int(_DELIVERY_S * 1e9)
+        timeout_ms = self._answer_ms
         while True:
             address = self._random.choice(self._addresses)
             try:
-                answer = await self._connection.call_at(address, PUBLISH, message, timeout_ms=self._answer_ms)
+                answer = await self._connection.call_at(address, PUBLISH, message, timeout_ms=timeout_ms)
             except OdradekError as error:
                 name = error_name(error)
+                if name == "DEADLINE_EXCEEDED":
+                    timeout_ms *= _PATIENCE_GROWTH
                 kind = request.failed(name)
                 if kind is None and monotonic_ns() >= deadline:
                     kind = request.given_up(name)
@@ -112,5 +117,5 @@ async def _send(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> 
 
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
-    """Send at the spec's rate until told to stop. Options: "answer_timeout_ms" (300), the wait before a retry."""
+    """Send at the spec's rate until told to stop. Options: "answer_timeout_ms" (300), the first attempt's timeout."""
     asyncio.run(_send(spec, writer, stopping))
