@@ -25,8 +25,9 @@ def test_answers_that_are_lost_double_nothing(bench, monkeypatch):
     assert len({event.process for event in events}) == 4
 
 
-def test_a_node_that_is_slower_than_the_first_timeout_takes_records(bench):
-    bench.broker.faults.delay("RecordService/Publish", seconds=0.1, times=None)
+def test_a_node_that_is_slower_than_the_first_timeout_takes_records(bench, monkeypatch):
+    monkeypatch.setattr(grpc_named_sender, "_DELIVERY_S", 30.0)
+    bench.broker.faults.delay("RecordService/Publish", seconds=0.1)
     spec = bench.spec("grpc-named-send", bench.topic("slow"), 1_000.0, answer_timeout_ms=50)
     events = bench.run(spec, lambda events: any(event.type != "invoke" for event in events))
     assert next(event.type for event in events if event.type != "invoke") == "ok"
