@@ -17,6 +17,7 @@ from typing import Final
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.controller.operations import ControllerError
 from odradek.node.requests.router import after
+from odradek.node.runtime.shielding import shielded
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.raft.core.status import MemberStatus
 from odradek.raft.group import RaftGroup
@@ -56,7 +57,7 @@ class VoterChanges:
             raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, "another change of the voters is in progress")
         work = self.begin(voters)
         if until_committed:
-            await asyncio.shield(work)
+            await shielded(work)
 
     def begin(self, voters: frozenset[int]) -> asyncio.Task[None]:
         """Start a change of the voters and return its task. No other change may be running."""

@@ -8,6 +8,7 @@ from typing import Any
 
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.runtime.deferred import Deferred
+from odradek.node.runtime.shielding import shielded
 from odradek.proto.kafka.errors import ErrorCode
 
 
@@ -29,7 +30,7 @@ class LetterSending:
     async def run(self, batch: Coroutine[Any, Any, None]) -> None:
         """Wait for a batch, which goes on if the caller is cancelled."""
         self.task = asyncio.create_task(batch)
-        await asyncio.shield(self.task)
+        await shielded(self.task)
 
     def cancel(self) -> None:
         if self.task is not None:

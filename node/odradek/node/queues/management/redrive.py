@@ -23,6 +23,7 @@ from odradek.node.queues.state.progress import REMOVED_MAX, DeadLetterPlace
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.requests import one_partition
 from odradek.node.requests.router import NoAnswerError, after
+from odradek.node.runtime.shielding import shielded
 from odradek.proto.kafka.compression import ZSTD
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -174,7 +175,7 @@ class Redrive:
                         return response
                     step = asyncio.create_task(self._step(place, letters[:most], holes))
                     try:
-                        count = await asyncio.shield(step)
+                        count = await shielded(step)
                     finally:  # also if the caller gives up: a copy whose letter stays would be published again
                         await asyncio.wait([step])
                     if not count:
