@@ -114,6 +114,19 @@ class QueueCounts(ExtendedTuple, _QueueCountsItems):
     dropped: int = 0
 
 
+class QueueStop(NamedTuple):
+    """A limit that keeps a partition of a queue from delivering new messages."""
+
+    #: The state of most of the messages that fill the limit: "retries", "in_progress" or "dead_letters".
+    cause: str
+    #: The queue's setting for the limit, or "" if the limit is fixed, as in an SQS queue.
+    setting: str
+    #: The limit, in messages.
+    limit: int
+    #: Whether only one tenant or priority is stopped, because it has filled its half of the limit.
+    partial: bool
+
+
 class _QueuePartitionItems(NamedTuple):
     """The items of a `QueuePartition` as a tuple."""
 
@@ -136,6 +149,8 @@ class QueuePartition(ExtendedTuple, _QueuePartitionItems):
     #: The first 64 bytes of the key whose waiting messages keep an ordered queue from reaching further messages, or
     #: None. To see it, you need the Read permission on the topic.
     blocking_key: bytes | None = None
+    #: The limit that keeps the partition from delivering new messages, or None.
+    stop: QueueStop | None = None
 
 
 class _QueueWorkerItems(NamedTuple):
@@ -355,7 +370,12 @@ def _partition_of(message: Any) -> QueuePartition:
         counts=value_of(QueueCounts, message.counts),
         error=error_of(message),
         blocking_key=_present(message, "blocking_key"),
+        stop=_stop_of(message.stop) if message.HasField("stop") else None,
     )
+
+
+def _stop_of(message: Any) -> QueueStop:
+    return value_of(QueueStop, message, cause=enum_text(message, "cause"))
 
 
 def queue_of(message: Any) -> Queue:

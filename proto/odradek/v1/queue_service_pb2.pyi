@@ -17,6 +17,13 @@ class Outcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     OUTCOME_REJECT: _ClassVar[Outcome]
     OUTCOME_RENEW: _ClassVar[Outcome]
 
+class StopCause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    STOP_CAUSE_UNSPECIFIED: _ClassVar[StopCause]
+    STOP_CAUSE_RETRIES: _ClassVar[StopCause]
+    STOP_CAUSE_IN_PROGRESS: _ClassVar[StopCause]
+    STOP_CAUSE_DEAD_LETTERS: _ClassVar[StopCause]
+
 class MessageState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     MESSAGE_STATE_UNSPECIFIED: _ClassVar[MessageState]
@@ -30,6 +37,10 @@ OUTCOME_ACCEPT: Outcome
 OUTCOME_RELEASE: Outcome
 OUTCOME_REJECT: Outcome
 OUTCOME_RENEW: Outcome
+STOP_CAUSE_UNSPECIFIED: StopCause
+STOP_CAUSE_RETRIES: StopCause
+STOP_CAUSE_IN_PROGRESS: StopCause
+STOP_CAUSE_DEAD_LETTERS: StopCause
 MESSAGE_STATE_UNSPECIFIED: MessageState
 MESSAGE_STATE_READY: MessageState
 MESSAGE_STATE_DELAYED: MessageState
@@ -620,7 +631,7 @@ class QueueCounts(_message.Message):
     def __init__(self, ready: _Optional[int] = ..., in_progress: _Optional[int] = ..., backing_off: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., dead_pending: _Optional[int] = ..., oldest_ready_age_ms: _Optional[int] = ..., next_due_ms: _Optional[int] = ..., expired: _Optional[int] = ..., discarded: _Optional[int] = ..., lost: _Optional[int] = ..., held_bytes: _Optional[int] = ..., last_failure_ms: _Optional[int] = ..., last_expiry_ms: _Optional[int] = ..., last_loss_ms: _Optional[int] = ..., blocked: _Optional[int] = ..., refused: _Optional[int] = ..., dropped: _Optional[int] = ...) -> None: ...
 
 class QueuePartition(_message.Message):
-    __slots__ = ("topic", "partition", "start_offset", "counts", "dead_letter_error", "error", "full", "blocking_key")
+    __slots__ = ("topic", "partition", "start_offset", "counts", "dead_letter_error", "error", "full", "blocking_key", "stop")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     START_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -629,6 +640,7 @@ class QueuePartition(_message.Message):
     ERROR_FIELD_NUMBER: _ClassVar[int]
     FULL_FIELD_NUMBER: _ClassVar[int]
     BLOCKING_KEY_FIELD_NUMBER: _ClassVar[int]
+    STOP_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     start_offset: int
@@ -637,7 +649,20 @@ class QueuePartition(_message.Message):
     error: _error_pb2.Error
     full: bool
     blocking_key: bytes
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., start_offset: _Optional[int] = ..., counts: _Optional[_Union[QueueCounts, _Mapping]] = ..., dead_letter_error: _Optional[str] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ..., full: _Optional[bool] = ..., blocking_key: _Optional[bytes] = ...) -> None: ...
+    stop: QueueStop
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., start_offset: _Optional[int] = ..., counts: _Optional[_Union[QueueCounts, _Mapping]] = ..., dead_letter_error: _Optional[str] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ..., full: _Optional[bool] = ..., blocking_key: _Optional[bytes] = ..., stop: _Optional[_Union[QueueStop, _Mapping]] = ...) -> None: ...
+
+class QueueStop(_message.Message):
+    __slots__ = ("cause", "setting", "limit", "partial")
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    SETTING_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    PARTIAL_FIELD_NUMBER: _ClassVar[int]
+    cause: StopCause
+    setting: str
+    limit: int
+    partial: bool
+    def __init__(self, cause: _Optional[_Union[StopCause, str]] = ..., setting: _Optional[str] = ..., limit: _Optional[int] = ..., partial: _Optional[bool] = ...) -> None: ...
 
 class QueueWorker(_message.Message):
     __slots__ = ("member_id", "client_id", "client_host", "partitions", "active")

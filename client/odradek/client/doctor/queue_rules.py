@@ -7,17 +7,20 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.client.doctor.facts import DoctorFinding, command_for
 from odradek.client.quantities import format_duration_ms, format_size
+from odradek.client.queue_stops import stop_text
 from odradek.client.wording import counted, few, printable
 from odradek.proto.amqp.names import EXPIRY_ARGUMENTS, PLANNED_EXPIRY_ARGUMENTS
 
 if TYPE_CHECKING:
     from odradek.client.aws_descriptions import SqsQueue
-    from odradek.client.queue_descriptions import Queue
+    from odradek.client.queue_descriptions import Queue, QueueStop
 
 #: The age of a queue's oldest ready message from which it is reported.
 QUEUE_BEHIND_MS: Final = 10 * 60_000
 #: A message that has failed, expired or been lost is a warning for this long.
 NEWS_MS: Final = 60 * 60_000
+#: No setting allows more unfinished deliveries. An AMQP queue begins with this limit.
+_HIGHEST_LIMIT: Final = 100_000
 _DROPPED: Final = "They were dropped without a dead letter."
 
 
@@ -26,6 +29,7 @@ def queue_findings(queue: Queue, now_ms: int) -> Iterator[DoctorFinding]:
     yield from _backlog(queue) if queue.sqs is None else _sqs_backlog(queue, queue.sqs)
     yield from _fullness(queue)
     yield from _blocking_key(queue)
+    yield from _stops(queue)
     yield from _deaths(queue, now_ms)
     yield from _stuck_letters(queue)
     yield from _retention(queue, now_ms)
@@ -48,9 +52,17 @@ def _backlog(queue: Queue) -> Iterator[DoctorFinding]:
             "warning", "queue", name,
             f"A message of queue {name} has waited {format_duration_ms(counts.oldest_ready_age_ms)} for a worker"
             f" (ready: {counts.ready}, workers: {len(queue.workers)}).",
-            "Start more workers, or see why they are slow." if queue.workers else "Start its workers.",
+            _advice_on_backlog(queue),
             "OdradekQueueBacklog",
         )  # fmt: skip
+
+
+def _advice_on_backlog(queue: Queue) -> str:
+    if any(one.stop or one.blocking_key is not None for one in queue.partitions):
+        return f"The queue is at a limit, which {command_for('queue describe', queue.name)} names."
+    if queue.sqs:
+        return "See that its receivers run, and start more if they are slow."
+    return "Start more workers, or see why they are slow." if queue.workers else "Start its workers."
 
 
 def _sqs_backlog(queue: Queue, sqs: SqsQueue) -> Iterator[DoctorFinding]:
@@ -70,8 +82,7 @@ def _sqs_backlog(queue: Queue, sqs: SqsQueue) -> Iterator[DoctorFinding]:
             f"A message of queue {name} has waited {format_duration_ms(counts.oldest_ready_age_ms)} for a receiver"
             f" (ready: {counts.ready}, in progress: {counts.in_progress})."
         )
-        advice = "See that its receivers run, and start more if they are slow."
-        yield DoctorFinding("warning", "queue", name, problem, advice, alert)
+        yield DoctorFinding("warning", "queue", name, problem, _advice_on_backlog(queue), alert)
 
 
 def _advice_on_letter_queue(name: str) -> str:
@@ -108,7 +119,7 @@ def _blocking_key(queue: Queue) -> Iterator[DoctorFinding]:
     cause = f"The key '{key}' blocks the ordered queue {name}"
     advice = (
         f"{command_for('queue peek --backing-off', queue.name)} and `--in-progress` show the key's first message."
-        " Let it finish or cancel it, or raise the queue's odradek.share.max.open.records."
+        " Let it finish or cancel it, or spread the messages over more keys."
     )
     if queue.sqs:
         cause = f"The group '{key}' blocks the FIFO queue {name}"
@@ -123,6 +134,37 @@ def _blocking_key(queue: Queue) -> Iterator[DoctorFinding]:
         advice,
         "OdradekQueueBlockedByKey",
     )  # fmt: skip
+
+
+def _stops(queue: Queue) -> Iterator[DoctorFinding]:
+    """Find the limits that keep new messages from workers. Busy workers may fill one as a matter of course."""
+    name = printable(queue.name)
+    is_behind = queue.counts.oldest_ready_age_ms > QUEUE_BEHIND_MS
+    for stop in dict.fromkeys(one.stop for one in queue.partitions if one.stop is not None):
+        stopped = [f"{one.topic}/{one.partition}" for one in queue.partitions if one.stop == stop]
+        where = (
+            f"Queue {name}" if len(stopped) == len(queue.partitions) else f"In {few(stopped)}, queue {name}"
+        )
+        is_usual = stop.cause == "in_progress" and not is_behind
+        yield DoctorFinding(
+            "note" if is_usual else "warning", "queue", name,
+            f"{where} {stop_text(stop)}.",
+            _advice_on_stop(queue, stop),
+        )  # fmt: skip
+
+
+def _advice_on_stop(queue: Queue, stop: QueueStop) -> str:
+    if stop.cause == "dead_letters":
+        return _advice_on_stuck_letters(queue)
+    if stop.cause == "retries":
+        advice = f"{command_for('queue peek --backing-off', queue.name)} shows them. Fix why they fail"
+    else:
+        advice = (
+            f"{command_for('queue peek --in-progress', queue.name)} shows them. See why they take so long"
+        )
+    if stop.setting and stop.limit < _HIGHEST_LIMIT:
+        return f"{advice}, or raise the queue's {stop.setting}."
+    return f"{advice}."
 
 
 def _deaths(queue: Queue, now_ms: int) -> Iterator[DoctorFinding]:

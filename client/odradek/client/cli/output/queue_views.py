@@ -14,6 +14,7 @@ from odradek.client.cli.output.rendering import Table, render
 from odradek.client.cli.records.json_lines import as_json
 from odradek.client.cli.records.record_format import pretty, readable
 from odradek.client.quantities import format_duration_ms, format_size
+from odradek.client.queue_stops import stop_text
 from odradek.client.wording import counted, printable
 from odradek.proto.amqp.properties import PROPERTIES_HEADER
 
@@ -143,6 +144,7 @@ def _partition_data(one: QueuePartition) -> dict[str, Any]:
         "partition": one.partition,
         **(numbers if one.error is None else dict.fromkeys(numbers)),
         "blocking_key": None if one.blocking_key is None else readable(one.blocking_key),
+        "stop": None if one.stop is None else one.stop._asdict(),
         "dead_letter_error": one.dead_letter_error or None,
         "error": one.error and str(one.error),
     }
@@ -174,6 +176,8 @@ def _notes(queue: Queue) -> list[str]:
     if queue.ordered:
         is_blocked = any(one.blocking_key is not None for one in queue.partitions)
         notes.append("blocked" if is_blocked else "ordered")
+    if any(one.stop for one in queue.partitions):
+        notes.append("stopped")
     if queue.full or queue.overflow:
         notes.append("full" if queue.full else "limited")
     if queue.amqp and queue.amqp.single_active_consumer:
@@ -214,6 +218,7 @@ def _summary(queue: Queue) -> Iterable[str]:
     yield from _declaration(queue.amqp) if queue.amqp else ()
     yield from aws_views.sqs_lines(queue.sqs) if queue.sqs else _settings(queue)
     yield from _order(queue)
+    yield from _stops(queue)
     yield from _limits(queue)
     causes = sorted({one.dead_letter_error for one in queue.partitions} - {""})
     if counts.dead_pending:
@@ -256,6 +261,12 @@ def _order(queue: Queue) -> Iterable[str]:
                 f"  blocked:      {one.topic}/{one.partition} reaches no further messages,"
                 f" because too many wait with the {key} '{readable(one.blocking_key)}'"
             )
+
+
+def _stops(queue: Queue) -> Iterable[str]:
+    for one in queue.partitions:
+        if one.stop is not None:
+            yield f"  stopped:      {one.topic}/{one.partition} {stop_text(one.stop)}"
 
 
 def _limits(queue: Queue) -> Iterable[str]:

@@ -21,6 +21,7 @@ from odradek.node.queues.state import look_ahead
 from odradek.node.queues.state.open_records import ACQUIRED, ARCHIVING, BACKING_OFF, READY, REDRIVEN, Span
 from odradek.node.queues.state.progress import recent_deaths
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
+from odradek.node.queues.state.room import stop_of
 from odradek.proto.kafka.messages.between_nodes import ShareCounts
 from odradek.proto.queue_headers import DEFAULT_LANE, valid_queue_headers
 from odradek.storage.log.retention import NEVER
@@ -48,6 +49,7 @@ async def describe(share: SharePartition, queue: ShareQueue, *, for_consumer: bo
     if queue.open.archiving:
         counts.problem = letters.problem
     counts.problem = counts.problem or log_problem(share, queue)
+    counts.stop = stop_of(queue.open, queue.settings, share.partition.log.queue)
     if share.ordering is not None:
         counts.blocked = min(look_ahead.count_blocked(queue), counts.ready)
         counts.blocking_key = look_ahead.blocking_key(queue)

@@ -44,6 +44,7 @@ Around these:
 
 * `acknowledgements` has a member's answers, and `settings` the group's settings and behaviours.
 * `key_order` and `look_ahead` make the records of one key wait for each other, in an ordered queue.
+* `room` limits the records that are in progress or back off, and names the limit that has stopped a queue.
 * `accepted` recognises an accept that is repeated.
 * `suspects` finds a message that kills its worker, and `failing` one that its consumers keep returning.
 * `unsure` has the records that a consumer may have had, and `horizon` limits them after a crash.

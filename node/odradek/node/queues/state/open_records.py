@@ -80,6 +80,7 @@ class OpenRecords:
         "blocked",
         "changed",
         "counts",
+        "failed_in_lane",
         "in_lane",
         "ledger",
         "lent",
@@ -107,6 +108,8 @@ class OpenRecords:
         """The number of records in each lane, without REDRIVEN ones."""
         self.acquired_in_lane: dict[int, int] = defaultdict(int)
         """The number of ACQUIRED and lent records in each lane."""
+        self.failed_in_lane: dict[int, int] = defaultdict(int)
+        """The number of ARCHIVING records in each lane, and of those that back off and are not lent."""
         self.reason_characters = 0
         """The length of all reasons in `archiving`."""
         self.changed: list[tuple[int, int]] = []
@@ -365,7 +368,10 @@ class OpenRecords:
             if span.is_lent:
                 self.lent += size
                 self.acquired_in_lane[span.lane] += size
+            else:
+                self.failed_in_lane[span.lane] += size
         else:
+            self.failed_in_lane[span.lane] += size
             insort(self.archiving, span, key=_DUE)
             self.reason_characters += len(span.reason)
 
@@ -387,7 +393,10 @@ class OpenRecords:
             if span.is_lent:
                 self.lent -= size
                 self.acquired_in_lane[span.lane] -= size
+            else:
+                self.failed_in_lane[span.lane] -= size
         else:
+            self.failed_in_lane[span.lane] -= size
             del self.archiving[bisect_left(self.archiving, _DUE(span), key=_DUE)]
             self.reason_characters -= len(span.reason)
 

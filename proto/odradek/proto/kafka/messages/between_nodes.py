@@ -296,6 +296,25 @@ class UpdateShareStatesResponse(Message, key=10022, versions="0", flexible="0+")
     """In the order of the request. An error here is final, and concerns only its group."""
 
 
+class ShareStopCause(IntEnum):
+    """What most of the records wait for that fill a limit. The numbers are those of gRPC's `StopCause`."""
+
+    RETRIES = 1
+    IN_PROGRESS = 2
+    DEAD_LETTERS = 3
+
+
+class ShareStop(Struct):
+    """The limit that keeps a share partition from delivering new records: see `queues/state/room` in the node."""
+
+    cause: int = int8("0+")
+    setting: str = string("0+")
+    """The group config that sets the limit. Empty if the limit is fixed."""
+    limit: int = int32("0+")
+    is_partial: bool = boolean("0+")
+    """Whether it stops only a lane, which has filled its half."""
+
+
 class ShareCounts(Message, versions="0", flexible="0+"):
     """The records of one partition by their state in a share group. Times are wall ms, or -1 for none."""
 
@@ -335,6 +354,7 @@ class ShareCounts(Message, versions="0", flexible="0+"):
     """In an ordered queue, how many of the `ready` ones the look-ahead has found to wait behind their key."""
     blocking_key: bytes | None = octets("0+", nullable="0+", default=None, tag=8)
     """If those fill the look-ahead, the first 64 bytes of the key with the most. Only readers of the topic get it."""
+    stop: ShareStop | None = struct(ShareStop, "0+", nullable="0+", default=None, tag=20)
 
     @property
     def lag(self) -> int:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from odradek.common.slices import Steps, in_order, run
 from odradek.node.api.grpc.arguments import required, short_id
@@ -20,7 +20,7 @@ from odradek.proto.amqp.names import DEFAULT_VHOST, resource_name
 from odradek.proto.aws.names import queue_key
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.between_nodes import ShareCounts
+from odradek.proto.kafka.messages.between_nodes import ShareCounts, ShareStop
 from odradek.proto.kafka.messages.share import ShareGroupDescribeRequest
 from odradek.proto.queue_configs import DECLARED_PREFIXES, DELETING, is_ordered
 from odradek.v1 import queue_service_pb2 as pb
@@ -124,6 +124,8 @@ def _add_partitions(queue: pb.Queue, topics: list[Any], now_ms: int) -> Steps[No
             partition.full = found.is_full
             if found.blocking_key is not None:
                 partition.blocking_key = bytes(found.blocking_key)
+            if found.stop is not None:
+                partition.stop.CopyFrom(_stop_message(found.stop))
             for field, source in _SUMMED.items():
                 setattr(counts, field, getattr(found, source))
                 setattr(total, field, getattr(total, field) + getattr(found, source))
@@ -136,6 +138,11 @@ def _add_partitions(queue: pb.Queue, topics: list[Any], now_ms: int) -> Steps[No
             if found.next_due_ms >= 0:
                 counts.next_due_ms = found.next_due_ms
                 total.next_due_ms = min(total.next_due_ms or found.next_due_ms, found.next_due_ms)
+
+
+def _stop_message(stop: ShareStop) -> pb.QueueStop:
+    cause = cast(pb.StopCause, stop.cause)
+    return pb.QueueStop(cause=cause, setting=stop.setting, limit=stop.limit, partial=stop.is_partial)
 
 
 def _add_workers(queue: pb.Queue, members: list[Any]) -> Steps[None]:

@@ -162,9 +162,24 @@ function fullnessOf({ partitions, counts }) {
   return `${full.length > 0 ? where : "No"} · ${count(counts.refused)} refused and ${count(counts.dropped)} dropped so far`;
 }
 
+const STOP_CAUSES = {
+  STOP_CAUSE_RETRIES: "wait for a retry",
+  STOP_CAUSE_IN_PROGRESS: "are in progress",
+  STOP_CAUSE_DEAD_LETTERS: "wait for their dead letters",
+};
+
+function stopText(partition) {
+  const { cause, setting, limit, partial } = partition.stop;
+  const whose = partial ? " of one tenant or priority" : "";
+  const bound = setting ? `${setting}=${limit}` : `the fixed limit of ${count(limit)}`;
+  const why = `too many ${STOP_CAUSES[cause] ?? "are unfinished"} (${partial ? "half of " : ""}${bound})`;
+  return `The queue delivers no new messages${whose} in ${partitionList([partition])}, because ${why}.`;
+}
+
 function Problems({ queue }) {
   const { partitions, counts } = queue;
   const blocked = partitions.find(isBlocked);
+  const stopped = partitions.find((one) => one.stop);
   const silent = partitions.filter((one) => one.error);
   const stuck = partitions.find((one) => one.deadLetterError);
   return html`
@@ -179,6 +194,7 @@ function Problems({ queue }) {
       /><//>`
     }
     ${refusesPublishers(queue) && html`<${Notice} tone="warning">The queue is full, and refuses publishers.<//>`}
+    ${stopped && html`<${Notice} tone="warning">${stopText(stopped)}<//>`}
     ${
       blocked &&
       html`<${Notice} tone="warning">

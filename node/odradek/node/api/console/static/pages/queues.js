@@ -31,6 +31,7 @@ function Badges({ queue }) {
     partitions.some((one) => one.error) && ["numbers incomplete", "warning"],
     partitions.some((one) => one.full) && ["full", refusesPublishers(queue) ? "warning" : ""],
     partitions.some(isBlocked) && [sqs ? "blocked by a group" : "blocked by a key", "warning"],
+    partitions.some((one) => one.stop) && ["stopped", "warning"],
     sqs && ["SQS"],
     ordered && [sqs ? "FIFO" : "ordered"],
     sqs?.deadLetterSources.length > 0 && ["dead-letter queue", queue.counts.ready > 0 ? "warning" : ""],
