@@ -222,7 +222,7 @@ class Node:
         self.coordinator_config = CoordinatorConfig(config, self.image)
         self.group_ports = GroupPorts(
             lambda name: self.internal_topics.topic(name) if name in INTERNAL_TOPIC_IDS else None,
-            self.access.may_describe,
+            self.access.may_match,
             lambda: self.image.features.get(DATA_VERSION, 0) >= GROUPS_LEVEL,
             lambda: self.image.features.get(DATA_VERSION, 0) >= DERIVED_EPOCHS_LEVEL,
             lambda group_id, member_id: self.queues.wake_member(group_id, member_id),

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from dataclasses import replace
 from types import GeneratorType
 from typing import Any
 
@@ -17,6 +18,8 @@ from odradek.node.api.grpc.methods import GrpcCall, MethodType
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
+from odradek.proto.kafka.api import ApiKey, versions
+from odradek.proto.kafka.codec import encode_to_bytes
 from odradek.proto.kafka.error_responses import error_field, with_errors
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -52,12 +55,16 @@ class _Stream:
 
 
 class Clients:
-    """The clients of node 1. `used` has the APIs that they have called."""
+    """The clients of node 1. `used` has the APIs that they have called, and `received` the bytes of all responses.
 
-    def __init__(self, stage: Stage) -> None:
+    All are anonymous, except that gRPC calls are those of `user`."""
+
+    def __init__(self, stage: Stage, user: str = "ANONYMOUS") -> None:
         self.stage = stage
         self.node: Node = stage.node.broker._node
         self.used: set[str] = set()
+        self.received = bytearray()
+        self._context = replace(_CLIENT, principal=f"User:{user}")
         self.console = self.run(self._new_console())
         self._management = StagedManagementApi(stage)
 
@@ -72,6 +79,7 @@ class Clients:
     def kafka(self, api: str, version: int | None = None, **fields: Any) -> Any:
         self.used.add(api)
         response = self.stage.ask(api, version, **fields)
+        self.received += encode_to_bytes(response, version or versions(ApiKey[api])[1])
         for part in finish(with_errors(response, _ERRORS)):
             error = ErrorCode(getattr(part, error_field(type(part))))
             raise Refused(error.name, getattr(part, "error_message", ""))
@@ -88,7 +96,7 @@ class Clients:
         async def call() -> Any:
             is_unary = method.type is MethodType.UNARY
             argument = method.parse(request_of(**fields).SerializeToString()) if is_unary else stream
-            return await method.call(GrpcCall(self.node, _CLIENT), await _parsed(argument))
+            return await method.call(GrpcCall(self.node, self._context), await _parsed(argument))
 
         try:
             last = self.run(call())
@@ -99,6 +107,7 @@ class Clients:
             one if isinstance(one, Message) else response_of.FromString(bytes(one)) for one in answers
         ]
         for response in responses:
+            self.received += response.SerializeToString()
             _check_parts(response)
         return responses if requests else responses[0]
 
@@ -129,7 +138,9 @@ class Clients:
             sent.append(message)
 
         self.run(self.console(scope, receive, send))
-        answer = json.loads(b"".join(one.get("body", b"") for one in sent))
+        content = b"".join(one.get("body", b"") for one in sent)
+        self.received += content
+        answer = json.loads(content)
         if sent[0]["status"] != 200:
             raise Refused(str(answer.get("error_code") or answer["reason"]), answer["message"])
         return answer
@@ -141,6 +152,7 @@ class Clients:
         values = {"VHOST": "%2F"} | parts
         path = "/".join(values.get(name, name) for name in path.split("/"))
         answer = self._management.ask(f"{verb} {path}", body)
+        self.received += answer.body
         if answer.status >= 300:
             raise Refused(answer.json["error"], answer.json["reason"])
 

@@ -1,4 +1,4 @@
-"""The targets of the table: an AMQP queue, an SQS queue, a queue of `odradek queue create`, and the schemas' topic.
+"""The targets of the table: the queues of AMQP, SQS and `odradek queue create`, and the schemas' topic.
 
 Each queue has a finished, a waiting and a delayed message. A later one is added after the call.
 """
@@ -71,11 +71,14 @@ class Target:
 
 
 class AmqpQueue(Target):
+    user = "guest"
+    is_exclusive = False
+
     def __init__(self, clients: Clients) -> None:
         super().__init__(clients)
         self.topic = self.group = f"amqp.{self.name}"
-        client = self._client = StagedClient(clients.stage, pause_s=0.05)
-        client.declare(self.name)
+        client = self._client = StagedClient(clients.stage, pause_s=0.05, user=self.user)
+        client.declare(self.name, exclusive=self.is_exclusive)
         client.declare_exchange("delays", "x-delayed-message", arguments={"x-delayed-type": "direct"})
         client.bind(self.name, "delays", self.name)
         client.publish("", self.name, b"finished")
@@ -94,6 +97,17 @@ class AmqpQueue(Target):
             return "no queue"
         self._client.close()
         return _sorted(one.body for one in deliveries)
+
+
+class ExclusiveQueue(AmqpQueue):
+    """That of another user than the one who makes the calls, on a node of `secured`."""
+
+    user = "owner"
+    is_exclusive = True
+
+    def remove(self) -> None:
+        if not self._client.closed:
+            self._client.close()
 
 
 class SqsQueue(Target):

@@ -50,7 +50,7 @@ class ModernWorld(World):
         self.cluster, self.hidden = ImageWorld(), set()
         self.cluster.create("t", *[[1]] * partitions)
         self.ports = GroupPorts(
-            may_describe=lambda principal, host, topic: (principal, topic) not in self.hidden,
+            may_match=lambda principal, host, topic: (principal, topic) not in self.hidden,
             stores_history=lambda: True,
             derives_epochs=lambda: derives_epochs,
         )

@@ -73,12 +73,21 @@ class ClientTopology:
     # -- finding
 
     def require(
-        self, method: str, operation: Operation, name: str, resource: Resource = Resource.TOPIC
+        self,
+        method: str,
+        operation: Operation,
+        name: str,
+        resource: Resource = Resource.TOPIC,
+        *,
+        only_acls: bool = True,
     ) -> None:
-        """Check an ACL. A connection needs none for its own queue with a generated name, which no other can have."""
+        """Check an ACL. A connection needs none for its own queue with a generated name, which no other can have.
+
+        With `only_acls`, the name is an exchange's, or the caller goes on to `_check_owner`."""
         if name in self._owned and name.partition(".")[2].startswith(_RESERVED):
             return
-        if denial := self._ports.access.refusal(self.context, method, operation, resource, name):
+        access = self._ports.access
+        if denial := access.refusal(self.context, method, operation, resource, name, only_acls=only_acls):
             raise AmqpError(ReplyCode.ACCESS_REFUSED, f"access to '{name}' refused: {denial.message}")
 
     def queue(self, method: str, operation: Operation, name: str) -> AmqpQueueRecord:
@@ -145,9 +154,10 @@ class ClientTopology:
         return topics
 
     def check_readable(self, method: str, queue: AmqpQueueRecord, topics: list[str]) -> None:
-        self.require(method, Operation.READ, queue.group, Resource.GROUP)
+        """An exclusive queue may have taken the name of an alias's target."""
+        self.require(method, Operation.READ, queue.group, Resource.GROUP, only_acls=False)
         for topic in topics:
-            self.require(method, Operation.READ, topic)
+            self.require(method, Operation.READ, topic, only_acls=False)
 
     # -- queues
 

@@ -108,24 +108,26 @@ class FetchService:
 
 
 class FetchClient:
-    """Authorizes the Fetch requests of one client. Its last permission holds until the ACLs change."""
+    """Authorizes the Fetch requests of one client. Its last permission holds until the metadata changes."""
 
     def __init__(self, access: Access, context: RequestContext) -> None:
         self.access, self.context = access, context
         self._allowed: tuple[str | None, bytes] | None = None
-        self._allowed_by: object = None
+        self._allowed_at = -1
 
     def refusal(self, topic: str | None = None, topic_id: bytes = b"") -> Denial | None:
         """Why the client may not read a topic or, without one, fetch as a follower. None if it may."""
-        access, acls = self.access, self.access.image().acls
-        if acls is self._allowed_by and (topic, topic_id) == self._allowed:
+        access = self.access
+        image = access.image()
+        if image.applied_index == self._allowed_at and (topic, topic_id) == self._allowed:
             return None
         if topic is None:
             denial = access.refusal(self.context, "FETCH", Operation.CLUSTER_ACTION, Resource.CLUSTER)
         else:
             denial = access.topic_refusal(self.context, "FETCH", Operation.READ, topic, topic_id)
         if denial is None and "allowed" not in access.audit.events:
-            self._allowed, self._allowed_by = (topic, topic_id), acls
+            self._allowed = topic, topic_id
+            self._allowed_at = image.applied_index
         return denial
 
 
@@ -164,7 +166,6 @@ class FetchOperation(FetchParams):
     frees_request: bool = False
     """Whether to empty the request's partition lists gradually once copied, as freeing them at once would block."""
     error: ErrorCode = ErrorCode.NONE
-    session_id: int = 0
     reads: list[PartitionRead] = field(init=False)
     awaited: int = _FOR_CONSUMERS
     """The changes of a partition that wake the request."""

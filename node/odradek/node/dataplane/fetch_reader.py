@@ -62,6 +62,7 @@ class FetchParams:
     """How many more bytes of records may be copied into the response."""
     refusal: Callable[[str, bytes], Denial | None] | None = None
     """Given a topic's name and id, returns the ACL denial, or None if the client may read. Unset without ACLs."""
+    session_id: int = 0
     is_kafka_consumer: bool = False
     omits_records: bool = False
     """Whether a consumer waits for a first record, and gets only the offsets."""
@@ -129,6 +130,8 @@ class FetchReader:
         if partition is None:
             topic = self._topic_name(asked.topic_id) if by_id else asked.topic
             return None if topic is None else replicas.prepare(topic, index)
+        if fetch.refusal is not None and fetch.session_id:
+            return None  # a refused session must not hold the log of an exclusive queue beyond the queue's end
         if partition.replica.is_leader and not (replicas.updates or replicas.deletions.pending):
             asked.partition = partition  # spares `read` the same look-up
         return None

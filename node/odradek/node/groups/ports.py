@@ -24,7 +24,7 @@ class GroupPorts:
     """What the group coordinator asks its node. By default there are no internal topics, ACLs or newer formats."""
 
     internal_topic: Callable[[str], TopicImage | None] = lambda name: None
-    may_describe: Callable[[str, str, str], bool] = lambda principal, host, topic: True
+    may_match: Callable[[str, str, str], bool] = lambda principal, host, topic: True
     stores_history: Callable[[], bool] = lambda: False
     """Whether all nodes can read a `RebalanceRecord`. Until then the history is only in the leader's memory."""
     derives_epochs: Callable[[], bool] = lambda: False

@@ -69,7 +69,7 @@ class ManagementCall:
 
     def denial(self, operation: Operation, name: str, resource: Resource = Resource.TOPIC) -> str:
         """Check an ACL, and audit the decision. Return why it refuses, in words that do not name the resource."""
-        denial = self.node.access.refusal(self.context, _API, operation, resource, name)
+        denial = self.node.access.refusal(self.context, _API, operation, resource, name, only_acls=True)
         return "" if denial is None else denial.message
 
     def require(self, operation: Operation, name: str, resource: Resource = Resource.TOPIC) -> None:

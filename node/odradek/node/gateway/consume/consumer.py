@@ -66,7 +66,7 @@ class StreamConsumer:
         new_membership: Callable[..., GroupMembership],
         publish: PublishService | None = None,
     ) -> None:
-        is_visible = partial(access.allows, context, Operation.DESCRIBE, Resource.TOPIC)
+        is_visible = partial(access.may_match, context.principal, context.client_host)
         self.subscription = subscription = subscription._replace(is_visible=is_visible)
         self._refusal = partial(access.refusal, context, "Consume", Operation.READ)
         self._has_authorizer = access.is_enabled

@@ -47,7 +47,7 @@ class Subscription(NamedTuple):
     transaction_timeout_ms: int = 0
     """Above 0 for a stream with `exactly_once`."""
     is_visible: Callable[[str], bool] = bool
-    """Tells whether the client may describe a topic. A pattern matches only such topics."""
+    """Tells whether the client may describe a topic that is no other user's. A pattern matches only such topics."""
 
     def matching(self, image: MetadataImage) -> Steps[Set[str]]:
         """Return the subscribed topics. One that is subscribed to by name need not exist."""

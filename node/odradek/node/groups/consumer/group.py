@@ -61,7 +61,7 @@ def select(
     if selector.pattern and selector.pattern not in matches:
         matches[selector.pattern] = yield from _matching(selector.pattern, image, ports)
     for topic in matches.get(selector.pattern, ()):
-        if ports.may_describe(selector.principal, selector.host, topic.name):
+        if ports.may_match(selector.principal, selector.host, topic.name):
             topics[topic.topic_id] = topic
         yield
     counts, names, digest = {}, [], 0

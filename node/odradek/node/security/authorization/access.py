@@ -1,7 +1,8 @@
 """Decides whether a principal may do an operation on a resource, and records the decision.
 
 The module `rules` calls it for every request, on the node that handles the request. Other code that shows the node's
-state to a client must call it too. The module `authorizer` matches the ACLs.
+state to a client must call it too. The module `authorizer` matches the ACLs, and `exclusive_queues` keeps some
+operations for a queue's owner.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from odradek.node.requests.context import RequestContext
 from odradek.node.security.audit import Audit
 from odradek.node.security.authorization.acls import CLUSTER_NAME, WILDCARD
 from odradek.node.security.authorization.authorizer import BY_DEFAULT, EVERYTHING, Authorizer, WriteGrants
+from odradek.node.security.authorization.exclusive_queues import OF_OWNER, withheld
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import ZERO_UUID
 
@@ -73,20 +75,38 @@ class Access:
         """Returns the operations that the client may do on a resource, as a bit mask of `Operation` values."""
         if not self.is_enabled or context.is_node:
             return EVERYTHING
-        return self.authorizer.operations(context.principal, context.client_host, resource, name)
+        client = context.principal, context.client_host
+        permitted = self.authorizer.operations(*client, resource, name)
+        return permitted & ~withheld(self.authorizer, self.image(), *client, resource, name)
 
     def allows(
-        self, context: RequestContext, operation: Operation, resource: Resource, name: str = CLUSTER_NAME
+        self,
+        context: RequestContext,
+        operation: Operation,
+        resource: Resource,
+        name: str = CLUSTER_NAME,
+        *,
+        only_acls: bool = False,
     ) -> bool:
-        return bool(self.operations(context, resource, name) >> operation & 1)
+        """`only_acls` is for AMQP's names: an exchange may have that of an exclusive queue, and AMQP has its own error
+        for such a queue."""
+        if not self.is_enabled or context.is_node:
+            return True
+        if only_acls or not OF_OWNER >> operation & 1:
+            permitted = self.authorizer.operations(context.principal, context.client_host, resource, name)
+        else:
+            permitted = self.operations(context, resource, name)
+        return bool(permitted >> operation & 1)
 
-    def may_describe(self, principal: str, host: str, topic: str) -> bool:
-        """Whether the pattern of a group member with this principal and host may match a topic."""
+    def may_match(self, principal: str, host: str, topic: str) -> bool:
+        """Whether the pattern of a consumer with this principal and host may match a topic.
+
+        Another user's exclusive queue would stop the consumer, and no ACL could help that."""
         if not self.is_enabled:
             return True
-        return bool(
-            self.authorizer.operations(principal, host, Resource.TOPIC, topic) >> Operation.DESCRIBE & 1
-        )
+        asked = principal, host, Resource.TOPIC, topic
+        may_describe = self.authorizer.operations(*asked) >> Operation.DESCRIBE & 1
+        return bool(may_describe) and not withheld(self.authorizer, self.image(), *asked)
 
     def write_grants(self, context: RequestContext) -> Steps[WriteGrants]:
         if not self.is_enabled or context.is_node:
@@ -137,24 +157,30 @@ class Access:
         operation: Operation,
         resource: Resource,
         name: str = CLUSTER_NAME,
+        *,
+        only_acls: bool = False,
     ) -> Denial | None:
         """Why the client may not do the operation, or None. `api` names the request for the audit log."""
         if operation is Operation.CLUSTER_ACTION:
             is_allowed = self.is_node(context)
         else:
-            is_allowed = self.allows(context, operation, resource, name)
+            is_allowed = self.allows(context, operation, resource, name, only_acls=only_acls)
         if is_allowed:
             if "allowed" in self.audit.events and self.is_enabled:
                 self.audit.decision("allowed", context, api, operation, resource, name)
             return None
         self.denials[resource.name] += 1
         self.audit.decision("denied", context, api, operation, resource, name)
-        text = "denied %r at %s: %s needs %s on %s %.300r"
+        is_of_owner = resource is not Resource.CLUSTER and self.allows(
+            context, operation, resource, name, only_acls=True
+        )
+        why = ", which is another user's exclusive queue" if is_of_owner else ""
+        text = "denied %r at %s: %s needs %s on %s %.300r%s"
         what = context.principal, context.client_host, api, operation.name, resource.name
-        self._warnings.warn(str(what), text, *what, name)
+        self._warnings.warn(str(what), text, *what, name, why)
         # Without the resource's name, which a client that has named a topic by its id must not learn.
         kind = resource.name.lower().replace("_", " ")
-        message = f"Authorization failed: {context.principal} lacks {operation.name} on this {kind}"
+        message = f"Authorization failed: {context.principal} lacks {operation.name} on this {kind}{why}"
         return Denial(_ERRORS[resource], message)
 
     def topic_refusal(
