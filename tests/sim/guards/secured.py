@@ -1,16 +1,14 @@
-"""A node with ACLs, on which the anonymous clients of the tables may do everything to all topics and groups.
+"""A node with ACLs, on which everybody may do everything to all topics and groups, and view the cluster.
 
-They may only view the cluster, so they are no administrators. AMQP's clients log in.
+Only AMQP's clients log in. The tables' other clients are anonymous, and no administrators.
 """
 
 from tests.sim.guards.clients import Clients
-from tests.support.security.kafka_permissions import AUTHORIZER, acl
-
-from odradek.node.requests.router import after
-from odradek.proto.kafka.messages.acls import CreateAclsRequest
+from tests.support.security import kafka_permissions
 
 _USERS = " ".join(f'user_{name}="{name}"' for name in ("guest", "owner", "other"))
-SECURED = AUTHORIZER | {
+SECURED = kafka_permissions.AUTHORIZER | {
+    "odradek.http.api": "read-write",
     "super.users": "User:guest",
     "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,AMQP:SASL_PLAINTEXT",
     "sasl.enabled.mechanisms": "PLAIN",
@@ -22,22 +20,11 @@ USUAL_ACLS = (
     "ALL TOPIC *",
     "ALL GROUP *",
     "ALL TRANSACTIONAL_ID *",
-    "DESCRIBE CLUSTER kafka-cluster",
-    "DESCRIBE_CONFIGS CLUSTER kafka-cluster",
+    "DESCRIBE CLUSTER",
+    "DESCRIBE_CONFIGS CLUSTER",
 )
 
 
 def grant(clients: Clients, user: str, *texts: str) -> None:
-    """Add ACLs like "READ TOPIC jobs", or "!READ TOPIC jobs" for a denial."""
-    request = CreateAclsRequest()
-    for text in texts:
-        fields = acl(text, f"User:{user}")._asdict()
-        fields["resource_name"] = fields.pop("name")
-        fields["resource_pattern_type"] = fields.pop("pattern_type")
-        request.creations.append(request.AclCreation(**fields))
-
-    async def create():
-        router = clients.node.router
-        return await router.send(router.own, request, after(5))
-
-    assert not any(one.error_code for one in clients.run(create()).results)
+    """Add ACLs like "READ TOPIC jobs", or "!READ TOPIC jobs" for a denial. Node 1 must be the controller."""
+    clients.run(kafka_permissions.grant(clients.node, user, *texts))

@@ -33,7 +33,7 @@ class Target:
 
     def __init__(self, clients: Clients) -> None:
         self.clients = clients
-        self.name = f"target{next(_numbers)}"
+        self.name = f"target{next(_numbers):04}"
         self.other_group = f"other-{self.name}"
 
     @property

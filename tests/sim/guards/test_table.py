@@ -3,6 +3,9 @@
 A row of `TABLE` has the APIs that it tries, the call, and the outcome for an AMQP queue, for a queue of
 `odradek queue create`, and for the schemas' topic. An SQS queue has the outcome of the AMQP queue, unless the row names
 another. An outcome is an error, or the changes that the call makes. `metadata/guards` has the rules.
+
+On another user's exclusive queue, a call must be denied although the ACLs allow it, unless its row names an outcome.
+`security/authorization/exclusive_queues` has that rule. `test_reading` has the table of the calls that only read.
 """
 
 from typing import NamedTuple
@@ -14,10 +17,11 @@ from tests.sim.aws.staged_sqs import StagedSqs
 from tests.sim.guards import calls
 from tests.sim.guards.calls import GROUP, TOPIC, other_group, other_topic, own
 from tests.sim.guards.clients import RPCS, Clients, Refused
-from tests.sim.guards.targets import DELAY_S, OTHER_TOPIC, AmqpQueue, NativeQueue, SchemasTopic, SqsQueue
+from tests.sim.guards.reading import READING_TABLE
+from tests.sim.guards.secured import SECURED, USUAL_ACLS, grant
+from tests.sim.guards.targets import DELAY_S, OTHER_TOPIC, AmqpQueue, ExclusiveQueue, NativeQueue, SchemasTopic, SqsQueue
 from tests.sim.settings.stage import Stage
 
-from odradek.node.api.console.policy import READING
 from odradek.node.api.http import routes
 from odradek.node.api.kafka.table import TABLE as KAFKA_APIS
 from odradek.node.api.management.routes import ROUTES as MANAGEMENT_ROUTES
@@ -37,6 +41,7 @@ class Row(NamedTuple):
     native: str | dict
     schemas: str | dict
     sqs: str | dict | None = None
+    exclusive: str | dict | None = None
 
 
 def serves(values):
@@ -49,6 +54,7 @@ def sets(settings):
 
 UNTOUCHED = {
     AmqpQueue: "delayed later waiting",
+    ExclusiveQueue: "delayed later waiting",
     NativeQueue: "delayed later waiting",
     SqsQueue: "delayed later waiting",
     SchemasTopic: "later stored",
@@ -83,6 +89,7 @@ EXISTS = "TOPIC_ALREADY_EXISTS"
 GENERATION = "ILLEGAL_GENERATION"
 INTERNAL = "INVALID_TOPIC_EXCEPTION"
 INVALID = "INVALID_REQUEST"
+LOCKED = "bad_request"
 NO_GROUP = "GROUP_ID_NOT_FOUND"
 NO_MEMBER = "UNKNOWN_MEMBER_ID"
 NO_MESSAGE = "RESOURCE_NOT_FOUND"
@@ -105,17 +112,24 @@ QUEUE_ONLY = "odradek.queue.enable=true"
 # fmt: off
 TABLE = (
     # Kafka: records and transactions
-    Row("PRODUCE", "plain", calls.produce,                                      ADDED, ADDED, INTERNAL),
-    Row("PRODUCE", "idempotent, twice", calls.produce_idempotently,             ADDED, ADDED, INTERNAL),
-    Row(f"{TXN}, END_TXN", "commit", calls.commit_transaction,                  POLICY, ADDED, INTERNAL),
-    Row("END_TXN", "abort", calls.abort_transaction,                            POLICY, SAME, INTERNAL),
-    Row("END_TXN", "without records", calls.commit_empty_transaction,           SAME, SAME, SAME),
-    Row("PRODUCE", "until the timeout", calls.leave_transaction_open,           POLICY, SAME, INTERNAL),
-    Row("WRITE_TXN_MARKERS", "abort", calls.abort_by_marker,                    POLICY, SAME, INTERNAL),
+    Row("PRODUCE", "plain", calls.produce,                                      ADDED, ADDED, INTERNAL,
+            exclusive=ADDED),
+    Row("PRODUCE", "idempotent, twice", calls.produce_idempotently,             ADDED, ADDED, INTERNAL,
+            exclusive=ADDED),
+    Row(f"{TXN}, END_TXN", "commit", calls.commit_transaction,                  POLICY, ADDED, INTERNAL,
+            exclusive=POLICY),
+    Row("END_TXN", "abort", calls.abort_transaction,                            POLICY, SAME, INTERNAL,
+            exclusive=POLICY),
+    Row("END_TXN", "without records", calls.commit_empty_transaction,           SAME, SAME, SAME, exclusive=SAME),
+    Row("PRODUCE", "until the timeout", calls.leave_transaction_open,           POLICY, SAME, INTERNAL,
+            exclusive=POLICY),
+    Row("WRITE_TXN_MARKERS", "abort", calls.abort_by_marker,                    POLICY, SAME, INTERNAL,
+            exclusive=POLICY),
     Row("WRITE_TXN_MARKERS", "no transaction", calls.write_stray_marker,        SAME, SAME, SAME),
     Row("DELETE_RECORDS", "", calls.delete_records,                             TAKEN, TAKEN, INTERNAL),
     # Kafka: topics
-    Row("CREATE_TOPICS", "", calls.create_topic,                                EXISTS, EXISTS, INTERNAL),
+    Row("CREATE_TOPICS", "", calls.create_topic,                                EXISTS, EXISTS, INTERNAL,
+            exclusive=EXISTS),
     Row("DELETE_TOPICS", "by name", calls.delete_topic_by_name,                 AMQP_GONE, TOPIC_GONE, INTERNAL),
     Row("DELETE_TOPICS", "by id", calls.delete_topic_by_id,                     AMQP_GONE, TOPIC_GONE, INTERNAL),
     Row("CREATE_PARTITIONS", "", calls.create_partitions,           "INVALID_PARTITIONS", {"partitions": 2}, INTERNAL),
@@ -177,7 +191,8 @@ TABLE = (
     Row("STREAMS_GROUP_HEARTBEAT", "", calls.join_as_streams,               NO_GROUP, NO_GROUP, {"group": "streams"}),
     # Kafka: share groups
     Row("SHARE_GROUP_HEARTBEAT", "own", calls.subscribe(own),                   SAME, SAME, SHARE),
-    Row("SHARE_GROUP_HEARTBEAT", "other group", calls.subscribe(other_group),   INVALID, SECOND, SECOND),
+    Row("SHARE_GROUP_HEARTBEAT", "other group", calls.subscribe(other_group),   INVALID, SECOND, SECOND,
+            exclusive=INVALID),
     Row("SHARE_GROUP_HEARTBEAT", "other topic", calls.subscribe(other_topic),   INVALID, SAME, SHARE),
     Row("SHARE_FETCH, SHARE_ACKNOWLEDGE", "own", calls.fetch_and_accept(own),   TAKEN, TAKEN, SHARE),
     Row("SHARE_FETCH", "other topic", calls.fetch_and_accept(other_topic),      UNFETCHABLE, SAME, SHARE),
@@ -188,16 +203,23 @@ TABLE = (
     Row("ALTER_SHARE_GROUP_OFFSETS", "other topic", calls.reset_share_offset(other_topic, 0), INVALID, SAME, SHARE),
     Row("DELETE_SHARE_GROUP_OFFSETS", "", calls.delete_share_offsets,       POLICY, {"served": "no topic"}, NO_GROUP),
     # gRPC: records and transactions
-    Row("Publish", "", calls.publish,                                           ADDED, ADDED, INTERNAL),
-    Row("PublishStream", "", calls.publish_stream,                              ADDED, ADDED, INTERNAL),
-    Row("Produce", "", calls.produce_batch,                                     ADDED, ADDED, INTERNAL),
+    Row("Publish", "", calls.publish,                                           ADDED, ADDED, INTERNAL,
+            exclusive=ADDED),
+    Row("PublishStream", "", calls.publish_stream,                              ADDED, ADDED, INTERNAL,
+            exclusive=ADDED),
+    Row("Produce", "", calls.produce_batch,                                     ADDED, ADDED, INTERNAL,
+            exclusive=ADDED),
     Row("Consume", "", calls.consume,                                           PROTOCOL, PROTOCOL, CLASSIC),
-    Row("InitTransactions, CommitTransaction", "", calls.end_transaction("CommitTransaction"), POLICY, ADDED, INTERNAL),
-    Row("AbortTransaction", "", calls.end_transaction("AbortTransaction"),      POLICY, SAME, INTERNAL),
-    Row("TerminateTransaction", "", calls.terminate_transaction,                POLICY, SAME, INTERNAL),
+    Row("InitTransactions, CommitTransaction", "", calls.end_transaction("CommitTransaction"), POLICY, ADDED, INTERNAL,
+            exclusive=POLICY),
+    Row("AbortTransaction", "", calls.end_transaction("AbortTransaction"),      POLICY, SAME, INTERNAL,
+            exclusive=POLICY),
+    Row("TerminateTransaction", "", calls.terminate_transaction,                POLICY, SAME, INTERNAL,
+            exclusive=POLICY),
     Row("SendOffsets", "", calls.send_offsets,                                  GENERATION, GENERATION, CLASSIC),
     # gRPC: topics, configs and groups
-    Row("CreateTopic", "", calls.rpc("CreateTopic", lambda it: {"name": it.topic}),         EXISTS, EXISTS, INTERNAL),
+    Row("CreateTopic", "", calls.rpc("CreateTopic", lambda it: {"name": it.topic}),         EXISTS, EXISTS, INTERNAL,
+            exclusive=EXISTS),
     Row("DeleteTopic", "", calls.rpc("DeleteTopic", lambda it: {"name": it.topic}),   AMQP_GONE, TOPIC_GONE, INTERNAL),
     Row("CreatePartitions", "", calls.rpc("CreatePartitions", lambda it: {"topic": it.topic, "partition_count": 2}),
                                                                     "INVALID_PARTITIONS", {"partitions": 2}, INTERNAL),
@@ -209,7 +231,8 @@ TABLE = (
     Row("UpdateConfigs", "group", calls.update_config(GROUP, "odradek.share.bindings", "other:a"),
             CONFIG, sets("odradek.share.bindings=other:a"), sets("odradek.share.bindings=other:a")),
     Row("DeleteGroup", "", calls.rpc("DeleteGroup", lambda it: {"group_id": it.group}), INVALID, NO_CONFIGS, NO_GROUP),
-    Row("SetGroupOffsets", "", calls.set_group_offsets,                         INVALID, INVALID, CLASSIC),
+    Row("SetGroupOffsets", "", calls.set_group_offsets,                         INVALID, INVALID, CLASSIC,
+            exclusive=INVALID),
     Row("DeleteGroupOffsets", "", calls.delete_group_offsets,                   NO_GROUP, NO_GROUP, NO_GROUP),
     Row("RemoveGroupMember", "", calls.rpc("RemoveGroupMember", lambda it: {"group_id": it.group, "member_id": "m"}),
                                                                                 NO_MEMBER, NO_MEMBER, NO_MEMBER),
@@ -219,6 +242,7 @@ TABLE = (
     Row("CreateQueue", "other group", calls.create_queue(other_group),          INVALID, SECOND, CONFIG),
     Row("CreateQueue", "dead letters", calls.create_queue(own, dead_letter_topic="dlq.all"), INVALID, SAME, CONFIG),
     Row("BindQueue", "", calls.of_queue("BindQueue", add=["a"], validate_only=True),        INVALID, SAME, NO_GROUP),
+    Row("Receive", "own", calls.receive(own),                                   SAME, SAME, SHARE),
     Row("Receive", "other group", calls.receive(other_group),                   INVALID, SECOND, SECOND),
     Row("Receive", "other topic", calls.receive(other_topic),                   INVALID, SAME, SHARE),
     Row("PurgeQueue", "", calls.of_queue("PurgeQueue"),                         EMPTIED, EMPTIED, NO_GROUP),
@@ -230,8 +254,10 @@ TABLE = (
             sqs=POLICY),
     Row("SetPolicy", "expiry", calls.rpc("SetPolicy", lambda it: {"policy": {
             "name": it.name, "pattern": f"^({it.name}|{it.topic})$", "definition": '{"expires": 1000}'}}),
-                                                                                AMQP_GONE, SAME, SAME, sqs=SAME),
-    Row("DeletePolicy", "", calls.rpc("DeletePolicy", lambda it: {"name": it.topic}), *["RESOURCE_NOT_FOUND"] * 3),
+                                                                                AMQP_GONE, SAME, SAME, sqs=SAME,
+            exclusive=AMQP_GONE),
+    Row("DeletePolicy", "", calls.rpc("DeletePolicy", lambda it: {"name": it.topic}), *["RESOURCE_NOT_FOUND"] * 3,
+            exclusive="RESOURCE_NOT_FOUND"),
     # gRPC: restores and migrations
     Row("RestoreRecords", "", calls.restore_records,                            POLICY, POLICY, POLICY),
     Row("RaiseLeaderEpochs", "", calls.raise_leader_epochs,                     POLICY, POLICY, POLICY),
@@ -249,29 +275,39 @@ TABLE = (
                                                                                 AMQP_GONE, TOPIC_GONE, INTERNAL),
     # HTTP: the schema registry
     Row("POST /subjects/SUBJECT/versions, PUT /config/SUBJECT?, DELETE /config/SUBJECT?", "", calls.register_schema,
-                                                                                SAME, SAME, serves("stored new later")),
-    Row("PUT /mode/SUBJECT?, DELETE /mode/SUBJECT?", "", calls.change_mode,     SAME, SAME, SAME),
-    Row("DELETE /subjects/SUBJECT", "", calls.delete_subject,                   NO_SUBJECT, NO_SUBJECT, EMPTIED),
-    Row("DELETE /subjects/SUBJECT/versions/VERSION", "", calls.delete_version,  NO_SUBJECT, NO_SUBJECT, EMPTIED),
+                                                                                SAME, SAME, serves("stored new later"),
+            exclusive=SAME),
+    Row("PUT /mode/SUBJECT?, DELETE /mode/SUBJECT?", "", calls.change_mode,     SAME, SAME, SAME, exclusive=SAME),
+    Row("DELETE /subjects/SUBJECT", "", calls.delete_subject,                   NO_SUBJECT, NO_SUBJECT, EMPTIED,
+            exclusive=NO_SUBJECT),
+    Row("DELETE /subjects/SUBJECT/versions/VERSION", "", calls.delete_version,  NO_SUBJECT, NO_SUBJECT, EMPTIED,
+            exclusive=NO_SUBJECT),
     # HTTP: the management API
-    Row(DELETE_QUEUE, "", calls.manage(DELETE_QUEUE),                   AMQP_GONE, NO_OBJECT, NO_OBJECT, sqs=NO_OBJECT),
-    Row(PURGE_QUEUE, "", calls.manage(PURGE_QUEUE),                     EMPTIED, NO_OBJECT, NO_OBJECT, sqs=NO_OBJECT),
-    Row("ImportDefinitions", "", calls.import_definitions,                      SAME, SAME, SAME),
-    Row(", ".join(calls.DEFINITIONS_ROUTES), "", calls.post_definitions,        SAME, SAME, SAME),
-    Row(", ".join(calls.OTHER_VHOST_ROUTES), "", calls.manage_other_queue,      SAME, SAME, SAME),
+    Row(DELETE_QUEUE, "", calls.manage(DELETE_QUEUE),                   AMQP_GONE, NO_OBJECT, NO_OBJECT, sqs=NO_OBJECT,
+            exclusive=LOCKED),
+    Row(PURGE_QUEUE, "", calls.manage(PURGE_QUEUE),                     EMPTIED, NO_OBJECT, NO_OBJECT, sqs=NO_OBJECT,
+            exclusive=LOCKED),
+    Row("ImportDefinitions", "", calls.import_definitions,                      SAME, SAME, SAME, exclusive=SAME),
+    Row(", ".join(calls.DEFINITIONS_ROUTES), "", calls.post_definitions,        SAME, SAME, SAME, exclusive=SAME),
+    Row(", ".join(calls.OTHER_VHOST_ROUTES), "", calls.manage_other_queue,      SAME, SAME, SAME, exclusive=SAME),
 )
 # fmt: on
 
-ONLY_READ = """
-    API_VERSIONS CONSUMER_GROUP_DESCRIBE DESCRIBE_ACLS DESCRIBE_CLIENT_QUOTAS DESCRIBE_CLUSTER DESCRIBE_CONFIGS
-    DESCRIBE_DELEGATION_TOKEN DESCRIBE_GROUPS DESCRIBE_LOG_DIRS DESCRIBE_PRODUCERS DESCRIBE_QUORUM
-    DESCRIBE_SHARE_GROUP_OFFSETS DESCRIBE_TOPIC_PARTITIONS DESCRIBE_TRANSACTIONS DESCRIBE_USER_SCRAM_CREDENTIALS FETCH
-    FIND_COORDINATOR LIST_CONFIG_RESOURCES LIST_GROUPS LIST_OFFSETS LIST_PARTITION_REASSIGNMENTS LIST_TRANSACTIONS
-    OFFSET_FETCH OFFSET_FOR_LEADER_EPOCH SHARE_GROUP_DESCRIBE STREAMS_GROUP_DESCRIBE
-    GetSnapshot ListAccessKeys ListTokens
-    /console/decode /console/encode /console/findings /console/session /console/settings
+READ_NOTHING_OF_A_QUEUE = """
+    API_VERSIONS DESCRIBE_ACLS DESCRIBE_CLIENT_QUOTAS DESCRIBE_CLUSTER DESCRIBE_DELEGATION_TOKEN DESCRIBE_QUORUM
+    DESCRIBE_TRANSACTIONS DESCRIBE_USER_SCRAM_CREDENTIALS LIST_TRANSACTIONS
+    GetCluster GetQuorum GetTransaction ListAccessKeys ListAcls ListFeatures ListNodes ListPolicies ListQuotas
+    ListTokens ListTransactions ListUsers
+    /console/decode /console/encode /console/session /console/settings
 """
-"""So do the gRPC methods in the console's `READING`, the routes for GET, and `ONLY_READ_SCHEMAS`."""
+"""So do the registry's routes for GET, `ONLY_READ_SCHEMAS`, and the management API's `GET_NOTHING_OF_A_QUEUE`."""
+GET_NOTHING_OF_A_QUEUE = """
+    aliveness-test/VHOST cluster-name feature-flags whoami vhost-limits vhost-limits/VHOST
+    health/checks/alarms health/checks/local-alarms health/checks/is-in-service health/checks/ready-to-serve-clients
+    health/checks/virtual-hosts exchanges exchanges/VHOST exchanges/VHOST/NAME exchanges/VHOST/NAME/bindings/destination
+    bindings/VHOST/e/SOURCE/e/EXCHANGE bindings/VHOST/e/SOURCE/e/EXCHANGE/KEY
+    policies policies/VHOST policies/VHOST/NAME
+"""
 ONLY_READ_SCHEMAS = {"POST /subjects/SUBJECT", "POST /compatibility/subjects/SUBJECT/versions/VERSION?"}
 CHANGE_NO_TOPIC_OR_GROUP = """
     ADD_RAFT_VOTER ALTER_CLIENT_QUOTAS ALTER_USER_SCRAM_CREDENTIALS CREATE_ACLS CREATE_DELEGATION_TOKEN DELETE_ACLS
@@ -304,8 +340,11 @@ async def _parse_here(worker, function, *arguments):
 def _clients_of(stage):
     # The registry's child process cannot run in virtual time.
     with patch.object(SchemaWorker, "run", _parse_here), listening(stage):
+        clients = Clients(stage)
+        if clients.node.access.is_enabled:
+            grant(clients, "*", *USUAL_ACLS)
         stage.create(OTHER_TOPIC)
-        yield Clients(stage)
+        yield clients
 
 
 @pytest.fixture(scope="module")
@@ -319,6 +358,11 @@ def clients_of_cluster():
     yield from _clients_of(Stage(SETTINGS, brokers=2))
 
 
+@pytest.fixture(scope="module")
+def strangers():
+    yield from _clients_of(Stage(SETTINGS | SECURED))
+
+
 def error_of(row, target):
     try:
         row.call(target)
@@ -330,7 +374,14 @@ def error_of(row, target):
 def check(clients, row):
     outcomes = {AmqpQueue: row.amqp, NativeQueue: row.native, SchemasTopic: row.schemas}
     outcomes[SqsQueue] = row.amqp if row.sqs is None else row.sqs
+    used = check_outcomes(clients, row, outcomes)
+    assert used >= set(row.apis.split(", "))
+
+
+def check_outcomes(clients, row, outcomes):
+    """Return the APIs that the call has used."""
     targets = [kind(clients) for kind in outcomes]
+    defaults = set(clients.node.image.config(ResourceType.BROKER, ""))
     before = [target.metadata() | {"served": UNTOUCHED[type(target)]} for target in targets]
     clients.used.clear()
     errors = [error_of(row, target) for target in targets]
@@ -339,14 +390,14 @@ def check(clients, row):
         target.add_later()
     clients.stage.wait(DELAY_S)
     after = [target.metadata() | {"served": target.served()} for target in targets]
-    defaults = clients.node.image.config(ResourceType.BROKER, "")
-    clients.stage.configure("BROKER", "", dict.fromkeys(defaults))
+    if added := clients.node.image.config(ResourceType.BROKER, "").keys() - defaults:
+        clients.stage.configure("BROKER", "", dict.fromkeys(added))
     for target in targets:
         target.remove()
 
     found = [_outcome(*each) for each in zip(errors, before, after, strict=True)]
     assert found == list(outcomes.values()), found
-    assert used >= set(row.apis.split(", "))
+    return used
 
 
 def _outcome(error, before, after):
@@ -370,6 +421,25 @@ def rows(*apis, basic=()):
 @rows(basic=("DELETE_GROUPS", "DeleteGroup"))
 def test_a_call_does_what_was_meant_or_is_refused(clients, row):
     check(clients, row)
+
+
+def test_another_users_exclusive_queue_denies_each_call_whose_row_names_no_outcome(strangers):
+    target = ExclusiveQueue(strangers)
+    strangers.stage.wait(DELAY_S)  # its group comes a while after it
+    before = target.metadata()
+    errors = {(row.apis, row.what): error_of(row, target) for row in TABLE if row.exclusive is None}
+    assert {call: error for call, error in errors.items() if "AUTHORIZATION_FAILED" not in str(error)} == {}
+    target.add_later()
+    assert target.metadata() == before
+    assert target.served() == UNTOUCHED[ExclusiveQueue]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    "row", [row for row in TABLE if row.exclusive is not None], ids=lambda row: f"{row.apis[:30]} {row.what}".strip()
+)
+def test_another_users_exclusive_queue_has_the_outcome_that_a_row_names(strangers, row):
+    check_outcomes(strangers, row, {ExclusiveQueue: row.exclusive})
 
 
 @rows(
@@ -467,15 +537,17 @@ def test_sqs_finds_no_other_kind_of_queue(clients, kind):
 
 def test_every_api_has_a_row_or_needs_none(clients):
     kafka = {api.key.name for api in KAFKA_APIS}
-    grpc = RPCS.keys() - {name.partition("/")[2] for name in READING}
+    grpc = RPCS.keys()
     registry = {f"{verb} /{path}" for verb, path, _, _ in REGISTRY_ROUTES if verb != "GET"}
-    management = {f"{one.method} /api/{one.path}" for one in MANAGEMENT_ROUTES if one.method != "GET"}
+    management = {f"{one.method} /api/{one.path}" for one in MANAGEMENT_ROUTES}
     console = {"POST /odradek.v1.METHOD", *clients.console._actions}
     with patch.object(routes, "Scrapes"):
         app = routes.create_app(MagicMock())
     monitoring = {route.path for route in app.routes if route.methods != {"GET", "HEAD"}}
-    tried = {api for row in TABLE for api in row.apis.split(", ")}
-    listed = f"{ONLY_READ} {CHANGE_NO_TOPIC_OR_GROUP} {ONLY_CREATE_MISSING_TOPICS} {ONLY_OF_NODES}".split()
+    tried = {api for row in (*TABLE, *READING_TABLE) for api in row.apis.split(", ")}
+    tried = {api.replace("POST /console/", "/console/") for api in tried}
+    tried |= {f"GET /api/{path}" for path in GET_NOTHING_OF_A_QUEUE.split()}
+    listed = f"{READ_NOTHING_OF_A_QUEUE} {CHANGE_NO_TOPIC_OR_GROUP} {ONLY_CREATE_MISSING_TOPICS} {ONLY_OF_NODES}".split()
     assert (
         kafka | grpc | registry | management | console | monitoring == tried | {*listed} | ONLY_READ_SCHEMAS
     )
