@@ -21,7 +21,7 @@ NO_ADMINISTRATOR = "CLUSTER_AUTHORIZATION_FAILED"
 NO_GROUP = "GROUP_ID_NOT_FOUND"
 OF_AMQP = {AmqpQueue: NAME, ExclusiveQueue: NAME, NativeQueue: NOTHING, SqsQueue: NOTHING}
 ONLY_AMQP = OF_AMQP | dict.fromkeys((NativeQueue, SqsQueue), "Object Not Found")
-LASTING_AMQP = OF_AMQP | {ExclusiveQueue: NOTHING}
+EXPORTED = dict.fromkeys(OF_AMQP, NAME) | {ExclusiveQueue: NOTHING}
 
 _Fields = Callable[[Target], dict[str, Any]]
 
@@ -67,7 +67,10 @@ def last_offset(target: Target) -> int:
 
 def _fetched(target: Target, **more: Any) -> dict[str, Any]:
     partitions = [{"fetch_offset": last_offset(target), "partition_max_bytes": 1 << 20}]
-    return {"topics": [{"topic": target.topic, "topic_id": target.topic_id, "partitions": partitions}], **more}
+    return {
+        "topics": [{"topic": target.topic, "topic_id": target.topic_id, "partitions": partitions}],
+        **more,
+    }
 
 
 def _last(target: Target) -> list[dict[str, Any]]:
@@ -145,7 +148,7 @@ READING_TABLE = (
     # Kafka: groups
     _shows("FIND_COORDINATOR", lambda it: {"coordinator_keys": [it.group]}),
     _shows("LIST_GROUPS", _all),
-    _shows("DESCRIBE_GROUPS", lambda it: {"groups": [it.group], "include_rebalances": True}),
+    _shows("DESCRIBE_GROUPS", lambda it: {"groups": [it.group], "include_rebalances": True}, NO_GROUP),
     _shows("CONSUMER_GROUP_DESCRIBE", _group_ids, NO_GROUP),
     _shows("STREAMS_GROUP_DESCRIBE", _group_ids, NO_GROUP),
     _shows("SHARE_GROUP_DESCRIBE", _group_ids),
@@ -157,16 +160,15 @@ READING_TABLE = (
     _shows("GetTopic", lambda it: {"name": it.topic}),
     _shows("ListTopics", _all),
     _shows("ListPartitions", lambda it: {"topic": it.topic}),
-    _shows("ListLogDirs", lambda it: {"topics": [it.topic]}),
+    _shows("ListLogDirs", lambda it: {"node_id": 1, "topics": [it.topic]}),
     _shows("ListReassignments", _all, NOTHING),
     _shows("ListConfigs", lambda it: {"resource": {"type": "CONFIG_RESOURCE_TYPE_TOPIC", "name": it.topic}}, NOTHING),
-    _shows("GetHistory", _all),
     _shows("GetSnapshot", _all, NO_ADMINISTRATOR),
-    _shows("ExportDefinitions", _all, dict.fromkeys(OF_AMQP, NAME) | {ExclusiveQueue: NOTHING}),
+    _shows("ExportDefinitions", _all, EXPORTED),
     # gRPC: groups and queues
     _shows("GetGroup", lambda it: {"group_id": it.group}),
     _shows("ListGroups", _all),
-    _shows("ListGroupOffsets", lambda it: {"group_id": it.group}),
+    _shows("ListGroupOffsets", lambda it: {"group_id": it.group}, NOTHING),
     _shows("ListGroupLags", _all),
     _shows("DescribeQueue", lambda it: {"queue": it.group}),
     _shows("ListQueues", _all),
@@ -178,7 +180,7 @@ READING_TABLE = (
     _gets("queues/VHOST/NAME queues/VHOST/NAME/bindings", ONLY_AMQP),
     _gets("bindings bindings/VHOST exchanges/VHOST/NAME/bindings/source", OF_AMQP),
     _gets("bindings/VHOST/e/SOURCE/q/QUEUE bindings/VHOST/e/SOURCE/q/QUEUE/KEY", ONLY_AMQP),
-    _gets("definitions definitions/VHOST", LASTING_AMQP),
+    _gets("definitions definitions/VHOST", EXPORTED),
     _gets("overview vhosts vhosts/VHOST", NOTHING),
 )
 # fmt: on

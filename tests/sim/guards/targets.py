@@ -58,7 +58,7 @@ class Target:
         response = self.clients.stage.ask("DESCRIBE_GROUPS", groups=[group], include_rebalances=True)
         return response.groups[0].group_type or None
 
-    def add_later(self) -> None:
+    def add_later(self, body: str = "later") -> None:
         raise NotImplementedError
 
     def served(self) -> str:
@@ -86,8 +86,8 @@ class AmqpQueue(Target):
         client.publish("", self.name, b"waiting")
         client.publish("delays", self.name, b"delayed", headers={"x-delay": DELAY_S * 1000})
 
-    def add_later(self) -> None:
-        self._client.publish("", self.name, b"later")
+    def add_later(self, body: str = "later") -> None:
+        self._client.publish("", self.name, body.encode())
 
     def served(self) -> str:
         try:
@@ -128,9 +128,9 @@ class SqsQueue(Target):
     def _send(self, body: str, **fields: Any) -> None:
         self._sqs("SendMessage", self.name, message_body=body, **fields)
 
-    def add_later(self) -> None:
+    def add_later(self, body: str = "later") -> None:
         if self.clients.node.image.topic(self.topic):
-            self._send("later")
+            self._send(body)
 
     def served(self) -> str:
         try:
@@ -153,9 +153,9 @@ class NativeQueue(Target):
     def _publish(self, *records: dict[str, Any]) -> None:
         self.clients.grpc("Publish", topic=self.topic, records=records)
 
-    def add_later(self) -> None:
+    def add_later(self, body: str = "later") -> None:
         if self.clients.node.image.topic(self.topic):
-            self._publish({"value": b"later"})
+            self._publish({"value": body.encode()})
 
     def served(self) -> str:
         try:
@@ -178,8 +178,8 @@ class SchemasTopic(Target):
         self.group = self.name
         register(clients, self.name, "stored")
 
-    def add_later(self) -> None:
-        register(self.clients, f"{self.name}-later", "later")
+    def add_later(self, body: str = "later") -> None:
+        register(self.clients, f"{self.name}-later", body)
 
     def served(self) -> str:
         self.clients.node._schemas = None  # so that the registry reads its topic as after a restart

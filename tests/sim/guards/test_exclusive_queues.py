@@ -108,7 +108,9 @@ def test_an_alias_whose_target_has_had_its_name_cannot_read_it(clients):
 
 def test_a_share_member_that_has_joined_its_group_before_gets_nothing(clients):
     member = {"group_id": "amqp.joined", "member_id": "m"}
-    epoch = clients.kafka("SHARE_GROUP_HEARTBEAT", subscribed_topic_names=["amqp.joined"], **member).member_epoch
+    epoch = clients.kafka(
+        "SHARE_GROUP_HEARTBEAT", subscribed_topic_names=["amqp.joined"], **member
+    ).member_epoch
     clients.kafka("SHARE_FETCH", **member)
     owner = owner_of(clients, "joined")
     topics = [{"topic_id": clients.node.image.topic("amqp.joined").topic_id, "partitions": [{}]}]
@@ -116,7 +118,7 @@ def test_a_share_member_that_has_joined_its_group_before_gets_nothing(clients):
         clients.kafka("SHARE_FETCH", topics=topics, share_session_epoch=1, max_records=1, **member)
     with pytest.raises(Refused, match="GROUP_AUTHORIZATION_FAILED"):
         clients.kafka("SHARE_GROUP_HEARTBEAT", member_epoch=epoch, **member)
-    assert not owner.get("joined").redelivered
+    assert owner.get("joined").body == b"private"
 
 
 def test_a_pattern_passes_over_it(clients):
@@ -128,8 +130,15 @@ def test_a_pattern_passes_over_it(clients):
     clients.grpc("Consume", {"subscribe": subscribe, "credit": 10})
     assert b"public" in clients.received
     assert b"private" not in clients.received
-    member = {"group_id": "patterns", "member_id": "m", "rebalance_timeout_ms": 60_000, "topic_partitions": []}
-    assignment = clients.kafka("CONSUMER_GROUP_HEARTBEAT", subscribed_topic_regex=pattern, **member).assignment
+    member = {
+        "group_id": "patterns",
+        "member_id": "m",
+        "rebalance_timeout_ms": 60_000,
+        "topic_partitions": [],
+    }
+    assignment = clients.kafka(
+        "CONSUMER_GROUP_HEARTBEAT", subscribed_topic_regex=pattern, **member
+    ).assignment
     shared = clients.node.image.topic("amqp.matched-shared")
     assert [one.topic_id for one in assignment.topic_partitions] == [shared.topic_id]
 

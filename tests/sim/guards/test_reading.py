@@ -2,7 +2,6 @@
 
 from base64 import b64encode
 
-import pytest
 from tests.sim.amqp.staged import listening
 from tests.sim.guards.clients import Clients, Refused
 from tests.sim.guards.reading import MESSAGES, NAME, NOTHING, READING_TABLE
@@ -11,6 +10,7 @@ from tests.sim.guards.targets import DELAY_S, AmqpQueue, ExclusiveQueue, NativeQ
 from tests.sim.settings.stage import Stage
 
 KINDS = (AmqpQueue, NativeQueue, SqsQueue)
+BODY = "s3cret"
 
 
 def outcome_of(row, target):
@@ -21,7 +21,7 @@ def outcome_of(row, target):
         row.call(target)
     except Refused as refusal:
         error = refusal.reason
-    if b"later" in clients.received or b64encode(b"later") in clients.received:
+    if BODY.encode() in clients.received or b64encode(BODY.encode()) in clients.received:
         return MESSAGES
     if error:
         return error
@@ -39,7 +39,7 @@ def test_a_call_shows_messages_only_to_a_reader_and_changes_nothing():
         readable = [kind(clients) for kind in KINDS]
         unreadable = [kind(clients) for kind in (*KINDS, ExclusiveQueue)]
         for target in *readable, *unreadable:
-            target.add_later()
+            target.add_later(BODY)
         for target in unreadable[:-1]:
             grant(clients, "ANONYMOUS", f"!READ TOPIC {target.topic}", f"!READ GROUP {target.group}")
         stage.wait(DELAY_S)
@@ -57,4 +57,4 @@ def test_a_call_shows_messages_only_to_a_reader_and_changes_nothing():
 
         assert [target.metadata() for target in (*readable, *unreadable)] == before
         for target in *readable, unreadable[-1]:
-            assert target.served() == "delayed later waiting"
+            assert target.served() == f"delayed {BODY} waiting"

@@ -19,7 +19,15 @@ from tests.sim.guards.calls import GROUP, TOPIC, other_group, other_topic, own
 from tests.sim.guards.clients import RPCS, Clients, Refused
 from tests.sim.guards.reading import READING_TABLE
 from tests.sim.guards.secured import SECURED, USUAL_ACLS, grant
-from tests.sim.guards.targets import DELAY_S, OTHER_TOPIC, AmqpQueue, ExclusiveQueue, NativeQueue, SchemasTopic, SqsQueue
+from tests.sim.guards.targets import (
+    DELAY_S,
+    OTHER_TOPIC,
+    AmqpQueue,
+    ExclusiveQueue,
+    NativeQueue,
+    SchemasTopic,
+    SqsQueue,
+)
 from tests.sim.settings.stage import Stage
 
 from odradek.node.api.http import routes
@@ -296,8 +304,8 @@ TABLE = (
 READ_NOTHING_OF_A_QUEUE = """
     API_VERSIONS DESCRIBE_ACLS DESCRIBE_CLIENT_QUOTAS DESCRIBE_CLUSTER DESCRIBE_DELEGATION_TOKEN DESCRIBE_QUORUM
     DESCRIBE_TRANSACTIONS DESCRIBE_USER_SCRAM_CREDENTIALS LIST_TRANSACTIONS
-    GetCluster GetQuorum GetTransaction ListAccessKeys ListAcls ListFeatures ListNodes ListPolicies ListQuotas
-    ListTokens ListTransactions ListUsers
+    GetCluster GetHistory GetQuorum GetTransaction ListAccessKeys ListAcls ListFeatures ListNodes ListPolicies
+    ListQuotas ListTokens ListTransactions ListUsers
     /console/decode /console/encode /console/session /console/settings
 """
 """So do the registry's routes for GET, `ONLY_READ_SCHEMAS`, and the management API's `GET_NOTHING_OF_A_QUEUE`."""
@@ -436,7 +444,9 @@ def test_another_users_exclusive_queue_denies_each_call_whose_row_names_no_outco
 
 @pytest.mark.ci
 @pytest.mark.parametrize(
-    "row", [row for row in TABLE if row.exclusive is not None], ids=lambda row: f"{row.apis[:30]} {row.what}".strip()
+    "row",
+    [row for row in TABLE if row.exclusive is not None],
+    ids=lambda row: f"{row.apis[:30]} {row.what}".strip(),
 )
 def test_another_users_exclusive_queue_has_the_outcome_that_a_row_names(strangers, row):
     check_outcomes(strangers, row, {ExclusiveQueue: row.exclusive})
@@ -525,7 +535,7 @@ def test_a_new_queue_does_not_inherit_the_bindings_of_one_that_kafka_deleted(cli
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("kind", [AmqpQueue, NativeQueue])
+@pytest.mark.parametrize("kind", [AmqpQueue, ExclusiveQueue, NativeQueue])
 def test_sqs_finds_no_other_kind_of_queue(clients, kind):
     """The actions of SQS and SNS have no rows: they name a queue, never a topic or a group."""
     target = kind(clients)

@@ -20,7 +20,8 @@ from odradek.node.security.authorization.authorizer import Authorizer
 from odradek.proto.amqp.names import PREFIXES
 
 OF_OWNER: Final = sum(
-    1 << operation for operation in (Operation.READ, Operation.DELETE, Operation.ALTER, Operation.ALTER_CONFIGS)
+    1 << operation
+    for operation in (Operation.READ, Operation.DELETE, Operation.ALTER, Operation.ALTER_CONFIGS)
 )
 _NAMED_AS_QUEUE: Final = (Resource.TOPIC, Resource.GROUP)
 
