@@ -27,6 +27,7 @@ from tests.sim.amqp import planted_compaction as finished
 from tests.sim.amqp import planted_confirms as confirms
 from tests.sim.cluster import Patches
 from tests.sim.month import planted as month
+from tests.sim.queues import planted_discards as discards
 from tests.sim.queues import planted_ids as ids
 from tests.sim.queues import planted_loans as loans
 from tests.sim.queues import planted_order as order
@@ -193,6 +194,9 @@ MUTANTS = [
     Mutant(share.share_groups_get_aborted_records, 30, conditions=_SHARE),
     Mutant(share.share_bindings_pass_the_empty_route, 30, conditions=_SHARE),
     Mutant(share.share_lanes_served_from_the_lowest_priority, 30, conditions=_SHARE),
+    Mutant(discards.discard_without_a_reason, 10, conditions=_SHARE),
+    Mutant(discards.discard_with_the_reason_of_an_operator, 10, conditions=_SHARE),
+    Mutant(discards.discard_of_untaken_messages_as_void, 10, conditions=_SHARE),
     Mutant(share.share_dead_letter_dropped_when_its_write_fails, 60, conditions=_SHARE),
     Mutant(share.share_dead_letters_not_resumed_by_a_new_leader, 30, conditions=_SHARE),
     Mutant(share.share_redrive_keeps_its_letters, 30, conditions=_SHARE),

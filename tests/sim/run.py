@@ -25,6 +25,7 @@ from pathlib import Path
 from tests.sim.conditions import names
 from tests.sim.journal import Journal
 from tests.sim.month.month import Month
+from tests.sim.queues.discards import DiscardWatch
 from tests.sim.sick.sicknesses import SICKNESSES
 from tests.sim.sick.world import SickWorld
 from tests.sim.simulation import Simulation
@@ -91,6 +92,7 @@ def _play(world: Simulation, run: Callable[[], None], echo: bool) -> Outcome:
     sys.unraisablehook = lambda _: None
     warnings.filterwarnings("ignore", message="coroutine .* was never awaited", category=RuntimeWarning)
     gc.collect()  # the last world is one large cycle
+    DiscardWatch(world.patches, world.verdict)
     began = time.perf_counter()
     failure: str | None = None
     with Journal(world.scheduler, sys.stdout if echo else None) as journal:

@@ -112,6 +112,9 @@ class QueueCounts(ExtendedTuple, _QueueCountsItems):
     refused: int = 0
     #: The total number of messages that the queue gave up on to stay within its length limit.
     dropped: int = 0
+    #: The total number of messages that left the queue unfinished and without a dead letter, by reason, such as
+    #: `{"purged": 3}`. The manual's page on queues lists the reasons.
+    discards: Mapping[str, int] = MappingProxyType({})
 
 
 class QueueStop(NamedTuple):
@@ -363,11 +366,15 @@ def exchanges_of(messages: Iterable[Any]) -> list[AmqpExchange]:
     return [_with_bindings(AmqpExchange, one) for one in found.values()]
 
 
+def _counts_of(message: Any) -> QueueCounts:
+    return value_of(QueueCounts, message, discards=dict(sorted(message.discards.items())))
+
+
 def _partition_of(message: Any) -> QueuePartition:
     return value_of(
         QueuePartition,
         message,
-        counts=value_of(QueueCounts, message.counts),
+        counts=_counts_of(message.counts),
         error=error_of(message),
         blocking_key=_present(message, "blocking_key"),
         stop=_stop_of(message.stop) if message.HasField("stop") else None,
@@ -383,7 +390,7 @@ def queue_of(message: Any) -> Queue:
         Queue,
         message,
         topics={one.topic: tuple(one.bindings) for one in message.topics},
-        counts=value_of(QueueCounts, message.counts),
+        counts=_counts_of(message.counts),
         partitions=tuple(map(_partition_of, message.partitions)),
         workers=tuple(
             value_of(QueueWorker, one, partitions=tuple((tp.topic, tp.partition) for tp in one.partitions))

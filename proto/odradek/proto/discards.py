@@ -6,6 +6,7 @@ obstacle is refused before its publisher gets a confirmation, or waits.
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from enum import IntEnum
 
 
@@ -23,11 +24,11 @@ class DiscardReason(IntEnum):
     UNROUTABLE = 4
     """It has died for one of those reasons, and the dead-letter exchange leads to no queue."""
     PURGED = 5
-    """An operator has purged, cancelled or dropped it."""
+    """An operator has purged, cancelled or dropped it, or has skipped it with a reset of the offsets."""
     UNBOUND = 6
     """It was waiting when the queue got bindings that it does not match."""
     TRIMMED = 7
-    """DeleteRecords, or a retention that was set on its topic, has removed it or its dead letter from the log."""
+    """It or its dead letter has left the log: by DeleteRecords, its topic's retention or an unclean election."""
     REFUSED = 8
     """It has reached the queue by a subscription, and the queue's own settings or permissions have refused the copy."""
 
@@ -35,3 +36,12 @@ class DiscardReason(IntEnum):
     def label(self) -> str:
         """The name in metrics, in the gRPC API and in the output of commands."""
         return self.name.lower()
+
+
+def totals_by_label(counts_of_partitions: Iterable[Sequence[int]]) -> dict[str, int]:
+    """Add up lists of counts by reason. The result lacks the totals of 0, and reasons that only a later release has."""
+    totals = dict.fromkeys(DiscardReason, 0)
+    for counts in filter(None, counts_of_partitions):
+        for reason, count in zip(DiscardReason, counts, strict=False):
+            totals[reason] += count
+    return {reason.label: total for reason, total in totals.items() if total}

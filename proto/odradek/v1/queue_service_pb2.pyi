@@ -591,7 +591,14 @@ class QueueTopic(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., bindings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class QueueCounts(_message.Message):
-    __slots__ = ("ready", "in_progress", "backing_off", "delayed", "dead", "dead_pending", "oldest_ready_age_ms", "next_due_ms", "expired", "discarded", "lost", "held_bytes", "last_failure_ms", "last_expiry_ms", "last_loss_ms", "blocked", "refused", "dropped")
+    __slots__ = ("ready", "in_progress", "backing_off", "delayed", "dead", "dead_pending", "oldest_ready_age_ms", "next_due_ms", "expired", "discarded", "lost", "held_bytes", "last_failure_ms", "last_expiry_ms", "last_loss_ms", "blocked", "refused", "dropped", "discards")
+    class DiscardsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     READY_FIELD_NUMBER: _ClassVar[int]
     IN_PROGRESS_FIELD_NUMBER: _ClassVar[int]
     BACKING_OFF_FIELD_NUMBER: _ClassVar[int]
@@ -610,6 +617,7 @@ class QueueCounts(_message.Message):
     BLOCKED_FIELD_NUMBER: _ClassVar[int]
     REFUSED_FIELD_NUMBER: _ClassVar[int]
     DROPPED_FIELD_NUMBER: _ClassVar[int]
+    DISCARDS_FIELD_NUMBER: _ClassVar[int]
     ready: int
     in_progress: int
     backing_off: int
@@ -628,7 +636,8 @@ class QueueCounts(_message.Message):
     blocked: int
     refused: int
     dropped: int
-    def __init__(self, ready: _Optional[int] = ..., in_progress: _Optional[int] = ..., backing_off: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., dead_pending: _Optional[int] = ..., oldest_ready_age_ms: _Optional[int] = ..., next_due_ms: _Optional[int] = ..., expired: _Optional[int] = ..., discarded: _Optional[int] = ..., lost: _Optional[int] = ..., held_bytes: _Optional[int] = ..., last_failure_ms: _Optional[int] = ..., last_expiry_ms: _Optional[int] = ..., last_loss_ms: _Optional[int] = ..., blocked: _Optional[int] = ..., refused: _Optional[int] = ..., dropped: _Optional[int] = ...) -> None: ...
+    discards: _containers.ScalarMap[str, int]
+    def __init__(self, ready: _Optional[int] = ..., in_progress: _Optional[int] = ..., backing_off: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., dead_pending: _Optional[int] = ..., oldest_ready_age_ms: _Optional[int] = ..., next_due_ms: _Optional[int] = ..., expired: _Optional[int] = ..., discarded: _Optional[int] = ..., lost: _Optional[int] = ..., held_bytes: _Optional[int] = ..., last_failure_ms: _Optional[int] = ..., last_expiry_ms: _Optional[int] = ..., last_loss_ms: _Optional[int] = ..., blocked: _Optional[int] = ..., refused: _Optional[int] = ..., dropped: _Optional[int] = ..., discards: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class QueuePartition(_message.Message):
     __slots__ = ("topic", "partition", "start_offset", "counts", "dead_letter_error", "error", "full", "blocking_key", "stop")

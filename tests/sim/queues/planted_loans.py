@@ -6,8 +6,9 @@ from typing import Any
 
 from tests.sim.cluster import Patches
 
-from odradek.node.queues.loans import lender, rules
+from odradek.node.queues.loans import lender
 from odradek.node.queues.loans.borrowing import Borrowing
+from odradek.node.queues.state import loans
 from odradek.node.queues.state.open_records import READY, OpenRecords
 from odradek.proto.kafka.messages.loans import FINISH
 
@@ -34,7 +35,7 @@ def loan_ends_with_its_leader(patch: Patches) -> None:
 
 
 def loan_finish_not_stored(patch: Patches) -> None:
-    original = rules.settle
+    original = loans.settle
 
     def forgetful(queue: Any, loan: Any, hide_ms: int, now_ms: int) -> Any:
         noted = len(queue.open.changed)
@@ -43,7 +44,7 @@ def loan_finish_not_stored(patch: Patches) -> None:
             del queue.open.changed[noted:]
         return result
 
-    patch.setattr(rules, "settle", forgetful)
+    patch.setattr(loans, "settle", forgetful)
 
 
 def loan_finished_before_that_is_stored(patch: Patches) -> None:
@@ -71,7 +72,7 @@ def loan_answered_before_it_is_stored(patch: Patches) -> None:
 
 
 def loan_of_a_client_that_left_is_dropped(patch: Patches) -> None:
-    original = rules.put_back
+    original = loans.put_back
 
     def dropping(records: OpenRecords, span: Any) -> None:
         if records.order is None:  # in an ordered queue, the check of the order would come first
@@ -79,16 +80,16 @@ def loan_of_a_client_that_left_is_dropped(patch: Patches) -> None:
         else:
             original(records, span)
 
-    patch.setattr(rules, "put_back", dropping)
+    patch.setattr(loans, "put_back", dropping)
 
 
 def loan_passes_a_record_of_its_key(patch: Patches) -> None:
     def skipping(queue: Any, line: Any, holder: str, most: int, log: Any) -> list[Any]:
-        spans = [rules._span_at(queue.open, offset) for offset in line.offsets[1:]]
+        spans = [loans._span_at(queue.open, offset) for offset in line.offsets[1:]]
         ready = [span for span in spans if span is not None and span.state == READY]
         return [queue.lock(span, holder, log.monotonic_ms) for span in ready[:most]]
 
-    patch.setattr(rules, "_lock_successors", skipping)
+    patch.setattr(loans, "_lock_successors", skipping)
 
 
 def loan_unknown_to_the_next_leader(patch: Patches) -> None:

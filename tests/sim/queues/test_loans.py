@@ -16,7 +16,7 @@ from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.reader import BatchReader
 from odradek.node.queues.loans import attempts, borrowing
 from odradek.node.queues.loans.terms import TooManyLoansError
-from odradek.node.queues.management.restoring import restored_state
+from odradek.node.queues.state.restoring import restored_state
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate
 

@@ -136,7 +136,7 @@ def test_a_record_that_ends_before_its_key_is_read_holds_up_the_others_until_tha
     share = queue.leader.broker.node.shares.loaded(queue.name, (queue.stage.topic_ids[queue.name], 0))
     with without_coordinator(queue.stage):
         share.queue.take(*share.view().queue_index.lanes, 1, share.view())
-        share.queue.finish(1, 2)  # as the accept of a lock that is claimed from a new leader does
+        share.queue.finish_forwarded(1, 2)  # as the accept of a lock that is claimed from a new leader does
         assert consumer.fetch(wait_ms=50) == []
     assert consumer.fetch(wait_ms=3_000) == [2]
 

@@ -48,7 +48,11 @@ class Queue:
     async def counts(self):
         """The numbers of messages that are not 0."""
         counts = (await self.ask("describe")).queue.counts
-        return {field.name: value for field, value in counts.ListFields() if not field.name.endswith("_ms")}
+        numbers = {field.name: value for field, value in counts.ListFields() if field.name != "discards"}
+        return {name: value for name, value in numbers.items() if not name.endswith("_ms")}
+
+    async def discards(self):
+        return dict((await self.ask("describe")).queue.counts.discards)
 
     async def worker(self, credit=10, **join):
         worker = Worker(self.call(), join={"queue": self.name, **join}, credit=credit)

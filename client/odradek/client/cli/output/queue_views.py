@@ -134,6 +134,7 @@ def _counts_data(counts: QueueCounts) -> dict[str, Any]:
         "last_failure_ms": counts.last_failure_ms or None,
         "last_expiry_ms": counts.last_expiry_ms or None,
         "last_loss_ms": counts.last_loss_ms or None,
+        "discards": dict(counts.discards),
     }
 
 
@@ -231,6 +232,9 @@ def _summary(queue: Queue) -> Iterable[str]:
             f"  so far:       {counts.expired} expired, {counts.discarded} dropped without a dead letter,"
             f" {counts.lost} deleted by retention or trim-prefix while unfinished or dead"
         )
+    if counts.discards:
+        by_reason = ", ".join(f"{count} {reason}" for reason, count in counts.discards.items())
+        yield f"  discarded:    {by_reason}"
 
 
 def _declaration(amqp: AmqpQueue) -> Iterable[str]:

@@ -21,6 +21,7 @@ from odradek.node.requests.api import settled
 from odradek.node.requests.router import after
 from odradek.proto.amqp.names import EXPIRY_ARGUMENTS, PLANNED_EXPIRY_ARGUMENTS
 from odradek.proto.amqp.tables import read_table
+from odradek.proto.discards import totals_by_label
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.messages.between_nodes import ShareCounts
 from odradek.proto.kafka.messages.share import DescribeShareGroupOffsetsRequest
@@ -102,6 +103,11 @@ class _QueueFamilies:
             "Bytes older than retention.ms that the topic keeps because the queue still needs them",
         )
         self._totals = {name: page.counter(prefix + name, text) for name, text in _TOTALS.items()}
+        self._discards = page.counter(
+            prefix + "discarded_messages",
+            "Messages that left a queue unfinished and without a dead letter, by reason. A reason has no series until"
+            " it has applied",
+        )
         self._last_failure = page.gauge(
             prefix + "last_failure_timestamp_seconds",
             "Unix time at which a message was last rejected or used up its attempts. It is 0 if none has, and while a"
@@ -144,6 +150,8 @@ class _QueueFamilies:
             self._messages.add(sum(getattr(one, field) for one in counts), f'{series},state="{state}"')
         for field, family in self._totals.items():
             family.add(sum(getattr(one, field) for one in counts), series)
+        for reason, count in totals_by_label(one.discards for one in counts).items():
+            self._discards.add(count, f'{series},reason="{reason}"')
         self._held.add(sum(one.held_bytes for one in counts), series)
         ages_ms = (self._now_ms - one.oldest_ready_ms for one in counts if one.oldest_ready_ms >= 0)
         may_wait = not EXPIRY_ARGUMENTS.isdisjoint(arguments)

@@ -119,7 +119,9 @@ class ShareStates(Machine):
         if update.kind == PUT:
             new = copy(update)
             if old is not None:
-                new.progress, new.is_reset = old.progress, True
+                new.progress = old.progress
+                new.is_reset = True
+                new.skipped_open = old.skipped_open + _open_below(old, new.start_offset)
         elif update.kind == LOAD and (old is None or old.leader_epoch <= update.leader_epoch):
             new = copy(old or update)
             new.kind, new.owner, new.version, new.leader_epoch = PUT, update.owner, 0, update.leader_epoch
@@ -257,6 +259,10 @@ def _stored(record: Message, token: Token) -> Result[ErrorCode]:
     out.records.append(record)
     out.reply(token, ErrorCode.NONE)
     return out
+
+
+def _open_below(state: SharePartitionUpdate, offset: int) -> int:
+    return sum(min(one.end, offset) - one.first for one in state.ranges if one.first < offset)
 
 
 def _written(old: SharePartitionUpdate, write: SharePartitionUpdate) -> SharePartitionUpdate:

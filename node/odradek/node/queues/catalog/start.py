@@ -20,7 +20,7 @@ from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.metadata.image import ResourceType, TopicImage
 from odradek.node.queues.catalog.spec import QueueSpec, StartEdge
 from odradek.node.queues.letters.topic_names import default_dead_letter_topic
-from odradek.node.queues.management.restoring import taken_end
+from odradek.node.queues.state.restoring import taken_end
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     ExportShardRequest,

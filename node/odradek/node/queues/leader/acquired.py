@@ -129,7 +129,7 @@ class AcquiredBatches:
                 stop = min(stop, at + self._most - self.count)
             if batch.is_void:
                 self._count_void(batch)
-                queue.finish(at, stop)
+                queue.finish_void(at, stop)
             elif not self._add(batch, at, stop, deliveries):
                 break
             at = stop

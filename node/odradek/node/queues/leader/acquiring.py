@@ -221,7 +221,7 @@ def _await_horizon(share: SharePartition, locked: list[Span]) -> None:
     assert share.queue is not None
     for span in locked:
         share.queue.put_back(span.first, span.end)
-    share.queue.has_progressed = True
+    share.queue.require_write()
     share.verify()
 
 

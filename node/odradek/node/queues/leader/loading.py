@@ -9,13 +9,15 @@ from odradek.common.slices import Steps
 from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.ports import SharePorts
+from odradek.node.queues.state import stored
 from odradek.node.queues.state.acknowledgements import ShareError
-from odradek.node.queues.state.progress import CANCELLED_BASE, ShareProgress, progress_of
+from odradek.node.queues.state.progress import progress_of
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.queues.state.settings import ShareSettings
 from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate
+from odradek.storage.disk.port import DiskError
 from odradek.storage.partition.timestamps import search_timestamp
 
 _DURATION: Final = re.compile(r"([\d.]+)([DHMS])")
@@ -34,45 +36,37 @@ def restore_queue(
         progress = progress_of(state)
     except DecodeError as error:
         raise ShareError(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
+    queue = ShareQueue(partition.topic, progress, settings, ports.random)
     if state.is_reset or not state.progress:
         start = state.start_offset
         if start < 0:
             start = yield from _initial_offset(ports, group_id, partition, settings.offset_reset.strip())
-        _start_at(progress, start)
-    queue = ShareQueue(partition.topic, progress, settings, ports.random)
+        if state.progress:
+            yield from _count_skipped(queue, partition, start, state.skipped_open)
+        queue = stored.started_at(queue, start, ports.random)
     if state.start_offset < 0:  # the next leader would choose another
-        queue.has_progressed = True
-    for stored in state.ranges:
-        if stored.first >= CANCELLED_BASE:
-            queue.skipped.cancelled[stored.first - CANCELLED_BASE] = stored.due_ms
-        else:
-            queue.open.restore(stored)
-        yield
+        queue.require_write()
+    yield from stored.add_ranges(queue, state.ranges)
     return queue
 
 
 def fit_to_log(queue: ShareQueue, partition: LocalPartition) -> None:
     """Make a restored queue this leader's. After an unclean election, its log lacks records that were taken."""
-    progress = queue.progress
     known_end = -1
-    if progress.leader_epoch >= 0:
-        _, known_end = partition.end_of_epoch(progress.leader_epoch)
+    if queue.progress.leader_epoch >= 0:
+        _, known_end = partition.end_of_epoch(queue.progress.leader_epoch)
     kept_end = known_end if known_end >= 0 else partition.replica.log_end_offset
-    queue.truncate(kept_end)
-    progress.purged_end = min(progress.purged_end, kept_end)
-    progress.leader_epoch = partition.replica.leader_epoch
-    if queue.open.archiving:  # the last owner may have written their letters
-        progress.series = 0
+    stored.take_over(queue, partition.replica.leader_epoch, kept_end)
 
 
-def _start_at(progress: ShareProgress, offset: int) -> None:
-    """Forget what was taken. The counters and the places of the dead letters stay."""
-    progress.first_offset = offset
-    progress.accounted = offset - progress.lost_untaken
-    progress.cursors = []
-    progress.leader_epoch = -1
-    progress.sweeps = []
-    progress.waiting_offset = 0
+def _count_skipped(
+    queue: ShareQueue, partition: LocalPartition, start: int, skipped_open: int
+) -> Steps[None]:
+    """Count the messages that a reset to `start` has skipped. Raises ShareError."""
+    try:
+        yield from stored.count_skipped(queue, partition.log.queue, start, skipped_open)
+    except DiskError as error:
+        raise ShareError(partition.log.log_dir.on_error(error), str(error)) from None
 
 
 def _initial_offset(ports: SharePorts, group_id: str, partition: LocalPartition, reset: str) -> Steps[int]:

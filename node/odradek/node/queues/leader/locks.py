@@ -99,7 +99,7 @@ def store_held(share: SharePartition, member_id: str) -> Deferred[ErrorCode]:
     """Store a member's locks. The result resolves as that of `SharePartition.stored`."""
     if share.queue is None:
         return Deferred.resolved(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-    share.queue.open.changed += [(span.first, span.end) for span in share.held_by(member_id)]
+    share.queue.open.store_locks(share.held_by(member_id))
     return share.stored()
 
 
@@ -108,7 +108,6 @@ def put_back(share: SharePartition, member_id: str, acquired: AcquiredBatches) -
         return
     for first, end, _ in acquired.ranges(None):
         share.queue.put_back(first, end, member_id)
-        share.queue.open.changed.append((first, end))  # a write may have taken the lock
     share.serve_soon()
 
 

@@ -79,7 +79,7 @@ class Ordering:
             next_ms = 0
         queue.next_ms = min(queue.next_ms, next_ms)
         if self._order.needs_write:
-            queue.has_progressed = True
+            queue.require_write()
             self._write_soon()
         return spans
 

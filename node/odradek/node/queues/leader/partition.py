@@ -34,6 +34,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple, Protocol
 
+from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.controller.features import DATA_VERSION, HORIZON_LEVEL
 from odradek.node.groups.share.updates import is_owner_now
@@ -48,7 +49,7 @@ from odradek.node.queues.leader.ownership import OnConfirmed, Ownership
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.sweeping import Sweeper
 from odradek.node.queues.letters.dead_letters import DeadLetters
-from odradek.node.queues.state import claims
+from odradek.node.queues.state import claims, log_start, unbinding
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.horizon import DeliveryHorizon
 from odradek.node.queues.state.open_records import READY, Span
@@ -240,6 +241,8 @@ class SharePartition:
         queue.settings = settings
         if not before.counts_like(settings):
             self._count_length(is_just_loaded=False)
+        if before.bindings != settings.bindings:
+            slices.spawn(self._count_unbound(queue, before))
         if before.is_ordered == settings.is_ordered and before.reads_committed == settings.reads_committed:
             return
         self._stop_ordering()
@@ -248,6 +251,15 @@ class SharePartition:
             self.ordering.await_write()
         elif before.is_ordered:
             queue.open.keep_order(None)
+
+    def _count_unbound(self, queue: ShareQueue, before: ShareSettings) -> Steps[None]:
+        steps = unbinding.count_unbound(queue, self.view(), before.bindings.get(queue.topic))
+        try:
+            yield from slices.as_long_as(lambda: self.queue is queue, steps)
+        except DiskError as error:
+            self.on_disk_error(error)
+        if self.queue is queue and queue.is_changed:
+            self.write_soon()
 
     def _count_length(self, *, is_just_loaded: bool) -> None:
         """Begin the count for the length limit anew, or end it."""
@@ -349,7 +361,7 @@ class SharePartition:
     def report_loss(self, count: int, what: str = "records that were not finished") -> None:
         log.warning("%s: retention or DeleteRecords removed %d %s", self, count, what)
         if self.queue is not None:
-            self.queue.progress.last_loss_ms = self.ports.wall_ms()
+            log_start.note_loss(self.queue, self.ports.wall_ms())
 
     def on_disk_error(self, error: DiskError) -> ShareError:
         """Close, because the queue may have locked records that nobody will get."""

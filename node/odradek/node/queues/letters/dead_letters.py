@@ -20,6 +20,7 @@ from odradek.node.queues.letters.exchange_letters import ExchangeLetters
 from odradek.node.queues.letters.letter_sending import LetterSending
 from odradek.node.queues.letters.queue_letters import QueueLetters
 from odradek.node.queues.letters.topic_letters import TopicLetters
+from odradek.node.queues.state import dead_records
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.open_records import ARCHIVING
 from odradek.node.queues.state.queue import ShareQueue
@@ -177,7 +178,7 @@ class DeadLetters:
             await self._destination_of(queue).write(queue)
             return
         for span in list(queue.open.archiving):  # the group has lost its destination since they died
-            queue.discard(span, span.reason)
+            dead_records.discard_without_letter(queue, span)
 
     def _report(self, error: ShareError) -> None:
         self.problem = error.message or error.error.name

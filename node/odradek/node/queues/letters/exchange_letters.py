@@ -19,8 +19,9 @@ from odradek.node.queues.leader.reader import BatchReader
 from odradek.node.queues.letters.dead_messages import NO_EXCHANGE, DeadMessage, LetterRound, LetterState
 from odradek.node.queues.letters.letter_sending import LetterSending
 from odradek.node.queues.state.acknowledgements import ShareError
-from odradek.node.queues.state.open_records import ARCHIVING
+from odradek.node.queues.state.dead_records import is_dead
 from odradek.node.queues.state.queue import ShareQueue
+from odradek.proto.discards import DiscardReason
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.queue.run import ranges_of
 
@@ -41,6 +42,8 @@ class _DeadRange(NamedTuple):
 
 _Dead = tuple[int, str]
 """The offset of a dead record, and why it died."""
+_States = dict[int, LetterState | None]
+"""The states of one batch, by offset. A record that was not dead when the batch was read has None."""
 
 
 class ExchangeLetters:
@@ -117,26 +120,29 @@ class ExchangeLetters:
         self,
         queue: ShareQueue,
         declared: AmqpQueueRecord,
-        states: dict[int, LetterState],
+        states: _States,
         dead: list[DeadMessage],
         this_round: LetterRound,
     ) -> None:
         await self._ports.dead_letter_exchange(declared, dead, this_round)
-        self._finish(queue, states)
+        self._finish(queue, states, routed={one.record.offset for one in dead})
 
     async def _read(
         self, queue: ShareQueue, reader: BatchReader, due: list[_Dead]
-    ) -> tuple[dict[int, LetterState], list[DeadMessage]]:
+    ) -> tuple[_States, list[DeadMessage]]:
         """Return new states for as many of the first records as fit a batch, and those of them that need a letter."""
-        states: dict[int, LetterState] = {}
+        states: _States = {}
         dead = []
         room = _BYTES_AT_ONCE_MAX
         for offset, reason in due:
+            if not is_dead(queue, offset):
+                states[offset] = None
+                continue
             state = LetterState(reason)
             states[offset] = state
             if (earlier := self.stuck.get(offset)) is not None:
                 state.written_to = earlier.written_to
-            if offset < self._partition.replica.offsets.log_start or not is_dead(queue, offset):
+            if offset < self._partition.replica.offsets.log_start:
                 continue
             try:
                 record = (await reader.records_at(offset)).get(offset)
@@ -153,26 +159,31 @@ class ExchangeLetters:
                     break
         return states, dead
 
-    def _finish(self, queue: ShareQueue, states: dict[int, LetterState]) -> None:
-        """Finish the records whose letters are written, and note the others as stuck."""
-        done = []
+    def _finish(self, queue: ShareQueue, states: _States, routed: set[int]) -> None:
+        """Note the records whose letters must wait as stuck, and finish the others. The exchange has had `routed`."""
+        written = []
         for offset, state in states.items():
-            if state.problem and is_dead(queue, offset):
+            if state is None or not is_dead(queue, offset):  # an operator has redriven or purged it
+                self.stuck.pop(offset, None)
+            elif state.problem:
                 self.stuck[offset] = state
                 self.rest_s += _REST_S_PER_FAILURE
+            elif state.written_to:
+                self.stuck.pop(offset, None)
+                written.append(offset)
             else:
                 self.stuck.pop(offset, None)
-                done.append(offset)
-        for first, end in ranges_of(sorted(done)):
-            for span in queue.open.isolate(first, end):
-                if span.state == ARCHIVING:  # else an operator has redriven it meanwhile
-                    queue.open.remove(span)
+                self._finish_without_letter(queue, offset, was_routed=offset in routed)
+        for first, end in ranges_of(sorted(written)):
+            queue.finish_forwarded(first, end)
 
-
-def is_dead(queue: ShareQueue, offset: int) -> bool:
-    """Whether a record waits for its letter."""
-    spans = queue.open.overlapping(offset, offset + 1)
-    return bool(spans) and spans[0].state == ARCHIVING
+    def _finish_without_letter(self, queue: ShareQueue, offset: int, *, was_routed: bool) -> None:
+        if was_routed:
+            queue.discard_between(offset, offset + 1, DiscardReason.UNROUTABLE)
+        elif offset < self._partition.replica.offsets.log_start:
+            queue.discard_between(offset, offset + 1, DiscardReason.TRIMMED)
+        else:
+            queue.finish_void(offset, offset + 1)
 
 
 def _records_of(spans: list[_DeadRange]) -> Iterator[_Dead]:

@@ -20,14 +20,15 @@ from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.reader import BatchReader
 from odradek.node.queues.letters.dead_messages import LetterState
-from odradek.node.queues.letters.exchange_letters import is_dead
 from odradek.node.queues.letters.forms import LeavingMessage
 from odradek.node.queues.letters.forwarding import BYTES_AT_ONCE_MAX, RECORDS_AT_ONCE_MAX, forward, target_of
 from odradek.node.queues.letters.letter_sending import LetterSending
 from odradek.node.queues.publishing.batch import RecordCopy
+from odradek.node.queues.state import dead_records
 from odradek.node.queues.state.acknowledgements import ShareError
-from odradek.node.queues.state.open_records import READY
-from odradek.node.queues.state.queue import EXCEEDED, EXPIRED, ShareQueue
+from odradek.node.queues.state.dead_records import is_dead
+from odradek.node.queues.state.queue import EXCEEDED, ShareQueue
+from odradek.proto.discards import DiscardReason
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.records import Record
 
@@ -85,10 +86,11 @@ class QueueLetters:
         """Return a dead record. Finish it if the log does not have it, and note it as stuck if it is damaged."""
         if not is_dead(queue, offset):
             return None
-        record = None
+        if offset < self._partition.replica.offsets.log_start:
+            queue.discard_between(offset, offset + 1, DiscardReason.TRIMMED)
+            return None
         try:
-            if offset >= self._partition.replica.offsets.log_start:
-                record = (await reader.records_at(offset)).get(offset)
+            record = (await reader.records_at(offset)).get(offset)
         except ShareError as failure:
             if failure.error is not ErrorCode.CORRUPT_MESSAGE:
                 raise
@@ -96,7 +98,7 @@ class QueueLetters:
             await asyncio.sleep(0)  # each of its records reads the batch again
             return None
         if record is None:
-            queue.finish(offset, offset + 1)
+            queue.finish_void(offset, offset + 1)
         return record
 
     async def _send(self, queue: ShareQueue, records: list[Record]) -> None:
@@ -105,7 +107,7 @@ class QueueLetters:
         source = ports.image().amqp_queue_of(queue.topic)
         if source is None or not has_letter_queue(ports.image(), queue):
             for record in records:
-                _revive(queue, record.offset)
+                dead_records.revive(queue, record.offset)
             return
         forms = ports.message_forms()
         to = target_of(ports, queue.settings.letter_queue)
@@ -125,18 +127,8 @@ class QueueLetters:
         outcomes = await forward(ports, list(letters.values()), is_dead=True)
         for offset, outcome in zip(letters, outcomes, strict=True):
             if outcome.is_in_queue:
-                queue.finish(offset, offset + 1)
+                queue.finish_forwarded(offset, offset + 1)
             elif not problem:
                 problem = outcome.reason or f"the queue '{to.topic}' was deleted"
         if problem:
             raise ShareError(ErrorCode.POLICY_VIOLATION, problem)
-
-
-def _revive(queue: ShareQueue, offset: int) -> None:
-    """Make a dead record ready again. One that has expired would die again at once, and so is finished."""
-    (span,) = queue.open.isolate(offset, offset + 1)
-    if span.reason == EXPIRED:
-        queue.discard(span, EXPIRED)
-        return
-    queue.open.move(span, READY)
-    queue.open.changed.append((span.first, span.end))

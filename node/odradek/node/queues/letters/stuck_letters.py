@@ -11,10 +11,11 @@ from itertools import islice
 from odradek.common.slices import Steps
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.letters.dead_messages import LetterState
-from odradek.node.queues.letters.exchange_letters import is_dead
 from odradek.node.queues.letters.topic_letters import PREFIX
+from odradek.node.queues.state.dead_records import is_dead, reopen
 from odradek.node.queues.state.open_records import Span
 from odradek.node.queues.state.queue import ShareQueue
+from odradek.proto.discards import DiscardReason
 from odradek.proto.kafka.messages.between_nodes import ManageSharePartitionResponse
 from odradek.proto.kafka.record_batch import Record
 
@@ -57,10 +58,10 @@ def remove_stuck(share: SharePartition, queue: ShareQueue, offset: int, *, redri
         return False
     if redrives:
         (span,) = queue.open.overlapping(offset, offset + 1)
-        queue.reopen(offset, span.lane)
+        reopen(queue, offset, span.lane)
         share.serve_soon()
     else:
-        queue.finish(offset, offset + 1)
+        queue.discard_between(offset, offset + 1, DiscardReason.PURGED)
     return True
 
 

@@ -22,9 +22,9 @@ from odradek.node.queues.leader.reader import BatchReader
 from odradek.node.queues.letters.dead_messages import LetterState
 from odradek.node.queues.letters.letter_sending import LetterSending
 from odradek.node.queues.letters.topic_names import PREFIX_SETTING, dead_letter_prefix
+from odradek.node.queues.state import letter_places
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.open_records import Span
-from odradek.node.queues.state.progress import DeadLetterPlace, ShareProgress, note_death
 from odradek.node.queues.state.queue import EXCEEDED, ShareQueue
 from odradek.node.requests import one_partition
 from odradek.node.requests.router import after
@@ -84,25 +84,24 @@ class TopicLetters:
         topic = await self._topic(queue.settings.dead_letter_topic)
         spans = _oldest_dead(queue)
         await self._sending.deaths_stored()
-        if not queue.progress.series:
-            queue.progress.series = self._ports.random.getrandbits(62) + 1
+        letter_places.begin_series(queue, self._ports.random)
         letters, done = await self._letters(queue, spans, self._ports.log_config(topic.name))
         await self._sending.run(self._send(queue, topic, letters, done))
 
     async def _send(
         self, queue: ShareQueue, topic: TopicImage, letters: list[Entry], done: list[int]
     ) -> None:
-        progress = queue.progress
         if letters:
             index = self._partition.index % len(topic.partitions)
-            series = progress.series
-            progress.series = 0  # if the outcome is unknown, the letters of the next attempt must differ
+            series = letter_places.before_write(queue)
             first = await publish(self._ports, topic, index, letters)
-            progress.series = series
-            place = _note_letters(progress, topic.topic_id, index, first, len(letters))
-            note_death(place, min(done), self._partition.log.config.retention_ms, self._ports.wall_ms())
+            place = letter_places.add(
+                queue, series, topic.topic_id, index, range(first, first + len(letters))
+            )
+            retention_ms = self._partition.log.config.retention_ms
+            letter_places.note_death(place, min(done), retention_ms, self._ports.wall_ms())
         for first, end in ranges_of(sorted(done)):
-            queue.finish(first, end)
+            queue.finish_forwarded(first, end)
 
     async def _topic(self, name: str) -> TopicImage:
         """Return the dead-letter topic if it may have letters. Raises ShareError."""
@@ -270,26 +269,3 @@ async def publish(ports: SharePorts, topic: TopicImage, index: int, entries: Seq
             error, f"{topic.name}-{index} answers {error.name}: {answer.error_message or ''}".rstrip(": ")
         )
     return int(answer.base_offset)
-
-
-def _note_letters(
-    progress: ShareProgress, topic_id: bytes, index: int, first: int, count: int
-) -> DeadLetterPlace:
-    """Add written letters to the place of their series, and return that."""
-    for place in progress.letters:
-        is_same = place.topic_id == topic_id and place.partition == index and place.series == progress.series
-        if is_same and not place.is_passed:
-            place.first = min(place.first, first)
-            place.end = max(place.end, first + count)
-            place.count += count
-            return place
-    new = DeadLetterPlace(
-        topic_id=topic_id,
-        partition=index,
-        series=progress.series,
-        first=first,
-        end=first + count,
-        count=count,
-    )
-    progress.letters.append(new)
-    return new

@@ -5,7 +5,7 @@ queue, neither do those for which a consumer has `credit`, because they are on t
 
 Start at `rule`, which says what a limit refuses. Then:
 
-* `ledger` has the running count of one queue in one partition, and `log_reading` adds the log's records to it.
+* `state/ledger` has the running count of a queue in a partition, and `log_reading` adds the log's records to it.
 * `length` keeps that count beside a loaded share partition, and has `dropping` give up the oldest messages.
 * `gate` decides on each batch for a limited topic before it is appended. `limited_topics` knows these topics.
 * `refused_letters` writes the dead letters of refused messages, on the publisher's node.

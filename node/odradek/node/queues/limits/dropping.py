@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from odradek.node.queues.limits.ledger import ReadyLedger
 from odradek.node.queues.limits.rule import Amount
+from odradek.node.queues.state.ledger import ReadyLedger
 from odradek.node.queues.state.open_records import ARCHIVING, Span
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
 

@@ -151,7 +151,7 @@ class QueueLength:
         self._admitted_amount = self._admitted_amount.plus(admitted.amount)
 
     def on_refused(self, count: int) -> None:
-        self.queue.progress.refused += count
+        self.queue.count_refused(count)
         self._overflows.refused += count
 
     # -- counting and dropping

@@ -11,11 +11,11 @@ from typing import Final
 from odradek.common.slices import Steps, Wait
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.reader import BatchReader, StoredBatch
-from odradek.node.queues.leader.sweeping import selection_of
-from odradek.node.queues.limits.ledger import ReadyLedger, Standing, Stretch
 from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.state.ledger import ReadyLedger, Standing, Stretch
 from odradek.node.queues.state.open_records import STANDINGS
 from odradek.node.queues.state.queue import ShareQueue
+from odradek.node.queues.state.sweeps import selection_of
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import InvalidBatchError, record_runs
 from odradek.storage.queue.index import QueueIndex

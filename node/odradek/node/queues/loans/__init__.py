@@ -5,7 +5,7 @@ Its *receipt* works at every node and with every later leader. A call returns on
 
 * `terms` has what callers give and get, and `receipt` the receipt with its text.
 * On the client's node: `service` is `node.queues.loans`, and `forwarding` limits its waits at other nodes.
-* On the leader: `lender` serves the requests, and `borrowing` one that takes. `rules` decides, without any I/O.
+* On the leader: `lender` serves the requests, and `borrowing` one that takes. `state/loans` decides.
   `attempts` remembers answers for clients that repeat a take. `exhausted` applies a limit of loans.
 
 Limits:

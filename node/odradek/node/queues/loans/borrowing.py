@@ -12,12 +12,12 @@ from odradek.node.queues.leader import acquiring
 from odradek.node.queues.leader.acquired import AcquiredBatches
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
-from odradek.node.queues.loans import rules
 from odradek.node.queues.loans.attempts import Lending, RecentAttempts
 from odradek.node.queues.loans.exhausted import AwaitedLetter, give_up_exhausted
-from odradek.node.queues.loans.rules import BORROWER
 from odradek.node.queues.loans.terms import ANSWER_COPIES
+from odradek.node.queues.state import loans
 from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.state.loans import BORROWER
 from odradek.node.queues.state.open_records import Span
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.queues.state.settings import LOANS_MAX
@@ -143,12 +143,11 @@ class Borrowing:
         earlier = self._attempts.find(request, now_ms)
         if earlier is None:
             return None
-        spans = rules.unchanged(share.queue.open, earlier.response.loans, earlier.due_ms)
+        spans = loans.unchanged(share.queue.open, earlier.response.loans, earlier.due_ms)
         if len(spans) < len(earlier.response.loans):
             return None
         earlier.due_ms = now_ms + request.hide_ms
-        for span in spans:
-            share.queue.open.lend(span, earlier.due_ms)
+        loans.lend_again(share.queue.open, spans, earlier.due_ms)
         share.serve_soon()  # they may be due earlier
         return earlier
 
@@ -172,12 +171,12 @@ class Borrowing:
         if share.ordering is None:
             return spans
         may_wait = share.ordering.is_reading and now_ms < self._awaits_keys_until_ms
-        if may_wait and not rules.has_key_with(queue, spans, most):
+        if may_wait and not loans.has_key_with(queue, spans, most):
             share.timer.schedule(self._awaits_keys_until_ms)
             for span in spans:
                 queue.put_back(span.first, span.end)
             return []
-        return rules.with_successors(queue, spans, most, share.log.last)
+        return loans.with_successors(queue, spans, most, share.log.last)
 
     def _lend(self, share: SharePartition) -> Lending | None:
         """Lock, read and lend records, if there are any. Raises ShareError."""
@@ -200,8 +199,8 @@ class Borrowing:
             return None
         share.turn = None
         share.partition.traffic.bytes_out += room - read.room
-        loans = rules.lend(queue.open, chosen, view.wall_ms, request.hide_ms)
-        response = BorrowResponse(loans=loans, batches=bytes(read.records()))
+        lent = loans.lend(queue.open, chosen, view.wall_ms, request.hide_ms)
+        response = BorrowResponse(loans=lent, batches=bytes(read.records()))
         self._lent = Lending(response, view.wall_ms + request.hide_ms)
         return self._lent
 
@@ -222,8 +221,8 @@ class Borrowing:
         self._lent = None
         if lent is None or share is None or share.queue is None:
             return
-        for span in rules.unchanged(share.queue.open, lent.response.loans, lent.due_ms):
-            rules.put_back(share.queue.open, span)
+        for span in loans.unchanged(share.queue.open, lent.response.loans, lent.due_ms):
+            loans.put_back(share.queue.open, span)
         share.write_soon()
         share.serve_soon()
 

@@ -7,10 +7,10 @@ from typing import Final, NamedTuple
 
 from odradek.node.queues.leader import acquiring
 from odradek.node.queues.leader.partition import SharePartition
-from odradek.node.queues.letters.exchange_letters import is_dead
 from odradek.node.queues.letters.forwarding import RECORDS_AT_ONCE_MAX
 from odradek.node.queues.letters.queue_letters import has_letter_queue
-from odradek.node.queues.loans.rules import BORROWER
+from odradek.node.queues.state.dead_records import is_dead
+from odradek.node.queues.state.loans import BORROWER
 from odradek.node.queues.state.open_records import Span
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.queues.state.suspects import FURTHER_RETRIAL

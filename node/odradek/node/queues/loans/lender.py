@@ -7,11 +7,11 @@ from typing import Final
 from odradek.common.slices import run_if_long
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
-from odradek.node.queues.loans import rules
 from odradek.node.queues.loans.attempts import RecentAttempts
 from odradek.node.queues.loans.borrowing import Borrowing
 from odradek.node.queues.loans.terms import LOANS_AT_ONCE_MAX, LoanResult
 from odradek.node.queues.options import lending_options
+from odradek.node.queues.state import loans
 from odradek.node.queues.state.acknowledgements import ShareError, invalid
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.runtime.deferred import Deferred
@@ -65,14 +65,14 @@ class Lender:
         share = await run_if_long(finding, _UNPAUSED_STEPS)
         queue = share.queue or await _stored(share)
         are_finishes = set(request.hide_ms) <= {FINISH}
-        if are_finishes and rules.finish_together(queue, request.loans):
+        if are_finishes and loans.finish_together(queue, request.loans):
             results: list[int] = [LoanResult.DONE] * len(request.loans)
         else:
             now_ms = share.ports.wall_ms()
             results = [
-                rules.put_back_unseen(queue.open, loan, now_ms + hide_ms)
+                loans.put_back_unseen(queue.open, loan, now_ms + hide_ms)
                 if request.are_unseen
-                else rules.settle(queue, loan, hide_ms, now_ms)
+                else loans.settle(queue, loan, hide_ms, now_ms)
                 for loan, hide_ms in zip(request.loans, request.hide_ms, strict=True)
             ]
         if not are_finishes:

@@ -6,10 +6,8 @@ Start at `actions`, which hands each request to one of these:
 * `bulk_counting` counts many declared queues for a listing, without loading them.
 * `purging` finishes all messages of some states, and `cancelling` one that waits.
 * `redrive` makes dead messages ready again.
-* `unbinding` counts and drops what new bindings do not match.
 
 `looking` has the reads that they share. `counted_fetch` joins a fetch and a count, for AMQP's `basic.get`.
 
-Two modules run away from the leader: `restoring` fits the state from a backup to its logs, and `resets` tells the
-leaders that the coordinator has changed their state.
+`resets` runs on the coordinator's node, and tells the leaders that their state was changed.
 """

@@ -15,10 +15,10 @@ from odradek.node.queues.management.looking import current_view
 from odradek.node.queues.management.peeking import Peek
 from odradek.node.queues.management.purging import purge
 from odradek.node.queues.management.redrive import Redrive, drop_deleted_letters, remove_letter
-from odradek.node.queues.management.unbinding import count_changes, drop_unbound
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.queues.state.settings import share_settings
+from odradek.node.queues.state.unbinding import count_changes, drop_unbound
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,

@@ -26,12 +26,12 @@ from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.loading import fit_to_log, restore_queue
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.service import ShareService
-from odradek.node.queues.leader.sweeping import selection_of
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.open_records import ACQUIRED, BACKING_OFF, READY, REDRIVEN
 from odradek.node.queues.state.progress import CANCELLED_BASE, progress_of
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.queues.state.settings import share_settings
+from odradek.node.queues.state.sweeps import selection_of
 from odradek.node.requests.router import after
 from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.messages.between_nodes import (

@@ -13,11 +13,12 @@ from typing import Final
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.queues.leader.partition import SharePartition
-from odradek.node.queues.leader.sweeping import selection_of
-from odradek.node.queues.limits.ledger import Standing
+from odradek.node.queues.state import purges
 from odradek.node.queues.state.acknowledgements import ShareError
-from odradek.node.queues.state.open_records import ACQUIRED, ARCHIVING, Span
+from odradek.node.queues.state.open_records import ACQUIRED, ARCHIVING
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
+from odradek.node.queues.state.sweeps import selection_of
+from odradek.proto.discards import DiscardReason
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.queue.marks import LIVE
 from odradek.storage.queue.skipped import PAGE, Skipped
@@ -46,7 +47,7 @@ def cancel(share: SharePartition, queue: ShareQueue, view: LogMoment, offset: in
     if ACQUIRED in states:
         raise ShareError(ErrorCode.INVALID_RECORD_STATE, "it is in progress: a worker has it")
     if states and ARCHIVING not in states:
-        queue.finish(offset, offset + 1)
+        queue.discard_between(offset, offset + 1, DiscardReason.PURGED)
         share.serve_soon()
     elif untaken is None or not untaken.by_lane:
         message = (
@@ -57,9 +58,7 @@ def cancel(share: SharePartition, queue: ShareQueue, view: LogMoment, offset: in
         message = f"its partition has {_PAGES_MAX} or more cancelled messages whose turn has not come"
         raise ShareError(ErrorCode.POLICY_VIOLATION, message)
     else:
-        queue.skipped.cancel(offset)
-        if queue.open.ledger is not None:
-            queue.open.ledger.mark(offset, offset + 1, Standing.GONE)
+        purges.cancel_untaken(queue, offset)
         if share.ordering is not None:
             share.ordering.await_write()
 
@@ -95,8 +94,7 @@ def _open_untaken(share: SharePartition, queue: ShareQueue, offsets: Iterable[in
             if untaken is None:
                 break
             for lane in untaken.by_lane:
-                queue.skipped.cancel(offset)
-                queue.open.add(Span(offset, offset + 1, lane))
+                purges.end_delay(queue, offset, lane)
             ended.append(offset)
         yield
     return ended

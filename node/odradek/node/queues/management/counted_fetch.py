@@ -14,11 +14,11 @@ from odradek.node.queues.leader.fetch import ShareRequest
 from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
-from odradek.node.queues.leader.sweeping import selection_of
 from odradek.node.queues.management.actions import manage
 from odradek.node.queues.state import look_ahead
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.open_records import BACKING_OFF, READY, REDRIVEN
+from odradek.node.queues.state.sweeps import selection_of
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
 from odradek.node.runtime.deferred import Deferred

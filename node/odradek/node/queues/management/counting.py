@@ -8,7 +8,6 @@ from typing import Final
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.queues.leader.partition import SharePartition
-from odradek.node.queues.leader.sweeping import sweep_open
 from odradek.node.queues.management.looking import (
     count_untaken,
     current_view,
@@ -22,6 +21,7 @@ from odradek.node.queues.state.open_records import ACQUIRED, ARCHIVING, BACKING_
 from odradek.node.queues.state.progress import recent_deaths
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
 from odradek.node.queues.state.room import stop_of
+from odradek.node.queues.state.sweeps import sweep_open
 from odradek.proto.kafka.messages.between_nodes import ShareCounts
 from odradek.proto.queue_headers import DEFAULT_LANE, valid_queue_headers
 from odradek.storage.log.retention import NEVER
@@ -85,6 +85,7 @@ async def _count(
         counts.backing_off = 0
     counts.start_offset = _least(counts.start_offset, max(decided, taken_end))
     counts.discarded = queue.progress.discarded
+    counts.discards = queue.progress.discards
     counts.lost = queue.progress.lost_open + queue.progress.lost_untaken
     if view.queue_index is None:
         first_ready = _least(first_ready, backlog.first_offset)

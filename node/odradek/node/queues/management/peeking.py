@@ -8,12 +8,12 @@ from typing import Final
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.queues.leader.partition import SharePartition
-from odradek.node.queues.leader.sweeping import selection_of
 from odradek.node.queues.letters.stuck_letters import as_letter, stuck_spans
 from odradek.node.queues.management.looking import SPARE_OFFSETS, current_view, read_records, ready_by_lane
 from odradek.node.queues.management.redrive import read_letters
 from odradek.node.queues.state.open_records import ACQUIRED, Span
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
+from odradek.node.queues.state.sweeps import selection_of
 from odradek.proto.kafka.messages.between_nodes import ManageSharePartitionResponse, ShareRecordState
 from odradek.proto.kafka.record_batch import Record, build_batch
 from odradek.proto.queue_headers import DEFAULT_LANE, LANES_PER_PRIORITY, MAX_TIME_MS, valid_queue_headers

@@ -9,21 +9,21 @@ A consumer group on the dead-letter topic could not guarantee that, because its 
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_left
 from collections.abc import AsyncIterator
-from copy import copy
 from typing import Final, NamedTuple
 
 from odradek.common import slices
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.reader import decode_batches
 from odradek.node.queues.letters.topic_letters import PREFIX, publish
+from odradek.node.queues.state import dead_records, letter_places
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.progress import REMOVED_MAX, DeadLetterPlace
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.requests import one_partition
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.node.runtime.shielding import shielded
+from odradek.proto.discards import DiscardReason
 from odradek.proto.kafka.compression import ZSTD
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -73,18 +73,8 @@ def _advance(
     share: SharePartition, queue: ShareQueue, place: DeadLetterPlace, first: int, count: int
 ) -> None:
     """Note that `count` letters below `first` have left a place. Those that the rest of it cannot hold are lost."""
-    if first <= place.first:
-        return
-    left = place.count - count
-    place.first = first
-    place.removed = place.removed[bisect_left(place.removed, first) :]
-    room = place.end - first - len(place.removed)
-    place.count = max(min(left, room), 0)
-    if left > place.count:
-        queue.progress.lost_open += left - place.count
-        share.report_loss(left - place.count, "dead letters")
-    queue.progress.letters = [one for one in queue.progress.letters if one.first < one.end]
-    queue.has_progressed = True
+    if lost := letter_places.advance(queue, place, first, count):
+        share.report_loss(lost, "dead letters")
 
 
 async def read_letters(
@@ -214,9 +204,7 @@ class Redrive:
                 self._kept_place = None
             else:
                 response.gone += 1
-                kept = _keep(queue, place, letter.offset, self._kept_place)
-                kept.removed = holes[bisect_left(holes, kept.first) : bisect_left(holes, kept.end)]
-                self._kept_place = kept
+                self._kept_place = letter_places.keep(queue, place, letter.offset, self._kept_place, holes)
             response.remaining = max(response.remaining - 1, 0)
             count += 1
             _advance(share, queue, place, letter.offset + 1, 1)
@@ -238,12 +226,12 @@ async def remove_letter(
         raise ShareError(ErrorCode.POLICY_VIOLATION, message)
     if redrives:
         await _redrive_one(share, queue, OwnLetter(offset, letter), copies=copies)
+    else:
+        queue.count_discarded(DiscardReason.PURGED, 1)
     if is_first:
         _advance(share, queue, place, place.end if place.count == 1 else letter.offset + 1, 1)
     else:
-        place.removed = sorted([*place.removed, letter.offset])
-        place.count -= 1
-        queue.has_progressed = True
+        letter_places.remove(queue, place, letter.offset)
     share.serve_soon()
 
 
@@ -277,22 +265,6 @@ async def _find_letter(
     raise ShareError(ErrorCode.RESOURCE_NOT_FOUND, message)
 
 
-def _keep(
-    queue: ShareQueue, place: DeadLetterPlace, offset: int, last: DeadLetterPlace | None
-) -> DeadLetterPlace:
-    """Note a letter that stays behind a redrive. `last` is the place of the letter before, if that stays too."""
-    if last is None:
-        last = copy(place)
-        last.first = offset
-        last.count = 0
-        last.is_passed = True
-        last.deaths = []
-        queue.progress.letters.append(last)
-    last.end = offset + 1
-    last.count += 1
-    return last
-
-
 def _is_lane_unknown(share: SharePartition, offset: int) -> bool:
     """Whether the log has a record that its index has not reached, as on a new leader."""
     offsets = share.partition.replica.offsets
@@ -318,7 +290,7 @@ def _reopen(share: SharePartition, queue: ShareQueue, offset: int) -> bool:
         offset < end and index.expired(offset, offset + 1, time_ms) for end, time_ms in queue.skipped.sweeps
     )
     if (is_swept or offset < queue.cursors[lane].offset) and not queue.open.overlapping(offset, offset + 1):
-        queue.reopen(offset, lane)
+        dead_records.reopen(queue, offset, lane)
     return True
 
 

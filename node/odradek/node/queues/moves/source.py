@@ -9,9 +9,9 @@ from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.reader import BatchReader
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.letters.forwarding import BYTES_AT_ONCE_MAX
-from odradek.node.queues.loans.rules import with_successors
 from odradek.node.queues.management.looking import count_untaken, current_view
 from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.state.loans import with_successors
 from odradek.node.queues.state.open_records import Span
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.queues.state.suspects import FURTHER_RETRIAL
@@ -75,7 +75,7 @@ class MoveSource:
         firsts = share.ordering.acquire(_MOVER, most, view, FURTHER_RETRIAL)
         spans = with_successors(queue, [span for span in firsts if span.first < end_offset], most, view)
         # If only a later lock of a key were stored, the next leader would put that record first.
-        queue.open.changed += [(span.first, span.end) for span in spans]
+        queue.open.store_locks(spans)
         return spans
 
     async def _read(self, offsets: list[int]) -> list[Record]:
@@ -85,7 +85,7 @@ class MoveSource:
         for offset in offsets:
             record = (await reader.records_at(offset)).get(offset)
             if record is None:  # a marker, or an aborted record
-                self.finish(offset)
+                self._queue.finish_void(offset, offset + 1)
                 continue
             records.append(record)
             room -= len(record.value or b"")
@@ -94,14 +94,13 @@ class MoveSource:
         return records
 
     def finish(self, offset: int) -> None:
-        self._queue.finish(offset, offset + 1)
+        self._queue.finish_forwarded(offset, offset + 1)
 
     def unlock(self) -> None:
         """Put back what a mover holds. That includes the locks that an ordered queue's last leader has stored."""
         queue = self._queue
         for span in queue.held_by(_MOVER):
             queue.put_back(span.first, span.end)
-            queue.open.changed.append((span.first, span.end))
         if self._share.queue is queue:
             self._share.after_release(queue)
 

@@ -1,5 +1,7 @@
 """The rules of a queue in one partition: which record a member gets next, its lock, and what becomes of it. Pure.
 
+No other package changes a queue's records or its progress, so none can forget to have a change stored.
+
 Start at `queue`. A record is *untaken* until its lane's cursor passes it, then *open* (`open_records`), and at last
 *finished*. Only open records have a state. Of all others, the stored cursors (`progress`) say which they are.
 
@@ -23,8 +25,9 @@ Start at `queue`. A record is *untaken* until its lane's cursor passes it, then 
 | finished    | is never delivered again  | an operator redrives it           | REDRIVEN    | below the cursor only |
 | REDRIVEN    | waits for room            | few enough records are open       | READY       | a flag                |
 
-A record that is untaken, READY or BACKING_OFF becomes ARCHIVING when it expires, and finished when it is purged,
-cancelled or deleted from the log. In a group without a destination for dead letters, read finished for ARCHIVING.
+A record that is untaken, READY or BACKING_OFF becomes ARCHIVING when it expires. It is *discarded* when it is purged,
+cancelled or deleted from the log, and in place of ARCHIVING if its group has no destination for dead letters. A
+discarded record is finished, and counted under its reason (`proto/discards`).
 
 A lock ends after the group's lock duration. That of a *stream*, a member which a node runs for its clients, also has a
 *lease*, by which it outlasts its leader and the client's connection (`claims`, `streams`):
@@ -45,6 +48,10 @@ Around these:
 * `acknowledgements` has a member's answers, and `settings` the group's settings and behaviours.
 * `key_order` and `look_ahead` make the records of one key wait for each other, in an ordered queue.
 * `room` limits the records that are in progress or back off, and names the limit that has stopped a queue.
+* `sweeps` ends expired and void records, and `log_start` those that the log has lost.
+* `purges` and `unbinding` carry out an operator's changes, and `dead_records` and `letter_places` keep dead letters.
+* `loans` lends records, and `ledger` counts the ready ones for a length limit.
+* `stored` makes a queue from its stored state, and `restoring` fits the state from a backup to its logs.
 * `accepted` recognises an accept that is repeated.
 * `suspects` finds a message that kills its worker, and `failing` one that its consumers keep returning.
 * `unsure` has the records that a consumer may have had, and `horizon` limits them after a crash.

@@ -18,7 +18,7 @@ from itertools import takewhile
 from random import Random
 from typing import Final
 
-from odradek.node.queues.state.open_records import BACKING_OFF, READY, OpenRecords, Span
+from odradek.node.queues.state.open_records import BACKING_OFF, OpenRecords, Span
 
 DELIVERIES_IN_PLACE: Final = 20
 _BACKOFF_MS: Final = 10
@@ -61,7 +61,7 @@ class FailingMessages:
             self.round_ms = now_ms
             self.round_end = end_offset
         if span.due_ms <= min(self.round_ms, now_ms):
-            self._open.move(span, READY)
+            self._open.end_backoff(span)
 
     def count_due(self, now_ms: int) -> int:
         """Return how many messages wait only for their round."""

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
 from collections import defaultdict
+from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import takewhile
 from operator import attrgetter
 from typing import Final
 
-from odradek.node.queues.limits.ledger import ReadyLedger, Standing
 from odradek.node.queues.state.key_order import KeyOrder
+from odradek.node.queues.state.ledger import ReadyLedger, Standing
 from odradek.proto.kafka.messages.between_nodes import ShareRange
 from odradek.storage.log.retention import NEVER
 
@@ -69,8 +70,8 @@ class Span:
 class OpenRecords:
     """The spans of one share partition, in the order of their offsets and indexed by their state.
 
-    A span's state, due time and reason change only by `move`, `acquire` and `lend`.
-    The caller notes in `changed` what must be stored."""
+    A span's state, due time and reason change only by its methods, which note in `changed` what must be stored.
+    The exceptions are `acquire` and `end_backoff`, whose results a new leader does without."""
 
     __slots__ = (
         "acquired",
@@ -168,6 +169,7 @@ class OpenRecords:
         self.changed.append((span.first, span.end))
 
     def move(self, span: Span, state: int, due_ms: int = 0, reason: str = "") -> None:
+        self.changed.append((span.first, span.end))
         self._unindex(span)
         span.state = state
         span.due_ms = due_ms
@@ -176,6 +178,16 @@ class OpenRecords:
         if self.order is not None:
             span.is_blocked = state == READY and not self.order.admits(span.first, span.end)
         self._index(span, span.end - span.first)
+
+    def end_backoff(self, span: Span) -> None:
+        """Make records ready whose time has come. That need not be stored, because their time is."""
+        assert span.state == BACKING_OFF, span
+        self.move(span, READY)
+        self.changed.pop()
+
+    def store_locks(self, spans: Iterable[Span]) -> None:
+        """Have the next write store these locks."""
+        self.changed += [(span.first, span.end) for span in spans]
 
     def lend(self, span: Span, due_ms: int) -> None:
         """Let records that were delivered back off as a loan."""
@@ -205,7 +217,6 @@ class OpenRecords:
             last = self.archiving[-1]
             rank = last.due_ms if last.first < span.first else last.due_ms + 1
         self.move(span, ARCHIVING, rank, reason)
-        self.changed.append((span.first, span.end))
 
     def acquire(self, span: Span, end: int) -> Span:
         """Return the records of a READY span below `end` as an ACQUIRED one. A rest keeps its place in `ready`."""

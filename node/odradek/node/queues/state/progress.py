@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from itertools import chain
 from typing import Final
 
 from odradek.proto.kafka.codec import decode
@@ -16,8 +15,6 @@ CANCELLED_BASE: Final = 1 << 62
 written only when they change, and coordinators and backups keep them without knowing them."""
 REMOVED_MAX: Final = 10_000
 """The most holes among the letters of a partition. Each write of its state has all of them."""
-_DEATHS_PER_RETENTION: Final = 8
-"""`retention.ms` has so many periods. The deaths in one share a pair, because each write of the state has all pairs."""
 _CURSOR_FIELDS: Final = 1 + len(Cursor._fields)
 """A stored cursor is its lane and its fields."""
 
@@ -48,20 +45,10 @@ def recent_deaths(place: DeadLetterPlace, retention_ms: int, now_ms: int) -> lis
     return [(offset, died_ms) for offset, died_ms in pairs if not 0 <= retention_ms < now_ms - died_ms]
 
 
-def note_death(place: DeadLetterPlace, offset: int, retention_ms: int, now_ms: int) -> None:
-    """Add to `deaths` that a record from this offset on has died now, and drop the pairs beyond the retention."""
-    deaths = recent_deaths(place, retention_ms, now_ms)
-    period_ms = retention_ms // _DEATHS_PER_RETENTION
-    if deaths:
-        last_offset, last_died_ms = deaths[-1]
-        if period_ms <= 0 or last_died_ms // period_ms >= now_ms // period_ms:
-            deaths.pop()
-            offset = min(offset, last_offset)
-    place.deaths = [*chain.from_iterable(deaths), offset, now_ms]
-
-
 class ShareProgress(Message, versions="0", flexible="0+"):
-    """How far a share group has come in a partition's log."""
+    """How far a share group has come in a partition's log.
+
+    Each offset of the log is `accounted`, `lost_untaken` or still untaken, so the three add up to the log's end."""
 
     first_offset: int = int64("0+")
     """Every record below it is taken. Without a queue index it is the only cursor."""
@@ -104,6 +91,13 @@ class ShareProgress(Message, versions="0", flexible="0+"):
     """In the same form, the records that the leader may deliver before its next write. If empty, it may deliver all."""
     purged_end: int = int64("0+", tag=30)
     """The last purge has ended at this offset. The deduplication ids of the records below it do not count."""
+    discards: list[int] = array(int64, "0+", tag=40)
+    """How many messages were discarded, by `DiscardReason`. Release 0.5.0 drops these counts when it writes."""
+
+    @property
+    def passed(self) -> int:
+        """The number of offsets that are not untaken."""
+        return self.accounted + self.lost_untaken
 
 
 def progress_of(state: SharePartitionUpdate) -> ShareProgress:

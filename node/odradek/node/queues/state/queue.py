@@ -5,6 +5,7 @@ cursor for each lane (`storage/queue`); any other has one. Invariants:
 1. A record is taken once. Only a redrive opens a finished record again.
 2. `take_update` returns the cursors together with all records that they have taken, so a crash loses none.
 3. An open record has one state, and so at most one member.
+4. A message ends by a member's ACCEPT, by `finish_forwarded`, or with a `DiscardReason` that is counted.
 
 Source: KIP-932, KIP-1191, KIP-1222 (renewal); Kafka 4.4's `SharePartition`, observed.
 """
@@ -23,6 +24,7 @@ from odradek.node.queues.state.acknowledgements import (
     ABANDON,
     ABANDON_SEVERAL,
     ACCEPT,
+    ACCEPT_AGAIN,
     GAP,
     HOLD,
     PUT_BACK,
@@ -35,7 +37,6 @@ from odradek.node.queues.state.acknowledgements import (
 from odradek.node.queues.state.failing import FailingMessages
 from odradek.node.queues.state.open_records import (
     ACQUIRED,
-    ARCHIVING,
     BACKING_OFF,
     NO_LEASE,
     READY,
@@ -49,6 +50,7 @@ from odradek.node.queues.state.progress import ShareProgress, cursors_of, store_
 from odradek.node.queues.state.settings import COUNTED_DELIVERIES_MAX, ShareSettings
 from odradek.node.queues.state.suspects import FURTHER_RETRIAL, RETRIALS_MAX, risk_of
 from odradek.node.queues.state.unsure import UnsureRecords
+from odradek.proto.discards import DiscardReason
 from odradek.proto.kafka.codec import encode
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate
@@ -62,6 +64,13 @@ REJECTED: Final = "Offset rejected by client."
 EXCEEDED: Final = "Offset delivery count exceeded the threshold."
 EXPIRED: Final = "Offset expired."
 OVERFLOWED: Final = "Offset dropped for the length limit."
+_STANDARD_TEXTS: Final = {
+    DiscardReason.REJECTED: REJECTED,
+    DiscardReason.DELIVERY_LIMIT: EXCEEDED,
+    DiscardReason.EXPIRED: EXPIRED,
+    DiscardReason.LENGTH_LIMIT: OVERFLOWED,
+}
+"""The reasons for which a message becomes a dead letter if it can, with the text that the letter then has."""
 LEASE_MS: Final = 30_000
 """The lock of a stream ends after so long if the stream has never mentioned it."""
 CUT_OFF_MS: Final = 10_000
@@ -78,7 +87,7 @@ _TAKE_US: Final = 750
 _EXPIRE_US: Final = 15
 """The estimated costs of moving a cursor and of expiring a range, which count towards `_FRUITLESS_US_MAX`."""
 _SPANS_AT_ONCE_MAX: Final = 250
-"""The most spans that one step takes out of back-off, or gives up with the start of the log."""
+"""The most spans that one step takes out of back-off."""
 _REASON_CHARACTERS_MAX: Final = 1_000_000
 """While the waiting dead letters' reasons are longer than this, further ones get the standard text."""
 _JITTER: Final = 0.25
@@ -191,6 +200,10 @@ class ShareQueue:
     def is_changed(self) -> bool:
         return self.has_progressed or bool(self.open.changed or self.skipped.changed_pages)
 
+    def require_write(self) -> None:
+        """Have the next update be a write even if nothing has changed, because somebody waits for one."""
+        self.has_progressed = True
+
     def take_update(self, update: SharePartitionUpdate) -> None:
         """Put all changes since the last call into `update`."""
         self.has_progressed = False
@@ -204,42 +217,6 @@ class ShareQueue:
             store_skipped(self.skipped, self.progress, update)
         update.start_offset = self.start_offset
         update.progress = b"".join(encode(self.progress, 0))
-
-    # -- the log
-
-    def truncate(self, end_offset: int) -> None:
-        """Forget what was taken from `end_offset` on: after an unclean election, other records get these offsets."""
-        progress = self.progress
-        if self.taken_end > end_offset:
-            progress.first_offset = min(progress.first_offset, end_offset)
-            progress.accounted = min(progress.accounted, end_offset - progress.lost_untaken)
-            for lane, cursor in self.cursors.items():
-                self.cursors[lane] = cursor._replace(offset=min(cursor.offset, end_offset))
-            self.has_progressed = True
-        progress.waiting_offset = min(progress.waiting_offset, end_offset)
-        self.skipped.truncate(end_offset)
-        self.finish(end_offset, NEVER)
-
-    def pass_to(self, offset: int) -> None:
-        """Raise the first offset. The caller accounts for the untaken records below it."""
-        self.progress.first_offset = offset
-        self.has_progressed = True
-        for lane, cursor in self.cursors.items():
-            self.cursors[lane] = cursor._replace(offset=max(cursor.offset, offset))
-        self.skipped.forget_below(offset)
-
-    def follow_log_start(self, log: LogMoment) -> int:
-        """Give up records that the log no longer has, and return how many open ones. Call it again until that is 0."""
-        if self.progress.first_offset < log.start_offset:
-            self.pass_to(log.start_offset)
-        behind = self.open.isolate(0, log.start_offset)
-        gone = [one for one in behind if one.state not in (ACQUIRED, ARCHIVING)]
-        lost = 0
-        for span in gone[:_SPANS_AT_ONCE_MAX]:
-            lost += span.end - span.first
-            self.open.remove(span)
-        self.progress.lost_open += lost
-        return lost
 
     # -- acquiring
 
@@ -430,7 +407,7 @@ class ShareQueue:
             return False
         if self.settings.reads_committed:
             for first, end in index.aborted(span.first, span.end):
-                self.finish(first, end)
+                self.finish_void(first, end)
         for first, end in expired:
             self.expire(first, end, now_ms)
         self._fruitless_us += _EXPIRE_US * (len(expired) + 1)
@@ -582,12 +559,13 @@ class ShareQueue:
             if self.settings.passes_failing and span.state == READY:
                 returned.append(span)
         elif kind == REJECT:
-            self._fail(span, REJECTED, answer.reason, log.wall_ms)
+            self._fail(span, DiscardReason.REJECTED, answer.reason, log.wall_ms)
         elif kind == PUT_BACK:
-            self._undo(span)
+            self.put_back(span.first, span.end)
             if answer.delay_ms > 0:
                 self.open.move(span, BACKING_OFF, log.wall_ms + answer.delay_ms)
         else:
+            assert kind in (ACCEPT_AGAIN, GAP), answer
             self.open.remove(span)
 
     def _check_held(self, member_id: str, one: Acknowledgement, spans: list[Span], is_strict: bool) -> None:
@@ -620,7 +598,7 @@ class ShareQueue:
                 # A node that is fenced closes its sessions without a word on its locks.
                 if is_node_bound(member_id):
                     self.mark_unsure(span.lane, span.end)
-                self._undo(span)
+                self.put_back(span.first, span.end)
         return bool(held)
 
     def release_gone(self, has_ended: Callable[[str], bool], now_ms: int) -> bool:
@@ -637,7 +615,7 @@ class ShareQueue:
         may_retry = self.settings.is_queue and self.settings.max_deliveries > 1
         if may_retry and not is_alone and self._is_last(span) and span.suspicion <= RETRIALS_MAX:
             span.suspicion += 1
-            self._undo(span)
+            self.put_back(span.first, span.end)
         else:
             self._release(span, delay_ms, now_ms)
 
@@ -645,11 +623,6 @@ class ShareQueue:
         """Note that a consumer may have had the records that a lane has taken below `end`."""
         self.unsure.add(lane, self.cursors[lane]._replace(offset=end))
         self.has_progressed = True
-
-    def _undo(self, span: Span) -> None:
-        """Put back records whose lock may be stored."""
-        self.put_back(span.first, span.end)
-        self.open.changed.append((span.first, span.end))
 
     def expire_locks(self, log: LogMoment) -> bool:
         """Release the records whose locks have expired. True if there were any."""
@@ -659,7 +632,7 @@ class ShareQueue:
         for span in sorted(expired, key=_FIRST):
             if span.lease == UNCLAIMED:
                 self.mark_unsure(span.lane, span.end)
-                self._undo(span)
+                self.put_back(span.first, span.end)
             else:
                 self._release(span, -1, log.wall_ms)
         self.next_unlock_ms = min((span.unlock_ms for span in self.open.acquired), default=NEVER)
@@ -669,7 +642,7 @@ class ShareQueue:
         """End a delivery that counts. With a `delay_ms` below 0, the group's back-off applies."""
         settings = self.settings
         if span.deliveries >= (settings.max_receives or settings.max_deliveries):
-            self._fail(span, EXCEEDED, reason, now_ms)
+            self._fail(span, DiscardReason.DELIVERY_LIMIT, reason, now_ms)
             return
         span.deliveries = min(span.deliveries, COUNTED_DELIVERIES_MAX - 1)
         if delay_ms < 0 and settings.backoff_ms:
@@ -679,72 +652,94 @@ class ShareQueue:
             self.open.move(span, BACKING_OFF, now_ms + delay_ms)
         else:
             self.open.move(span, READY)
-        self.open.changed.append((span.first, span.end))
 
     def end_backoffs(self, now_ms: int) -> None:
-        """Make records ready whose time has come. That need not be stored, because their time is."""
+        """Make records ready whose time has come."""
         waiting = self.open.backing_off
         if waiting and waiting[0].due_ms <= now_ms:
             for span in waiting[:_SPANS_AT_ONCE_MAX]:
                 if span.due_ms > now_ms:
                     break
-                self.open.move(span, READY)
+                self.open.end_backoff(span)
+
+    # -- giving up
 
     def expire(self, first: int, end: int, now_ms: int) -> None:
         for span in self.open.isolate(first, end):
             self.progress.expired += span.end - span.first
             self.progress.last_expiry_ms = now_ms
-            self._give_up(span, EXPIRED)
+            self._give_up(span, DiscardReason.EXPIRED)
 
     def drop(self, first: int, end: int) -> None:
         """Give up records for the queue's length limit."""
         for span in self.open.isolate(first, end):
             self.progress.dropped += span.end - span.first
-            self._give_up(span, OVERFLOWED)
+            self._give_up(span, DiscardReason.LENGTH_LIMIT)
 
     def give_up_exhausted(self, span: Span, now_ms: int) -> None:
         """Give up ready records whose loans are used up."""
-        self._fail(span, EXCEEDED, "", now_ms)
+        self._fail(span, DiscardReason.DELIVERY_LIMIT, "", now_ms)
 
-    def _fail(self, span: Span, standard: str, reason: str, now_ms: int) -> None:
+    def _fail(self, span: Span, reason: DiscardReason, text: str, now_ms: int) -> None:
         self.progress.last_failure_ms = now_ms
-        self._give_up(span, standard, reason)
+        self._give_up(span, reason, text)
 
-    def _give_up(self, span: Span, standard: str, reason: str = "") -> None:
-        """Make records dead letters, with the member's `reason` or else the `standard` one."""
+    def _give_up(self, span: Span, reason: DiscardReason, text: str = "") -> None:
+        """Make records dead letters, with the member's `text` or else the standard one."""
         settings = self.settings
         if not (settings.dead_letter_topic or settings.letter_exchange or settings.letter_queue):
-            self.discard(span, standard)
+            self.discard(span, reason)
             return
-        if not reason or self.open.reason_characters > _REASON_CHARACTERS_MAX:
-            reason = standard
-        self.open.archive(span, reason)
+        if not text or self.open.reason_characters > _REASON_CHARACTERS_MAX:
+            text = _STANDARD_TEXTS[reason]
+        self.open.archive(span, text)
 
-    def discard(self, span: Span, reason: str) -> None:
-        """Finish records that would be dead letters if the group had a topic for them."""
-        if reason not in (EXPIRED, OVERFLOWED):  # those have counts of their own
-            self.progress.discarded += span.end - span.first
+    # -- ending
+
+    def discard(self, span: Span, reason: DiscardReason) -> None:
+        """Finish open records that nobody has accepted, and that have no dead letter."""
+        self.count_discarded(reason, span.end - span.first)
         self.open.remove(span)
 
-    def finish(self, first: int, end: int) -> None:
-        """Finish the open records among these offsets, whatever their state."""
+    def discard_between(self, first: int, end: int, reason: DiscardReason) -> None:
+        """Discard the open records among these offsets, whatever their state."""
+        for span in self.open.isolate(first, end):
+            self.discard(span, reason)
+
+    def count_discarded(self, reason: DiscardReason, count: int) -> None:
+        """Count discarded messages. `discard` does that for open ones."""
+        assert count >= 0, (reason, count)
+        if not count:
+            return
+        counts = self.progress.discards + [0] * (reason + 1 - len(self.progress.discards))
+        counts[reason] += count
+        self.progress.discards = counts
+        if reason in (DiscardReason.REJECTED, DiscardReason.DELIVERY_LIMIT):
+            self.progress.discarded += count
+        self.has_progressed = True
+
+    def count_refused(self, count: int) -> None:
+        """Count messages that the full queue has refused. A flood of them causes no write."""
+        self.progress.refused += count
+
+    def finish_forwarded(self, first: int, end: int) -> None:
+        """Finish the open records among these offsets, because they are stored elsewhere: as letters, or moved."""
         for span in self.open.isolate(first, end):
             self.open.remove(span)
 
-    # -- an operator's changes
+    def finish_void(self, first: int, end: int) -> None:
+        """Finish open offsets that have no message: markers, gaps and aborted records."""
+        for span in self.open.isolate(first, end):
+            self.open.remove(span)
 
-    def skip_to(self, end_offset: int) -> None:
-        """Count all records below `end_offset`, which no cursor has passed, as taken and finished."""
-        self.progress.accounted = end_offset - self.progress.lost_untaken
-        self.cursors.clear()
-        self.pass_to(end_offset)
-
-    def reopen(self, offset: int, lane: int) -> None:
-        """Make a finished record ready again, with no deliveries and no expiry."""
-        before = self.open.overlapping(offset - 1, offset)
-        joins = bool(before) and before[0].state == REDRIVEN and before[0].lane == lane
-        first = before[0].first if joins else offset
-        self.open.add(Span(first, offset + 1, lane, REDRIVEN, is_redriven=True))
+    def pass_to(self, offset: int, passed: int) -> None:
+        """Raise the first offset over `passed` untaken offsets. The caller has counted the messages among them."""
+        self.progress.first_offset = offset
+        self.progress.accounted += passed
+        self.has_progressed = True
+        for lane, cursor in self.cursors.items():
+            self.cursors[lane] = cursor._replace(offset=max(cursor.offset, offset))
+        self.skipped.forget_below(offset)
 
 
 def _not_held(offset: int) -> ShareError:

@@ -16,11 +16,11 @@ from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps
 from odradek.node.queues.leader.partition import SharePartition
-from odradek.node.queues.leader.sweeping import selection_of
 from odradek.node.queues.management.redrive import read_letters
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.progress import DeadLetterPlace
 from odradek.node.queues.state.queue import ShareQueue
+from odradek.node.queues.state.sweeps import selection_of
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.log.retention import NEVER
 from odradek.storage.queue.index import QueueIndex

@@ -264,6 +264,8 @@ class SharePartitionUpdate(Struct):
     ranges: list[ShareRange] = array(ShareRange, "0+")
     is_reset: bool = boolean("0+", tag=0)
     """Whether `progress` is from before a reset, so that only its counters and dead letters still hold."""
+    skipped_open: int = int64("0+", tag=1)
+    """With `is_reset`, how many open records the reset has skipped. The next leader counts them as discarded."""
 
 
 class UpdateShareStateRequest(Message, key=10005, versions="0", flexible="0+"):
@@ -355,6 +357,8 @@ class ShareCounts(Message, versions="0", flexible="0+"):
     blocking_key: bytes | None = octets("0+", nullable="0+", default=None, tag=8)
     """If those fill the look-ahead, the first 64 bytes of the key with the most. Only readers of the topic get it."""
     stop: ShareStop | None = struct(ShareStop, "0+", nullable="0+", default=None, tag=20)
+    discards: list[int] = array(int64, "0+", tag=40)
+    """How many were ever discarded, by `DiscardReason`. Counts of 0 at the end may be left out."""
 
     @property
     def lag(self) -> int:

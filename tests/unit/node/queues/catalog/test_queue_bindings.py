@@ -34,6 +34,7 @@ async def test_the_number_is_what_is_dropped_also_of_the_records_taken_ahead(nod
     )
     assert await queue.counts() == before
     assert (await queue.ask(verb, **fields)).dropped == 40 and await queue.counts() == {"ready": 61}
+    assert await queue.discards() == {"unbound": 40}
     worker = await queue.worker(credit=100)
     await worker.message(61)
     assert worker.values.count(b"a") == 1

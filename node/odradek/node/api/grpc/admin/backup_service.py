@@ -31,8 +31,8 @@ from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRec
 from odradek.node.metadata.amqp_vhosts import AmqpVhostRecord
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.tables import AccessKeyRecord, ScramRecord
-from odradek.node.queues.management.restoring import finish_rest, restored_state
 from odradek.node.queues.options import queue_options
+from odradek.node.queues.state.restoring import finish_rest, restored_state
 from odradek.node.queues.state.settings import share_settings
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authentication.access_keys import KEYS_PER_USER_MAX, is_key_id

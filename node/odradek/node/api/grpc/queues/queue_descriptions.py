@@ -18,6 +18,7 @@ from odradek.node.queues.limits.rule import NO_LIMIT, LengthLimit
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.amqp.names import DEFAULT_VHOST, resource_name
 from odradek.proto.aws.names import queue_key
+from odradek.proto.discards import totals_by_label
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import ShareCounts, ShareStop
@@ -129,6 +130,9 @@ def _add_partitions(queue: pb.Queue, topics: list[Any], now_ms: int) -> Steps[No
             for field, source in _SUMMED.items():
                 setattr(counts, field, getattr(found, source))
                 setattr(total, field, getattr(total, field) + getattr(found, source))
+            for reason, count in totals_by_label([found.discards]).items():
+                counts.discards[reason] = count
+                total.discards[reason] += count
             for field in _LATEST:
                 setattr(counts, field, getattr(found, field))
                 setattr(total, field, max(getattr(total, field), getattr(found, field)))

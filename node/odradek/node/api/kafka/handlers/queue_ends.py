@@ -12,7 +12,7 @@ from odradek.node.groups.share.records import QueueEnd
 from odradek.node.groups.share.state import ShareStates, TopicStates
 from odradek.node.metadata.image import ResourceType, TopicImage
 from odradek.node.node import Node
-from odradek.node.queues.management.restoring import taken_end
+from odradek.node.queues.state.restoring import taken_end
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest

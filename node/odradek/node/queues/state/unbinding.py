@@ -7,10 +7,13 @@ record that was delivered or redriven stays, whatever the bindings.
 from __future__ import annotations
 
 from odradek.common.slices import Steps
-from odradek.node.queues.leader.sweeping import selection_of
 from odradek.node.queues.state.open_records import BACKING_OFF, READY, Span
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
+from odradek.node.queues.state.sweeps import selection_of
+from odradek.proto.discards import DiscardReason
 from odradek.proto.routes import Bindings
+from odradek.storage.queue.index import QueueIndex
+from odradek.storage.queue.lanes import QueueSelection
 from odradek.storage.queue.marks import LIVE
 
 
@@ -20,17 +23,32 @@ def count_changes(queue: ShareQueue, log: LogMoment, bindings: Bindings) -> Step
         return 0, 0
     now = selection_of(queue)._replace(cursors=dict(queue.cursors))
     unmatched = yield from _taken_ahead(queue, log, bindings)
+    dropped, added = yield from _untaken_changes(log.queue_index, log, now, bindings)
+    return len(unmatched) + dropped, added
+
+
+def count_unbound(queue: ShareQueue, log: LogMoment, earlier: Bindings | None) -> Steps[None]:
+    """Count the untaken messages as discarded that only the `earlier` bindings match. Raises DiskError."""
+    bindings = queue.settings.bindings.get(queue.topic)
+    if log.queue_index is None or bindings is None:
+        return
+    before = selection_of(queue)._replace(cursors=dict(queue.cursors), bindings=earlier)
+    dropped, _ = yield from _untaken_changes(log.queue_index, log, before, bindings)
+    queue.count_discarded(DiscardReason.UNBOUND, max(dropped, 0))
+
+
+def _untaken_changes(
+    index: QueueIndex, log: LogMoment, selection: QueueSelection, bindings: Bindings
+) -> Steps[tuple[int, int]]:
+    """Return how many untaken messages a selection would lose and gain with other bindings."""
     # What only one set of bindings matches is what either matches, less what the other matches.
-    either = None if now.bindings is None else Bindings(now.bindings.patterns | bindings.patterns)
+    own = selection.bindings
+    either = None if own is None else Bindings(own.patterns | bindings.patterns)
     counts = {}
-    for matching in dict.fromkeys((either, bindings, now.bindings)):
-        backlog = yield from log.queue_index.backlog(
-            now._replace(bindings=matching), log.end_offset, log.wall_ms
-        )
+    for matching in dict.fromkeys((either, bindings, own)):
+        backlog = yield from index.backlog(selection._replace(bindings=matching), log.end_offset, log.wall_ms)
         counts[matching] = backlog.ready + backlog.delayed
-    dropped = len(unmatched) + counts[either] - counts[bindings]
-    added = counts[either] - counts[now.bindings]
-    return dropped, added
+    return counts[either] - counts[bindings], counts[either] - counts[own]
 
 
 def drop_unbound(queue: ShareQueue, log: LogMoment) -> Steps[None]:
@@ -40,7 +58,7 @@ def drop_unbound(queue: ShareQueue, log: LogMoment) -> Steps[None]:
     unmatched = yield from _taken_ahead(queue, log, bindings)
     for offset in unmatched:
         if any(map(_is_undelivered, queue.open.overlapping(offset, offset + 1))):
-            queue.finish(offset, offset + 1)
+            queue.discard_between(offset, offset + 1, DiscardReason.UNBOUND)
         yield
 
 

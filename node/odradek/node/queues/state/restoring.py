@@ -18,6 +18,7 @@ from odradek.node.queues.state.progress import (
 )
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.queues.state.settings import ShareSettings
+from odradek.node.queues.state.stored import truncate
 from odradek.proto.kafka.codec import DecodeError, encode_to_bytes
 from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate, ShareRange, ShareUpdateKind
 from odradek.storage.queue.skipped import Skipped
@@ -107,7 +108,7 @@ def _truncated(queue: ShareQueue, ranges: Sequence[ShareRange], end_offset: int)
     pages = _cancelled_pages(ranges)
     queue.skipped.cancelled = pages
     queue.skipped.changed_pages = set(pages)
-    queue.truncate(end_offset)
+    truncate(queue, end_offset)
     for stored in ranges:
         if stored.holder:
             queue.mark_unsure(stored.lane, min(stored.end, end_offset))

@@ -105,13 +105,18 @@ def unchanged(records: OpenRecords, loans: list[LentRecord], due_ms: int) -> lis
     return spans
 
 
+def lend_again(records: OpenRecords, spans: list[Span], due_ms: int) -> None:
+    """Let loans that are `unchanged` last until another time."""
+    for span in spans:
+        records.lend(span, due_ms)
+
+
 def put_back(records: OpenRecords, span: Span) -> None:
     """Undo a loan that has reached nobody, so that it does not count as a delivery."""
     records.move(span, READY)
     span.deliveries -= 1
     if not span.deliveries:
         span.first_lent_ms = 0
-    records.changed.append((span.first, span.end))
 
 
 # -- settling

@@ -1,0 +1,142 @@
+"""Finds and ends the expired and the void records of a queue, by its index. Each function may raise DiskError."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from functools import partial
+from operator import attrgetter
+from typing import Final
+
+from odradek.common.slices import Steps
+from odradek.node.queues.state.open_records import ARCHIVING, BACKING_OFF, READY, Span
+from odradek.node.queues.state.queue import ShareQueue
+from odradek.proto.discards import DiscardReason
+from odradek.storage.queue.index import QueueIndex
+from odradek.storage.queue.lanes import Backlog, QueueSelection
+from odradek.storage.queue.marks import OVERDUE, VOID, WINDOW, marked
+from odradek.storage.queue.run import ranges_of
+from odradek.storage.queue.skipped import Skipped
+
+_FIRST: Final = attrgetter("first")
+_END: Final = attrgetter("end")
+_EXPIRED_AT_ONCE: Final = 500
+_ARCHIVING_DIVISOR: Final = 4
+"""Expiry fills only this fraction of the open records, so that live messages flow even if no letter can be written."""
+
+
+def selection_of(queue: ShareQueue) -> QueueSelection:
+    """Return what a queue has yet to take. It shares the queue's cursors and skipped records."""
+    settings = queue.settings
+    bindings = settings.bindings.get(queue.topic)
+    return QueueSelection(
+        queue.cursors, queue.progress.first_offset, bindings, settings.reads_committed, queue.skipped
+    )
+
+
+# -- expiry times and void records
+
+
+def sweep_open(queue: ShareQueue, index: QueueIndex, end: int, now_ms: int) -> Steps[None]:
+    """Finish the void records below `end` that are ready or back off, and expire the overdue ones."""
+    spans = queue.open.spans
+    at = 0
+    while (number := bisect_right(spans, at, key=_END)) < len(spans):
+        if (first := max(at, spans[number].first)) >= end:
+            return
+        stop = min(queue.open.overlapping(first, first + WINDOW)[-1].end, end)
+        marks = yield from index.marks(first, stop, now_ms, queue.settings.reads_committed, Skipped())
+        for mark, remove in (VOID, queue.finish_void), (OVERDUE, partial(queue.expire, now_ms=now_ms)):
+            for low, high in marked(marks, first, mark):
+                for span in queue.open.overlapping(low, high):
+                    if span.state in (READY, BACKING_OFF) and not span.is_redriven:
+                        remove(max(low, span.first), min(high, span.end))
+                yield
+        at = first + len(marks)
+        yield
+
+
+def expire_untaken(queue: ShareQueue, index: QueueIndex, offsets: range, now_ms: int) -> Steps[range]:
+    """Expire untaken records until many wait for their letters, and return the offsets that are left."""
+    at = offsets.start
+    swept = 0
+    while at < offsets.stop:
+        room = queue.settings.max_open // _ARCHIVING_DIVISOR - queue.open.counts[ARCHIVING]
+        if room <= 0:
+            break
+        end = min(offsets.stop, at + min(room, _EXPIRED_AT_ONCE))
+        found = yield from index.untaken(lambda: selection_of(queue), at, end, now_ms, OVERDUE)
+        if found is None:
+            return range(0)
+        at, by_lane = found
+        for lane, overdue in by_lane.items():
+            for first, end in ranges_of(overdue):
+                queue.open.add(Span(first, end, lane))
+        # In the order of their offsets, together with those that a fetch has taken ahead since `sweep_open`.
+        for span in queue.open.overlapping(swept, at):
+            if span.state == READY and not span.is_redriven:
+                queue.expire_in(span, index, now_ms)
+        swept = at
+        if by_lane:
+            queue.skipped.add_sweep(at, now_ms)
+        yield
+    return range(at, offsets.stop)
+
+
+def apply_count(queue: ShareQueue, index: QueueIndex, backlog: Backlog, decided_end: int) -> Steps[None]:
+    """Note where the first message of a fresh count is, and pass the void records before it."""
+    waiting = decided_end if backlog.first_offset < 0 else min(backlog.first_offset, decided_end)
+    if backlog.untaken > 0 and waiting != queue.progress.waiting_offset:
+        queue.has_progressed = True
+    queue.progress.waiting_offset = waiting
+    # Unmatched records after the void ones stay for new bindings.
+    yield from _pass_void(queue, index, min(waiting, backlog.void_end))
+
+
+def _pass_void(queue: ShareQueue, index: QueueIndex, end: int) -> Steps[None]:
+    """Raise the first offset to `end`, so that later counts and workers need not walk through void records."""
+    first = queue.progress.first_offset
+    if end <= first:
+        return
+    cursors = dict(queue.cursors)
+    every_record = QueueSelection(cursors, first, bindings=None, reads_committed=False, skipped=Skipped())
+    passed = yield from index.backlog(every_record, end, 0)
+    if cursors == queue.cursors and first == queue.progress.first_offset:
+        queue.pass_to(end, passed.untaken)
+
+
+# -- a queue's own retention
+
+
+def expire_below(queue: ShareQueue, index: QueueIndex, end: int, now_ms: int) -> Steps[bool]:
+    """Discard all messages below `end` as expired, and return whether there were any."""
+    expired_before = queue.progress.expired
+    yield from _expire_untaken_below(queue, index, end)
+    yield from _expire_open_below(queue, end)
+    if queue.progress.expired == expired_before:
+        return False
+    queue.progress.last_expiry_ms = now_ms
+    queue.has_progressed = True
+    return True
+
+
+def _expire_untaken_below(queue: ShareQueue, index: QueueIndex, end: int) -> Steps[None]:
+    progress = queue.progress
+    while (first := progress.first_offset) < end:
+        cursors = dict(queue.cursors)
+        old = yield from index.backlog(selection_of(queue), end, 0, with_age=False)
+        if first == progress.first_offset and cursors == queue.cursors:  # else count again
+            progress.expired += old.ready + old.delayed
+            queue.count_discarded(DiscardReason.EXPIRED, old.ready + old.delayed)
+            queue.pass_to(end, old.untaken)
+
+
+def _expire_open_below(queue: ShareQueue, end: int) -> Steps[None]:
+    """Leave a record whose dead letter is being written to that."""
+    while below := bisect_left(queue.open.spans, end, key=_FIRST):
+        last = queue.open.spans[below - 1]
+        if last.state != ARCHIVING:
+            (span,) = queue.open.isolate(last.first, min(last.end, end))
+            queue.progress.expired += span.end - span.first
+            queue.discard(span, DiscardReason.EXPIRED)
+        end = last.first
+        yield

@@ -1,0 +1,38 @@
+"""Planted faults that discard messages without a reason, or with a wrong one; see `mutants`."""
+
+from odradek.node.queues.state.queue import ShareQueue
+from odradek.proto.discards import DiscardReason
+
+
+def discard_without_a_reason(patch):
+    """No client misses these messages, because a queue without dead letters gives them up anyway."""
+    patch.setattr(ShareQueue, "_give_up", _unless_it_has_letters(lambda queue, span: queue.open.remove(span)))
+
+
+def discard_with_the_reason_of_an_operator(patch):
+    purge = _unless_it_has_letters(lambda queue, span: queue.discard(span, DiscardReason.PURGED))
+    patch.setattr(ShareQueue, "_give_up", purge)
+
+
+def discard_of_untaken_messages_as_void(patch):
+    original = ShareQueue.take
+
+    def skipping(self, lane, wanted, log, *rest, **named):
+        if log.queue_index is not None and self.taken_end + 3 < log.end_offset:
+            self.pass_to(self.taken_end + 1, 1)
+        return original(self, lane, wanted, log, *rest, **named)
+
+    patch.setattr(ShareQueue, "take", skipping)
+
+
+def _unless_it_has_letters(end):
+    original = ShareQueue._give_up
+
+    def give_up(self, span, reason, text=""):
+        settings = self.settings
+        if settings.dead_letter_topic or settings.letter_exchange or settings.letter_queue:
+            original(self, span, reason, text)
+        else:
+            end(self, span)
+
+    return give_up
