@@ -4,10 +4,12 @@ import json
 import subprocess
 import sys
 import time
+from contextlib import closing
 from pathlib import Path
 
 import pika
 import pytest
+from confluent_kafka import Consumer, KafkaError, TopicPartition
 from tests.support.clients.amqp_wire import Disconnected, Refused, connect
 from tests.support.processes.servers import HOST, Odradek, Server, free_port
 from tests.support.security.pki import Authority
@@ -202,6 +204,26 @@ def test_a_client_needs_only_create_for_its_own_reply_queue(node):
         client.call(1, "Basic.Consume", queue="amq.rabbitmq.reply-to", no_ack=True)
         client.call(1, "Basic.Consume", queue=client.call(1, "Queue.Declare", exclusive=True)["queue"])
         assert refused(client, 2, "Basic.Consume", queue=root.call(1, "Queue.Declare")["queue"]) == 403
+
+
+@pytest.mark.ci
+def test_a_kafka_consumer_cannot_read_another_users_exclusive_queue(node):
+    node.odradek("acl add team --operation all --prefixed --topic amqp-private. --group amqp-private.")
+    settings = {
+        "bootstrap.servers": node.bootstrap,
+        "group.id": "amqp-private.group",
+        "enable.auto.commit": False,
+        "security.protocol": "SASL_SSL",
+        "ssl.ca.location": node.ca.file,
+        "sasl.mechanism": "PLAIN",
+        "sasl.username": "team",
+        "sasl.password": "team-secret",
+    }
+    with node.amqp("root", "private") as root, closing(Consumer(settings)) as consumer:
+        queue = root.call(1, "Queue.Declare", exclusive=True)["queue"]
+        root.publish(1, "", queue, b"x")
+        consumer.assign([TopicPartition(f"amqp-private.{queue}", 0, 0)])
+        assert consumer.poll(30).error().code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
 
 
 @pytest.mark.ci

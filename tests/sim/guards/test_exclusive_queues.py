@@ -22,6 +22,7 @@ def clients():
         grant(clients, "admin", "ALTER CLUSTER")
         stage.create(OTHER_TOPIC)
         yield clients
+        stage.wait(1)  # for the streams to close
 
 
 def amqp(clients, user):

@@ -50,7 +50,8 @@ def test_a_call_shows_messages_only_to_a_reader_and_changes_nothing():
             clients.used.clear()
             for targets, outcome in (readable, row.reader), (unreadable, row.other):
                 for target in targets:
-                    if (found := outcome_of(row, target)) != expected_of(outcome, target):
+                    found = outcome_of(row, target)
+                    if found != expected_of(outcome, target):
                         wrong.append(f"{row.apis} {row.what}: {found} for {type(target).__name__}")
             assert clients.used >= set(row.apis.split(", "))
         assert not wrong, "\n".join(wrong)

@@ -557,8 +557,11 @@ def test_every_api_has_a_row_or_needs_none(clients):
     tried = {api for row in (*TABLE, *READING_TABLE) for api in row.apis.split(", ")}
     tried = {api.replace("POST /console/", "/console/") for api in tried}
     tried |= {f"GET /api/{path}" for path in GET_NOTHING_OF_A_QUEUE.split()}
-    listed = f"{READ_NOTHING_OF_A_QUEUE} {CHANGE_NO_TOPIC_OR_GROUP} {ONLY_CREATE_MISSING_TOPICS} {ONLY_OF_NODES}".split()
+    listed = (
+        f"{READ_NOTHING_OF_A_QUEUE} {CHANGE_NO_TOPIC_OR_GROUP} {ONLY_CREATE_MISSING_TOPICS} {ONLY_OF_NODES}"
+    )
     assert (
-        kafka | grpc | registry | management | console | monitoring == tried | {*listed} | ONLY_READ_SCHEMAS
+        kafka | grpc | registry | management | console | monitoring
+        == tried | {*listed.split()} | ONLY_READ_SCHEMAS
     )
     assert {api.key.name for api in KAFKA_APIS if api.is_inter_broker} == {*ONLY_OF_NODES.split()}
