@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from odradek.node.amqp.copies import MessageCopier
-from odradek.node.amqp.messages import AmqpMessage, Destination, changed
+from odradek.node.amqp.messages import AmqpMessage, Destination, MessageContent, changed
 from odradek.node.gateway.call import CallPorts
 from odradek.node.queues.publishing.batch import RecordCopy
 from odradek.node.runtime.clock import wall_ms
@@ -27,11 +27,11 @@ class CountdownCopier(MessageCopier):
     def copies_of(self, message: AmqpMessage, destinations: Sequence[Destination]) -> list[RecordCopy]:
         content = message.content
         left_ms = content.eta_ms - wall_ms()
-        if left_ms > 0 and all(_holds(to, left_ms) for to in destinations):
+        if left_ms > 0 and all(_holds(to, content, left_ms) for to in destinations):
             content = changed(content, content.properties, content.headers | {"eta": _NO_VALUE})
             message = message._replace(content=content._replace(eta_ms=content.eta_ms + self._ahead_ms()))
         return super().copies_of(message, destinations)
 
 
-def _holds(to: Destination, delay_ms: int) -> bool:
-    return to.may_hold_tasks and to.config.queue_enable and delay_ms <= to.config.queue_max_delay_ms
+def _holds(to: Destination, task: MessageContent, delay_ms: int) -> bool:
+    return to.may_hold(task, delay_ms) and to.config.queue_enable and delay_ms <= to.config.queue_max_delay_ms

@@ -189,6 +189,23 @@ def test_no_task_of_celery_is_dropped_because_many_are_due_together(stage, clien
 
 
 @pytest.mark.ci
+@pytest.mark.parametrize("policy_after_s", [0, 30])
+@pytest.mark.parametrize("overflow", ["drop-head", "reject-publish"])
+def test_held_tasks_do_not_count_for_a_later_limit(stage, client, overflow, policy_after_s):
+    client.declare("q")
+    for number in range(3):
+        send_task(stage, client, "q", str(number), countdown_s=20)
+    stage.wait(policy_after_s)
+    StagedPolicies(stage).put("short", "^q$", {"max-length": 1, "overflow": overflow})
+    stage.wait(30 - policy_after_s)
+    is_confirmed = confirmed(stage, client, [3]) == [3]
+    stage.wait(1)
+    found = taken(client)
+    StagedPolicies(stage).delete("short")
+    assert is_confirmed and sorted(found) == [0, 1, 2, 3]
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "arguments", [{"x-max-length": 0}, {"x-max-length-bytes": 4}, {"x-max-length": 1} | REJECT], ids=str
 )

@@ -3,7 +3,9 @@
 from datetime import UTC, datetime
 
 import pytest
+from tests.sim.amqp.celery_tasks import send_task, take_ready
 from tests.sim.amqp.client import Closed
+from tests.sim.amqp.policies import StagedPolicies
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
@@ -66,6 +68,32 @@ def test_a_task_that_becomes_due_comes_before_those_that_were_published_after_it
     assert client.get("q", no_ack=True).body == b"later"
     stage.wait(0.5)
     assert client.get("q", no_ack=True).body == b"due"
+
+
+def test_no_ttl_expires_a_held_task(stage, client):
+    client.declare("work")
+    client.declare("argument", TO_WORK | {"x-message-ttl": 500})
+    client.declare("policy", TO_WORK)
+    client.declare("expires", TO_WORK)
+    StagedPolicies(stage).put("ttl", "^policy$", {"message-ttl": 4000})
+    for queue in "argument", "policy":
+        send_task(stage, client, queue, "held", countdown_s=3)
+        send_task(stage, client, queue, "overdue", countdown_s=-1)
+    send_task(stage, client, "expires", "held", 3, headers={"expires": "soon"}, expiration="4000")
+    assert take_ready(client, "expires") == []
+    stage.wait(10)
+    assert [take_ready(client, queue) for queue in ("argument", "policy", "expires")] == [["held"]] * 3
+    assert take_ready(client, "work") == ["overdue"] * 2
+
+
+def test_a_task_passes_a_delay_queue_in_the_time_of_its_ttl(stage, client):
+    client.declare("work")
+    client.declare("by-argument", TO_WORK | {"x-message-ttl": 2000})
+    client.declare("by-message", TO_WORK)
+    send_task(stage, client, "by-argument", "a", countdown_s=2)
+    send_task(stage, client, "by-message", "b", countdown_s=2, expiration="2000")
+    stage.wait(3.5)
+    assert take_ready(client, "work") == ["a", "b"]
 
 
 def test_letters_that_must_arrive_wait_for_a_route_and_keep_their_queue_from_expiring(stage, client):

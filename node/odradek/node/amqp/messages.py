@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from odradek.node.amqp.arguments import TIME_MS_MAX
 from odradek.node.amqp.errors import precondition_failed
 from odradek.node.queues.limits.rule import declared_limit
-from odradek.node.queues.options import QueueArguments
+from odradek.node.queues.options import QueueArguments, queue_options
 from odradek.node.queues.publishing.batch import CopyTarget
 from odradek.proto import queue_headers
 from odradek.proto.amqp.properties import (
@@ -41,6 +41,8 @@ _TTL_0_MS: Final = 100
 """A TTL of 0 means "only for a consumer that waits". The message must be stored before that can get it."""
 _CELERY_DELAYS: Final = b"celery_delayed_"
 """With quorum queues, Celery delays a task itself, by the TTLs of the queues behind exchanges of this name."""
+_CLOCK_SKEW_MS: Final = 1_000
+"""How far the clock that has set a task's `eta` may be ahead of the node's."""
 _HEADERS_BYTES_MAX: Final = 120_000
 """The properties must fit one frame, so a record of a Kafka client loses its largest headers beyond this."""
 _CACHED_BYTES_MAX: Final = 256
@@ -85,14 +87,27 @@ class Destination:
     """The value of `PUBLISHER_HEADER`, if the record needs it."""
     ordered_partitions: int = 0
     """For the alias of an ordered queue, how many partitions its topic has. A message may then choose its key."""
+    arguments: bytes = b""
+    """Those of the queue's declaration, without its policy."""
 
-    @property
-    def may_hold_tasks(self) -> bool:
-        """Whether Celery's delayed tasks may wait in the queue.
+    def may_hold(self, task: MessageContent, left_ms: int) -> bool:
+        """Whether a task of Celery that is due in `left_ms` may wait in the queue.
 
-        One that drops its head would drop those that become due together, which workers would have kept."""
+        One that drops its head would drop due tasks in favour of later messages, whereas workers keep them."""
         limit = declared_limit(self.queue.topic, self.options)
-        return limit is None or not limit.drops_head
+        drops_head = limit is not None and limit.drops_head
+        return not drops_head and not self._is_delay_queue_for(task, left_ms)
+
+    def _is_delay_queue_for(self, task: MessageContent, left_ms: int) -> bool:
+        """Whether the application may have chosen a TTL to delay the task, whose dead letter then goes to a worker.
+
+        Such a queue has no consumer, so a held task would never leave it."""
+        if self.options.dead_letter_exchange is None:
+            return False
+        ttls_ms = [queue_options(self.arguments).ttl_ms]
+        if value_of(task.headers.get("expires")) is None:  # else Celery has made the task's TTL of that
+            ttls_ms.append(task.ttl_ms)
+        return any(ttl_ms is not None and left_ms <= ttl_ms + _CLOCK_SKEW_MS for ttl_ms in ttls_ms)
 
 
 def read_content(encoded: bytes) -> MessageContent:
@@ -140,7 +155,8 @@ def entry_of(message: AmqpMessage, to: Destination, now_ms: int) -> Entry:
     """Return the record that stores a message in one queue. Raises AmqpError."""
     exchange, routing_key, content, body = message
     options, config = to.options, to.config
-    delay_ms = _held_ms(message, to, now_ms) if content.eta_ms else 0
+    held_ms = _held_ms(message, to, now_ms) if content.eta_ms else 0
+    delay_ms = held_ms
     if to.is_delayed and (asked_ms := _asked_delay_ms(content.headers)) > 0:
         if not config.queue_enable or asked_ms > config.queue_max_delay_ms:
             most_ms = config.queue_max_delay_ms if config.queue_enable else 0
@@ -161,8 +177,7 @@ def entry_of(message: AmqpMessage, to: Destination, now_ms: int) -> Entry:
         if delay_ms > 0:
             headers.append((queue_headers.DELAY_MS, b"%d" % delay_ms))
         if content.ttl_ms is not None or options.ttl_ms is not None:
-            ttl_ms = min(one for one in (content.ttl_ms, options.ttl_ms) if one is not None)
-            headers.append((queue_headers.TTL_MS, b"%d" % (ttl_ms or _TTL_0_MS)))
+            headers += _ttl_headers(content, options, is_held=0 < held_ms == delay_ms)
         if options.max_priority:
             priority = min(content.properties.get("priority", b"\0")[0], options.max_priority)
             level, lane = divmod(priority * 255 // options.max_priority, LANES_PER_PRIORITY)
@@ -186,6 +201,14 @@ def entry_of(message: AmqpMessage, to: Destination, now_ms: int) -> Entry:
     return now_ms, ordered_key_of(message) if to.ordered_partitions else routing_key, body, headers
 
 
+def _ttl_headers(content: MessageContent, options: QueueArguments, *, is_held: bool) -> list[Header]:
+    """A held task gets no TTL. With RabbitMQ it would wait in a worker, which itself checks Celery's `expires`."""
+    if is_held:
+        return []
+    ttl_ms = min(one for one in (content.ttl_ms, options.ttl_ms) if one is not None)
+    return [(queue_headers.TTL_MS, b"%d" % (ttl_ms or _TTL_0_MS))]
+
+
 def ordered_key_of(message: AmqpMessage) -> bytes:
     """Return the key of a message in an ordered queue: that of its header, or else its routing key."""
     field = message.content.headers.get(_KEY_HEADER)
@@ -203,9 +226,10 @@ def _bytes_of(field: bytes) -> bytes | None:
 
 def _held_ms(task: AmqpMessage, to: Destination, now_ms: int) -> int:
     """Return for how long a queue holds a task of Celery that has an `eta`."""
-    if not to.may_hold_tasks or task.exchange.startswith(_CELERY_DELAYS):
+    left_ms = task.content.eta_ms - now_ms
+    if task.exchange.startswith(_CELERY_DELAYS) or not to.may_hold(task.content, left_ms):
         return 0
-    return min(task.content.eta_ms - now_ms, to.config.queue_max_delay_ms)
+    return min(left_ms, to.config.queue_max_delay_ms)
 
 
 def _asked_delay_ms(headers: Table) -> int:

@@ -78,6 +78,7 @@ def _destination(
     return Destination(
         queue=partition,
         options=options_of(queue),
+        arguments=queue.arguments,
         config=config,
         is_delayed=reached.is_delayed,
         publisher=noted.encode(errors="replace"),

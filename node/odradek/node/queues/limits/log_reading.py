@@ -1,16 +1,19 @@
 """Brings a `ledger` up to date with its partition's log, and with the time.
 
-The queue index says which records are messages of the queue. The log itself is read only for their sizes. What becomes
-of a record once it is open, `state/open_records` tells the ledger.
+The queue index says which records are messages of the queue. The log itself is read only for their sizes, and to
+find the `uncounted_tasks`. What becomes of a record once it is open, `state/open_records` tells the ledger.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final
 
 from odradek.common.slices import Steps, Wait
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.reader import BatchReader, StoredBatch
+from odradek.node.queues.limits.uncounted_tasks import is_held_task
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.ledger import ReadyLedger, Standing, Stretch
 from odradek.node.queues.state.open_records import STANDINGS
@@ -64,11 +67,14 @@ class LogReading:
         log = self._share.partition.log
         first = max(self.ledger.end, log.offsets.log_start)
         end = max(min(first + _WINDOW, self._visible_end()), first)
+        if log.queue is not None and first < log.queue.end_offset:
+            end = min(end, log.queue.end_offset)  # the index may grow before `_untaken` asks it
         if self._counts_sizes:
             yield from self._read_sizes(first, end)
+        tasks = yield from self._find_tasks(first, end)
         if log.queue is None or first == end:
             stretches = [Stretch(max(first, self._queue.progress.first_offset), end, Standing.READY)]
-        elif found := (yield from self._untaken(log.queue, first, end)):
+        elif found := (yield from self._untaken(log.queue, first, end, tasks)):
             end, stretches = found
         else:
             return False
@@ -81,14 +87,17 @@ class LogReading:
             self._sizes.clear()
         return True
 
-    def _untaken(self, index: QueueIndex, first: int, end: int) -> Steps[tuple[int, list[Stretch]] | None]:
+    def _untaken(
+        self, index: QueueIndex, first: int, end: int, tasks: set[int]
+    ) -> Steps[tuple[int, list[Stretch]] | None]:
         """Return how far the index has looked, and the untaken messages up to there, as they are at the return."""
         now_ms = self._share.ports.wall_ms()
         untaken = yield from index.untaken(lambda: selection_of(self._queue), first, end, now_ms, LIVE)
         if untaken is None:
             return None
         offsets = {offset for of_lane in untaken.by_lane.values() for offset in of_lane}
-        stretches = []
+        stretches = [Stretch(offset, offset + 1, Standing.BUSY) for offset in sorted(offsets & tasks)]
+        offsets -= tasks
         for offset, due_ms in index.delayed(first, untaken.end, now_ms):
             if offset in offsets:
                 offsets.remove(offset)
@@ -96,11 +105,31 @@ class LogReading:
         stretches += [Stretch(low, high, Standing.READY) for low, high in ranges_of(sorted(offsets))]
         return min(untaken.end, end), stretches
 
+    def _find_tasks(self, first: int, end: int) -> Steps[set[int]]:
+        """Return the offsets of Celery's held tasks among these, due or not, except those of damaged records."""
+        partition = self._share.partition
+        tasks: set[int] = set()
+        if partition.log.queue is None or self._share.ports.image().amqp_queue_of(partition.topic) is None:
+            return tasks
+        delayed = dict(partition.log.queue.delayed(first, end, 0))
+        reader = BatchReader(partition, self._queue.settings.reads_committed)
+        read_end = first
+        with _until_damage():
+            for offset in delayed:
+                if offset < read_end:
+                    continue
+                batch = yield from _batch_at(reader, offset, end)
+                for records in record_runs(batch.data) if batch.data else ():
+                    tasks.update(one.offset for one in records if one.offset in delayed and is_held_task(one))
+                    yield
+                read_end = batch.end
+        return tasks
+
     def _read_sizes(self, first: int, end: int) -> Steps[None]:
         """Add the sizes of these offsets to `_sizes`, except those of damaged records."""
         reader = BatchReader(self._share.partition, self._queue.settings.reads_committed)
         at = max(first, self._sizes_end)
-        try:
+        with _until_damage():
             while at < end:
                 batch = yield from _batch_at(reader, at, end)
                 for records in record_runs(batch.data) if batch.data else ():
@@ -108,11 +137,6 @@ class LogReading:
                     yield
                 at = batch.end
                 self._sizes_end = at
-        except InvalidBatchError:
-            return
-        except ShareError as failure:
-            if failure.error is not ErrorCode.CORRUPT_MESSAGE:
-                raise
 
     def _forget_passed(self) -> Steps[None]:
         """Remove the records that were never open, and that a purge or the start of the log has passed."""
@@ -135,6 +159,18 @@ class LogReading:
             ended += 1
             if not ended % _DELAYS_PER_STEP:
                 yield
+
+
+@contextmanager
+def _until_damage() -> Iterator[None]:
+    """End the block at a damaged batch."""
+    try:
+        yield
+    except InvalidBatchError:
+        return
+    except ShareError as failure:
+        if failure.error is not ErrorCode.CORRUPT_MESSAGE:
+            raise
 
 
 def _batch_at(reader: BatchReader, offset: int, end: int) -> Steps[StoredBatch]:

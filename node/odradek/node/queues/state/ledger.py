@@ -30,7 +30,7 @@ class Standing(IntEnum):
     DELAYED = 2
     """It is untaken, and becomes ready at its due time."""
     BUSY = 3
-    """It is open, and may become ready again."""
+    """It is open, and may become ready again. Or it is untaken, and one of the `uncounted_tasks`."""
 
 
 _IS_READY: Final = bytes(value == Standing.READY for value in range(256))
