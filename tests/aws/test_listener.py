@@ -78,6 +78,35 @@ def test_a_url_has_the_host_that_was_called(aws_broker, name, host):
     assert text_of(response, "QueueUrl") == f"http://{host}/000000000000/{name}"
 
 
+def test_a_url_follows_a_proxy(aws_broker, name):
+    headers = {"Host": "sqs.example.com", "X-Forwarded-Proto": "https"}
+    for query in f"CreateQueue&QueueName={name}", f"ListQueues&QueueNamePrefix={name}":
+        response = send_http(aws_broker.aws_endpoint_url, f"Action={query}", headers)
+        assert text_of(response, "QueueUrl") == f"https://sqs.example.com/000000000000/{name}"
+
+
+@pytest.mark.parametrize(
+    ("query", "headers", "status"),
+    [
+        ("Action=ListQueues&Version=2012-11-05", {}, 200),
+        ("Action=ListTopics", {"Host": "odradek:9324"}, 200),
+        ("Action=ListQueues", {"Host": "rebound.example:9324"}, 403),
+        ("Action=ListQueues", {"Origin": "http://other.example"}, 403),
+        ("Action=ListQueues", {"Sec-Fetch-Site": "cross-site"}, 403),
+        ("Action=ListQueues", {"X-Amz-Target": "AmazonSQS.PurgeQueue"}, 403),
+        ("Action=ReceiveMessage&QueueUrl=jobs", {}, 403),
+        ("", {}, 403),
+    ],
+)
+def test_an_unsigned_get_only_reads_and_no_page_sees_its_response(aws_broker, query, headers, status):
+    response = send_http(aws_broker.aws_endpoint_url, headers=headers, method="GET", path=f"/?{query}")
+    assert response.status == status
+    assert "Access-Control-Allow-Origin" not in response.headers
+    if status == 200:
+        assert response.headers["X-Content-Type-Options"] == "nosniff"
+        assert response.headers["Cross-Origin-Resource-Policy"] == "same-origin"
+
+
 def test_a_form_gets_json_on_request_and_only_a_queues_actions_at_its_url(aws_broker, sqs, name):
     def get(query):
         headers = SIGNED | {"Accept": "application/json"}

@@ -5,7 +5,7 @@ The path of one request:
 1. `connection` reads it from the socket, and `parsing` makes an `HttpRequest` of `messages` of it.
 2. `screening` refuses web pages and other AWS services before the body is read.
 3. `exchange` has `admission` identify the client by its `signature`, finds the action, and runs it. `throttle` keeps
-   the client within its quotas, and `auditing` logs changes.
+   the client within its quotas, and `auditing` logs changes. `base_urls` says how the response's URLs begin.
 4. `json_text` or `forms` parses the body into a *document*: plain lists and dicts, as JSON has them. `reading` checks
    the document against the action's shape, whose `layout` is derived from its annotations.
 5. `replies` makes the response, with `json_text` or `xml_text`.
@@ -13,7 +13,8 @@ The path of one request:
 As at AWS, a parameter that the action does not know is ignored, so that newer SDKs work. These differ from AWS:
 
 * A request has at most 8 MiB and 4,096 parameters, and is not compressed.
-* Browsers are refused. A GET must be signed in its headers, so presigned URLs do not work.
+* Browsers are refused. A GET must be signed in its headers, so presigned URLs do not work. Without logins, one that
+  only reads needs no signature.
 * There is one namespace. An answer has the region and the account of its request's ARN, or else those of the settings.
   Without the setting, the region is that of the signature.
 """

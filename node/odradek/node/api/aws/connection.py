@@ -18,6 +18,7 @@ from odradek.node.api.aws.admission import AwsPeer, new_id_prefix
 from odradek.node.api.aws.exchange import AwsExchange
 from odradek.node.api.aws.messages import HttpRequest
 from odradek.node.api.aws.parsing import BAD_REQUEST, Mark, RequestParser
+from odradek.node.api.aws.screening import HIDDEN_FROM_PAGES
 from odradek.node.aws.errors import SERVICE_UNAVAILABLE, AwsError, AwsErrorType
 from odradek.node.config.listeners import AWS_LISTENER
 from odradek.node.net.listener import SocketListener
@@ -286,6 +287,8 @@ class AwsConnection(asyncio.BufferedProtocol):
         self._phase = _HttpPhase.SENDING
         if self._node.service_state.why_out:
             self._is_last = True
+        if exchange.request.method == b"GET":
+            response.headers += HIDDEN_FROM_PAGES
         self._write(response.head(is_last=self._is_last) + response.body)
         if self._is_choked:
             self._await_reader(len(response.body))

@@ -13,11 +13,12 @@ from odradek.common.slices import Steps, finish, run_if_long
 from odradek.node.api.aws import replies
 from odradek.node.api.aws.admission import AwsPeer, check_not_revoked, log_in, may_be_admitted
 from odradek.node.api.aws.auditing import is_audited, run_audited
+from odradek.node.api.aws.base_urls import base_url_of
 from odradek.node.api.aws.forms import FormTree, document_of, parameter, parse_form
 from odradek.node.api.aws.json_text import parse_json
 from odradek.node.api.aws.messages import HttpRequest, HttpResponse
 from odradek.node.api.aws.reading import read_shape
-from odradek.node.api.aws.screening import host_of, no_such_service, screen, signed_scope
+from odradek.node.api.aws.screening import check_action_of_get, no_such_service, screen, signed_scope
 from odradek.node.api.aws.throttle import QUOTA_OF_ACTION, wait_for_quota
 from odradek.node.aws.call import AwsCall
 from odradek.node.aws.errors import (
@@ -97,7 +98,9 @@ class AwsExchange:
 
     def check_head(self) -> None:
         """Raise AwsError unless the request's body is worth reading."""
-        screen(self.request, SERVICES, self._node.config.http_hosts)
+        screen(
+            self.request, SERVICES, self._node.config.http_hosts, needs_signature=self._peer.needs_signature
+        )
 
     def is_worth_memory(self) -> bool:
         """Whether to keep a large body. Only a client that knows an access key may take a secured node's memory."""
@@ -223,7 +226,7 @@ class AwsExchange:
             handler = self._handler_of_form(tree)
             document = document_of(_request_shape(handler), tree)
         request.body = b""
-        base_url = f"{'https' if self._peer.uses_tls else 'http'}://{host_of(request.headers[b'host'])}"
+        base_url = base_url_of(request.headers, uses_tls=self._peer.uses_tls)
         if request.path != b"/":  # older SDKs send a request to its queue's URL
             document.setdefault("QueueUrl", base_url + request.path.decode())
         call = AwsCall(
@@ -272,6 +275,8 @@ class AwsExchange:
         if handler is None:
             raise _invalid_action(action)
         self.action = action
+        if self.request.method == b"GET":
+            check_action_of_get(self.request, action)
         return handler
 
 

@@ -2,8 +2,9 @@
 
 Any page can make a browser send a form to a port of the user's machine. A browser marks every POST with `Origin`,
 whatever the page does, so a POST may name any host. It does not mark a GET. A page can add `Authorization` to a GET
-only for its own site, whose name it may have pointed at this node (DNS rebinding). So a GET needs that header, and a
-host name that no stranger controls.
+only for its own site, whose name it may have pointed at this node (DNS rebinding). So a GET needs a host name that no
+stranger controls, and that header unless it only reads. A page of another site can then send such a GET, but
+`HIDDEN_FROM_PAGES` keeps the response from it.
 """
 
 from __future__ import annotations
@@ -17,13 +18,23 @@ from odradek.node.api.aws.messages import HttpRequest
 from odradek.node.aws.errors import ACCESS_DENIED, INVALID_ACTION, AwsError, AwsErrorType
 from odradek.node.config.listeners import host_and_port
 
+HIDDEN_FROM_PAGES: Final = (
+    "Cache-Control: no-store\r\n"
+    "Cross-Origin-Resource-Policy: same-origin\r\n"
+    "X-Content-Type-Options: nosniff\r\n"
+    "X-Frame-Options: DENY\r\n"
+)
+"""The headers of the response to a GET. A browser neither runs it as a script nor embeds it, and no proxy keeps it."""
+
+_READING: Final = ("Get", "List")
+"""How the names of the actions begin that change nothing."""
 _BAD_REQUEST: Final = AwsErrorType("BadRequest", "BadRequest")
 _METHOD_NOT_ALLOWED: Final = AwsErrorType("MethodNotAllowed", "MethodNotAllowed", 405)
 _UNSUPPORTED_ENCODING: Final = AwsErrorType("UnsupportedMediaType", "UnsupportedMediaType", 415)
 _SCOPE_END: Final = b"/aws4_request"
 _SIGNED_SERVICE: Final = re.compile(rb"/([\w-]{1,64})\Z")
 _SIGNED_REGION: Final = re.compile(rb"/([a-zA-Z0-9-]{1,64})/\w+\Z")
-_HOST: Final = re.compile(rb"(\[[0-9a-fA-F:.]{2,45}\]|[\w.-]{1,253})(:[0-9]{1,5})?")
+HOST: Final = re.compile(rb"(\[[0-9a-fA-F:.]{2,45}\]|[\w.-]{1,253})(:[0-9]{1,5})?")
 _ADDRESS: Final = re.compile(r"[0-9.]+|.*:.*")
 
 
@@ -34,7 +45,9 @@ class SignedScope(NamedTuple):
     service: str | None = None
 
 
-def screen(request: HttpRequest, services: Container[str], known_hosts: Container[str]) -> None:
+def screen(
+    request: HttpRequest, services: Container[str], known_hosts: Container[str], *, needs_signature: bool
+) -> None:
     """Raise AwsError unless the request's body is worth reading."""
     headers = request.headers
     # Node.js sends Sec-Fetch-Mode, but not this one.
@@ -47,11 +60,20 @@ def screen(request: HttpRequest, services: Container[str], known_hosts: Containe
         raise no_such_service(service)
     host = host_of(headers.get(b"host", b""))
     if request.method == b"GET":
-        _check_get(request, host, known_hosts)
+        # Only a signature counts, because a browser adds the password that its user has given to a proxy.
+        if service is None and (needs_signature or not request.query):
+            raise _unsigned_get()
+        _check_host_of_get(host, known_hosts)
     elif request.method != b"POST":
         raise AwsError(_METHOD_NOT_ALLOWED, "This endpoint serves SQS and SNS, whose requests use POST.")
     if headers.get(b"content-encoding", b"identity") not in (b"identity", b"amz-1.0"):
         raise AwsError(_UNSUPPORTED_ENCODING, "Send the request without compression.")
+
+
+def check_action_of_get(request: HttpRequest, action: str) -> None:
+    """Raise AwsError if a web page could have sent a GET that changes something."""
+    if signed_scope(request).service is None and not action.startswith(_READING):
+        raise _unsigned_get()
 
 
 def signed_scope(request: HttpRequest) -> SignedScope:
@@ -80,20 +102,21 @@ def no_such_service(name: str) -> AwsError:
 @lru_cache(maxsize=16)
 def host_of(header: bytes) -> str:
     """Return a `Host` header that is fit to be a part of URLs. Raises AwsError."""
-    if not _HOST.fullmatch(header):
+    if not HOST.fullmatch(header):
         raise AwsError(
             _BAD_REQUEST, "The header Host must be a host name or an address, with an optional port."
         )
     return header.decode()
 
 
-def _check_get(request: HttpRequest, host: str, known_hosts: Container[str]) -> None:
-    # A browser adds the password that its user has given to a proxy.
-    if signed_scope(request).service is None:
-        raise AwsError(
-            ACCESS_DENIED,
-            "This endpoint serves SQS and SNS. Use POST, or sign a GET in its header Authorization.",
-        )
+def _unsigned_get() -> AwsError:
+    return AwsError(
+        ACCESS_DENIED,
+        "This endpoint serves SQS and SNS. Use POST, or sign a GET in its header Authorization.",
+    )
+
+
+def _check_host_of_get(host: str, known_hosts: Container[str]) -> None:
     name = host_and_port(host)[0]
     is_public_name = "." in name and not _ADDRESS.fullmatch(name)
     if is_public_name and name not in known_hosts:

@@ -16,7 +16,7 @@ _NO_SIGNATURE: Final = b64encode(b"unsigned").decode()
 _NO_CERTIFICATE: Final = "https://sns.unsigned.amazonaws.com:0/SimpleNotificationService-unsigned.pem"
 """.NET's `Message.ParseMessage` refuses any other form of host. There is no such region, and no port 0."""
 _UNSUBSCRIBE: Final = "https://sns.invalid/?Action=Unsubscribe&SubscriptionArn="
-"""The listener takes no unsigned GET. Nor may the publisher's `Host` choose an address for the receivers."""
+"""The listener takes no unsigned GET for this. Nor may the publisher's `Host` choose an address for the receivers."""
 
 
 class Envelope:
