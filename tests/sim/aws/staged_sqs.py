@@ -52,6 +52,15 @@ class StagedSqs:
             attributes.setdefault("FifoQueue", "true")
         return self("CreateQueue", queue_name=name, attributes=attributes).queue_url
 
+    def create_here(self, name, **attributes):
+        """Create a queue that this client's node leads."""
+        self.create(name, **attributes)
+        own = self._node.node_id
+        replicas = self._stage.partition(f"sqs.{name}").replica_nodes
+        others = [one for one in replicas if one != own]
+        self._stage.reassign(f"sqs.{name}", own, *others[: len(replicas) - 1])
+        assert self._stage.partition(f"sqs.{name}").leader_id == own
+
     def set(self, queue, **attributes):
         self("SetQueueAttributes", queue, attributes=attributes)
 

@@ -176,6 +176,14 @@ def test_clients_of_several_nodes_do_not_undo_each_other():
             assert sqs.get("q")["VisibilityTimeout"] == "1"
 
 
+def test_the_queues_of_one_client_get_different_leaders():
+    with Stage({"default.replication.factor": 3}, brokers=3) as stage:
+        for number in range(6):
+            StagedSqs(stage).create(f"q{number}")
+        leaders = [stage.partition(f"sqs.q{number}").leader_id for number in range(6)]
+        assert sorted(leaders) == [1, 1, 2, 2, 3, 3]
+
+
 def test_a_repeated_creation_may_name_the_dead_letter_queue_in_another_region(sqs):
     sqs.create("dead")
     for place in "us-east-1:000000000000", "eu-west-1:123456789012":

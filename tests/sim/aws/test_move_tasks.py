@@ -259,8 +259,8 @@ def test_a_task_waits_for_a_destination_without_a_leader_also_through_a_crash(su
         sqs = LetterClient(stage)
         queue = f"q{suffix}"
         letters = f"dead{suffix}"
-        sqs.create(letters)
-        LetterClient(stage, stage.other).create(queue, RedrivePolicy=redrive_policy(letters, 1))
+        sqs.create_here(letters)
+        LetterClient(stage, stage.other).create_here(queue, RedrivePolicy=redrive_policy(letters, 1))
         sqs.send(letters, "a1", "a2")
         stage.stop(stage.other)
         sqs.start(letters, queue)

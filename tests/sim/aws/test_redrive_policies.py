@@ -133,9 +133,9 @@ def test_a_record_that_expires_by_its_own_header_is_not_delivered(stage, sqs, ha
 def test_a_letter_waits_for_a_dead_letter_queue_without_a_leader(change, place):
     with Stage({"default.replication.factor": 1}, brokers=2) as stage:
         sqs = LetterClient(stage)
-        LetterClient(stage, stage.other).create("dead")
-        sqs.create("other")
-        sqs.create("q", RedrivePolicy=redrive_policy("dead", 1))
+        LetterClient(stage, stage.other).create_here("dead")
+        sqs.create_here("other")
+        sqs.create_here("q", RedrivePolicy=redrive_policy("dead", 1))
         sqs.send("q", "m")
         sqs.receive("q")
         stage.stop(stage.other)
@@ -162,8 +162,8 @@ def test_a_failover_at_any_step_neither_loses_nor_doubles_nor_reorders_letters(a
     with Stage({"default.replication.factor": 3}, brokers=3) as stage:
         at_leader = LetterClient(stage)
         sqs = LetterClient(stage, stage.other)
-        sqs.create("dead.fifo")
-        at_leader.create("q.fifo", RedrivePolicy=redrive_policy("dead.fifo", 1))
+        sqs.create_here("dead.fifo")
+        at_leader.create_here("q.fifo", RedrivePolicy=redrive_policy("dead.fifo", 1))
         sent = ["a1", "b1", "a2", "b2", "a3"]
         sqs.send("q.fifo", *sent)
         assert len(sqs.receive("q.fifo")) == len(sent)
@@ -180,8 +180,8 @@ def test_a_node_that_has_had_no_request_writes_the_letters_that_it_finds():
     with Stage({"default.replication.factor": 1}, brokers=2) as stage:
         sqs = LetterClient(stage)
         at_other = LetterClient(stage, stage.other)
-        at_other.create("dead")
-        sqs.create("q", RedrivePolicy=redrive_policy("dead", 1))
+        at_other.create_here("dead")
+        sqs.create_here("q", RedrivePolicy=redrive_policy("dead", 1))
         sqs.send("q", "m")
         sqs.receive("q")
         stage.stop(stage.other)

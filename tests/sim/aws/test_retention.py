@@ -175,7 +175,7 @@ def test_a_standard_dead_letter_keeps_its_age_and_a_fifo_one_does_not(stage, sqs
 def test_a_new_leader_delivers_no_expired_message():
     with Stage({"default.replication.factor": 3}, brokers=3) as stage:
         sqs = StagedSqs(stage, stage.other)
-        StagedSqs(stage).create("q", MessageRetentionPeriod="60")
+        StagedSqs(stage).create_here("q", MessageRetentionPeriod="60")
         send(sqs, "q", "old")
         stage.wait(55)
         send(sqs, "q", "young")

@@ -70,7 +70,10 @@ class QueueCatalog:
     # -- the metadata
 
     async def create(self, queue: AmqpQueueRecord, *, is_name_fresh: bool = False) -> None:
-        """Create a queue, unless another client has just done so. No group can have a name that `is_name_fresh`."""
+        """Create a queue, unless another client has just done so. No group can have a name that `is_name_fresh`.
+
+        An AMQP client goes on to use its queue over the same connection, so this node should lead it. The requests
+        for an SQS queue come through any node, so the least loaded one should."""
         if not self._ports.image().features.get(SHARE_VERSION):
             raise refused(f"queues need the feature {SHARE_VERSION}: run `odradek cluster features upgrade`")
         if not (queue.target_topic or is_name_fresh):
@@ -81,7 +84,7 @@ class QueueCatalog:
             level=_needed_level(queue),
             topic_configs=[f"{name}={value}" for name, value in TOPIC_CONFIGS.items()],
             group_configs=[f"{name}={value}" for name, value in group_configs(queue).items()],
-            leader_id=self._asked_leader,
+            leader_id=self._asked_leader if queue.sqs is None else -1,
         )
         # Most exclusive queues get a consumer at once, whose join creates the group. For the others, upkeep does.
         if not (queue.target_topic or queue.owner):
