@@ -65,18 +65,22 @@ class Fanout:
         self._unserved = list(routes.by_id.values())
         """The routes whose copies no round has yet."""
         self._copiers = copiers
-        self._results: list[str | AwsError] = [copier.message.id for copier in copiers]
+        self._ids = [copier.message.id for copier in copiers]
+        self._failure: AwsError | None = None
 
-    async def run(self) -> list[str | AwsError]:
-        """Return the id or the error of each notification. A duplicate gets the id of its original."""
+    async def run(self) -> list[str]:
+        """Return the id of each notification, which for a duplicate is that of its original. Raises AwsError."""
         try:
             await self._store_rounds()
         except asyncio.CancelledError:
             if 0 < len(self._unserved) < len(self._routes.by_id):
                 self._go_on_unattended()
             raise
-        self._counts.published += sum(isinstance(result, str) for result in self._results)
-        return self._results
+        if self._failure is not None:
+            # The stored error would form a cycle with its traceback.
+            raise AwsError(self._failure.type, self._failure.message)
+        self._counts.published += len(self._ids)
+        return self._ids
 
     def _go_on_unattended(self) -> None:
         tasks = self._call.sns.unattended
@@ -157,7 +161,7 @@ class Fanout:
                 self._on_stored(copy, answer)
             elif answer.type is not QUEUE_DOES_NOT_EXIST:
                 error_type = THROTTLED if answer.type is REQUEST_THROTTLED else answer.type
-                self._results[copy.number] = AwsError(error_type, answer.message)
+                self._failure = AwsError(error_type, answer.message)
             elif copy.is_dead_letter:
                 self._drop(copy.route, "Its dead-letter queue was deleted.")
             elif letter := self._dead_letter(copy.number, copy.route, copy.outgoing.message, _NO_QUEUE):
@@ -166,11 +170,10 @@ class Fanout:
 
     def _on_stored(self, copy: _PlacedCopy, sent: Sent) -> None:
         if sent.message_id != copy.outgoing.message.id:
-            known = self._results[copy.number]
             original = original_id(sent.message_id, copy.route.row.subscription_id)
-            if original is not None and isinstance(known, str):
+            if original is not None:
                 # Ids begin with their time, so this is the earliest.
-                self._results[copy.number] = min(known, original)
+                self._ids[copy.number] = min(self._ids[copy.number], original)
         elif copy.is_dead_letter:
             self._counts.dead_lettered += 1
         else:

@@ -1,4 +1,7 @@
-"""Serves Publish and PublishBatch. As at AWS, one invalid entry fails its whole batch."""
+"""Serves Publish and PublishBatch. As at AWS, one invalid entry fails its whole batch.
+
+So does one whose copy cannot be stored now, because SDKs repeat a request but never an entry.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,6 @@ from odradek.common.slices import Steps, collect, run_if_long
 from odradek.node.aws import permissions
 from odradek.node.aws.call import AwsCall
 from odradek.node.aws.errors import SERVICE_UNAVAILABLE, AwsError
-from odradek.node.aws.shapes import BatchResultErrorEntry
 from odradek.node.aws.sns import errors, rows, shapes
 from odradek.node.aws.sns.copies import NotificationCopier
 from odradek.node.aws.sns.errors import invalid_parameter
@@ -40,8 +42,6 @@ async def publish(call: AwsCall, request: shapes.PublishRequest) -> shapes.Publi
     if notification.size > rules.message_bytes_max:
         raise invalid_parameter("Message too long")
     (result,) = await _fan_out(call, topic, rules, [notification])
-    if isinstance(result, AwsError):
-        raise AwsError(result.type, result.message)  # a local error would form a cycle with its traceback
     return shapes.PublishResult(message_id=result, sequence_number=_sequence_number(rules, result))
 
 
@@ -57,16 +57,10 @@ async def publish_batch(call: AwsCall, request: shapes.PublishBatchRequest) -> s
         raise AwsError(errors.BATCH_REQUEST_TOO_LONG, text)
     answer = shapes.PublishBatchResult(successful=[], failed=[])
     for entry, result in zip(entries, await _fan_out(call, topic, rules, notifications), strict=True):
-        if isinstance(result, AwsError):
-            code = result.type.code
-            answer.failed.append(
-                BatchResultErrorEntry(id=entry.id, sender_fault=False, code=code, message=result.message)
-            )
-        else:
-            number = _sequence_number(rules, result)
-            answer.successful.append(
-                shapes.PublishBatchResultEntry(id=entry.id, message_id=result, sequence_number=number)
-            )
+        number = _sequence_number(rules, result)
+        answer.successful.append(
+            shapes.PublishBatchResultEntry(id=entry.id, message_id=result, sequence_number=number)
+        )
     return answer
 
 
@@ -112,7 +106,7 @@ async def _permitted_rules(call: AwsCall, topic: str) -> PublishingRules:
 
 async def _fan_out(
     call: AwsCall, topic: str, rules: PublishingRules, notifications: Sequence[Notification]
-) -> list[str | AwsError]:
+) -> list[str]:
     index = call.ports.image().sns_subscription_index
     routes = await run_if_long(call.sns.routes_of(index, topic), _UNPAUSED_STEPS)
     arn = rows.arn_of_topic(call, topic)

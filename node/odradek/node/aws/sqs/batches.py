@@ -10,7 +10,6 @@ from odradek.node.aws.errors import (
     BATCH_ENTRY_IDS_NOT_DISTINCT,
     EMPTY_BATCH_REQUEST,
     INVALID_BATCH_ENTRY_ID,
-    REQUEST_THROTTLED,
     TOO_MANY_ENTRIES_IN_BATCH_REQUEST,
     AwsError,
 )
@@ -45,8 +44,6 @@ def check_entry_ids(action: str, ids: Sequence[str]) -> None:
 
 
 def failed_entry(entry_id: str, error: AwsError) -> BatchResultErrorEntry:
-    # Clients send an entry again unless it is their fault.
-    is_senders_fault = error.type.is_senders_fault and error.type is not REQUEST_THROTTLED
-    return BatchResultErrorEntry(
-        id=entry_id, sender_fault=is_senders_fault, code=error.type.code, message=error.message
-    )
+    """Only an entry that is wrong fails alone. Any other failure fails the request, so that SDKs repeat it."""
+    assert error.type.is_senders_fault, error.type
+    return BatchResultErrorEntry(id=entry_id, sender_fault=True, code=error.type.code, message=error.message)

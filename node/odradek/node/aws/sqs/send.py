@@ -55,7 +55,7 @@ async def send_message_batch(call: AwsCall, request: SendMessageBatchRequest) ->
         except AwsError as error:
             failed.append(failed_entry(entry.id, error))
     results = await store_messages(call, [Outgoing(queue, draft.message) for draft in drafts.values()])
-    _raise_if_none_is_stored(results)
+    _raise_unless_entries_are_at_fault(results)
     successful = []
     for (entry_id, draft), sent in zip(drafts.items(), results, strict=True):
         if isinstance(sent, AwsError):
@@ -90,9 +90,12 @@ def _require_body(entry: SendMessageBatchRequestEntry, number: int) -> None:
         raise AwsError(_EMPTY_VALUE, f"No Value Found for SendMessageBatchRequestEntry.{number}.MessageBody.")
 
 
-def _raise_if_none_is_stored(results: Sequence[Sent | AwsError]) -> None:
-    """Fail the request when the queue is at fault, because SDKs repeat a request but never an entry."""
+def _raise_unless_entries_are_at_fault(results: Sequence[Sent | AwsError]) -> None:
+    """Fail the request if the queue has failed any entry, because SDKs repeat a request but never an entry."""
     errors = [result for result in results if isinstance(result, AwsError)]
+    for error in errors:
+        if error.type is not INVALID_PARAMETER_VALUE:
+            raise error
     if errors and len(errors) == len(results):
         raise errors[0]
 
