@@ -223,7 +223,9 @@ def test_a_queue_is_not_served_until_its_restore_ends(source, stack, folder, mon
     target.assert_continues(source)
 
 
-def test_a_restore_gives_a_subscriber_and_a_copy_no_further_rights(stack, tmp_path, folder):
+def test_a_restore_keeps_a_subscription_without_its_subscriber_and_gives_a_copy_no_rights(
+    stack, tmp_path, folder
+):
     secured = stack.enter_context(secured_broker(tmp_path))
     root = secured.user(name="root")
     sqs = root.client()
@@ -232,14 +234,15 @@ def test_a_restore_gives_a_subscriber_and_a_copy_no_further_rights(stack, tmp_pa
     sqs.create_queue(QueueName="jobs", Attributes={"RedrivePolicy": REDRIVE})
     sns.create_topic(Name="events")
     ann = secured.user("read topic sns.events", "write topic sqs.jobs")
-    ann.client("sns").subscribe(TopicArn=EVENTS, Protocol="sqs", Endpoint=QUEUES + "jobs")
+    made = ann.client("sns").subscribe(TopicArn=EVENTS, Protocol="sqs", Endpoint=QUEUES + "jobs")
     odradek(secured.broker, "backup", "create", folder)
+    secured.admin.delete_acls([acl(ann.name, "read topic sns.events")])
     sqs.delete_queue(QueueUrl="jobs")
     sns.delete_topic(TopicArn=EVENTS)
     odradek(secured.broker, "backup", "restore", folder, "--topic", "sqs.jobs")
-    sns.publish(TopicArn=EVENTS, Message="allowed")
-    secured.admin.delete_acls([acl(ann.name, "read topic sns.events")])
-    sns.publish(TopicArn=EVENTS, Message="denied")
+    restored = sns.get_subscription_attributes(SubscriptionArn=made["SubscriptionArn"])["Attributes"]
+    assert restored["SubscriptionPrincipal"].endswith(f"/{ann.name}")
+    sns.publish(TopicArn=EVENTS, Message="delivered")
     assert len(sqs.receive_message(QueueUrl="jobs", MaxNumberOfMessages=10)["Messages"]) == 1
 
     printed = odradek(secured.broker, "backup", "restore", folder, "--topic", "sqs.jobs", "--as", "sqs.copy")

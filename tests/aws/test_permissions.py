@@ -244,8 +244,10 @@ def test_one_team_subscribes_its_queue_to_the_topic_of_another(world):
     made = billing.client("sns").subscribe(**subscription, Attributes={"RawMessageDelivery": "true"})
     shop.publish(TopicArn=topic, Message="shared")
     world.secured.admin.delete_acls([acl(billing.name, "read topic sns.shop-orders")])
+    shop.publish(TopicArn=topic, Message="still shared")
+    shop.unsubscribe(SubscriptionArn=made["SubscriptionArn"])
     shop.publish(TopicArn=topic, Message="private")
     received = sqs.receive_message(QueueUrl=url, MaxNumberOfMessages=10)["Messages"]
-    assert [message["Body"] for message in received] == ["shared"]
-    shop.unsubscribe(SubscriptionArn=made["SubscriptionArn"])
+    assert [message["Body"] for message in received] == ["shared", "still shared"]
+    assert code_of(billing.client("sns").subscribe, **subscription) == "AuthorizationError"
     assert shop.list_subscriptions_by_topic(TopicArn=topic)["Subscriptions"] == []

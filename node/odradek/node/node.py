@@ -9,6 +9,7 @@ import asyncio
 import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
 from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, cast
@@ -30,6 +31,7 @@ from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.effective_configs import EffectiveConfigs
 from odradek.node.controller.features import DATA_VERSION, DERIVED_EPOCHS_LEVEL, GROUPS_LEVEL, QUEUES_LEVEL
+from odradek.node.controller.operations import ControllerError
 from odradek.node.controller.settings import ControllerSettings, lease_ms
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.machine import Machine
@@ -156,6 +158,7 @@ class Node:
         """The listener for SQS and SNS, once it is bound."""
         self.aws_requests: Counter[tuple[str, str, str]] = Counter()
         """The answers of that listener, by service, action and outcome."""
+        self._was_active_controller = False
         self._effective = EffectiveConfigs(config)
         self.certificates = Certificates(lambda: self.node_config)
         self.access = Access(config, partial(attrgetter("controller.machine.image"), self), ports.wall_ms)
@@ -450,6 +453,17 @@ class Node:
             self.loaded_sns = SnsService()
         return self.loaded_sns
 
+    async def approve_subscriptions(self) -> None:
+        """On the active controller, keep SNS's subscriptions that ACLs permit now. Raises ControllerError."""
+        if self.access.image().sns_subscriptions:
+            from odradek.node.aws.sns.approval import approve_subscriptions
+
+            await approve_subscriptions(self.controller, self.access)
+
+    async def _approve_after_election(self) -> None:
+        with suppress(ControllerError):  # the next active controller does it
+            await self.approve_subscriptions()
+
     @property
     def schemas(self) -> SchemaRegistry:
         """The schema registry, which is loaded with its topic or its first request."""
@@ -622,6 +636,10 @@ class Node:
         self._letter_limits.wake(self.image)
         self.router.order.on_leadership_change()
         self.queues.upkeep.orphans.search()
+        is_elected = self.controller.is_active and not self._was_active_controller
+        self._was_active_controller = self.controller.is_active
+        if is_elected and self.access.is_enabled and self.access.image().sns_subscriptions:
+            self.queues.spawn(self._approve_after_election())
 
     def _send_markers(self, transactional_id: str, transaction: TxnMetadata) -> None:
         self.markers.send(transactional_id, transaction)

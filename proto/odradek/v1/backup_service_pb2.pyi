@@ -515,7 +515,7 @@ class SnsTopicSnapshot(_message.Message):
     def __init__(self, name: _Optional[str] = ..., attributes: _Optional[_Mapping[str, str]] = ..., tags: _Optional[_Mapping[str, str]] = ..., create_time_ms: _Optional[int] = ...) -> None: ...
 
 class SnsSubscriptionSnapshot(_message.Message):
-    __slots__ = ("topic", "subscription_id", "endpoint", "attributes", "principal", "client_host", "known_creators")
+    __slots__ = ("topic", "subscription_id", "endpoint", "attributes", "principal", "client_host", "known_creators", "subscriber")
     class AttributesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -537,6 +537,7 @@ class SnsSubscriptionSnapshot(_message.Message):
     PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
     CLIENT_HOST_FIELD_NUMBER: _ClassVar[int]
     KNOWN_CREATORS_FIELD_NUMBER: _ClassVar[int]
+    SUBSCRIBER_FIELD_NUMBER: _ClassVar[int]
     topic: str
     subscription_id: str
     endpoint: str
@@ -544,7 +545,8 @@ class SnsSubscriptionSnapshot(_message.Message):
     principal: str
     client_host: str
     known_creators: _containers.ScalarMap[str, str]
-    def __init__(self, topic: _Optional[str] = ..., subscription_id: _Optional[str] = ..., endpoint: _Optional[str] = ..., attributes: _Optional[_Mapping[str, str]] = ..., principal: _Optional[str] = ..., client_host: _Optional[str] = ..., known_creators: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    subscriber: str
+    def __init__(self, topic: _Optional[str] = ..., subscription_id: _Optional[str] = ..., endpoint: _Optional[str] = ..., attributes: _Optional[_Mapping[str, str]] = ..., principal: _Optional[str] = ..., client_host: _Optional[str] = ..., known_creators: _Optional[_Mapping[str, str]] = ..., subscriber: _Optional[str] = ...) -> None: ...
 
 class RestoreAwsRequest(_message.Message):
     __slots__ = ("aws",)

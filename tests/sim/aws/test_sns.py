@@ -17,7 +17,9 @@ from odradek.node.aws.sns import fanout
 from odradek.node.aws.sns.actions import SNS
 from odradek.node.aws.sns.service import SnsCounts
 from odradek.node.aws.sns.shapes import PublishBatchRequestEntry, Tag
+from odradek.node.aws.sqs.shapes import SendMessageBatchRequestEntry
 from odradek.node.definitions.aws.exporting import sns_entries
+from odradek.node.queues.publishing.outcomes import CopyOutcome, CopyStatus
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
 
@@ -251,8 +253,9 @@ def test_a_queue_that_is_deleted_during_a_publish_leaves_a_dead_letter(stage, sn
 def test_a_repeated_publish_completes_a_partial_fan_out():
     with Stage({"default.replication.factor": 1}, brokers=2) as stage:
         sns = StagedSns(stage)
-        sns.create("t.fifo", "near.fifo")
-        StagedSns(stage, stage.other).create("t.fifo", "far.fifo")
+        sns.sqs.create_here("near.fifo")
+        StagedSqs(stage, stage.other).create_here("far.fifo")
+        sns.create("t.fifo", "near.fifo", "far.fifo")
         stage.stop(stage.other)
         with pytest.raises(AwsError, match="may not be stored"):
             sns.publish("t.fifo", "one", "1")
@@ -260,6 +263,25 @@ def test_a_repeated_publish_completes_a_partial_fan_out():
         sns.publish("t.fifo", "one", "1")
         assert sns.drain("near.fifo") == sns.drain("far.fifo") == ["one"]
         assert sns.counts.delivered == 2
+
+
+@pytest.mark.parametrize("status", [CopyStatus.FAILED, CopyStatus.THROTTLED])
+def test_a_batch_fails_as_a_whole_if_its_queue_fails_one_entry(stage, sns, monkeypatch, status):
+    sns.create("t", "q")
+    sender = type(stage.node.broker.node.queues.sender)
+    send = sender.send
+
+    async def send_only_the_first(self, copies):
+        return [*await send(self, copies[:1]), CopyOutcome(status, reason="not now")]
+
+    monkeypatch.setattr(sender, "send", send_only_the_first)
+    entries = [PublishBatchRequestEntry(id=name, message=name) for name in "ab"]
+    with pytest.raises(AwsError, match="not now"):
+        sns("PublishBatch", topic_arn=TOPIC + "t", publish_batch_request_entries=entries)
+    assert sns.counts.published == 0
+    entries = [SendMessageBatchRequestEntry(id=name, message_body=name) for name in "ab"]
+    with pytest.raises(AwsError, match="not now"):
+        sns.sqs("SendMessageBatch", "q", entries=entries)
 
 
 def test_clients_of_several_nodes_do_not_undo_each_other():
@@ -320,33 +342,67 @@ def exported_subscribers(stage):
     return [one["queue"] for one in topic["subscriptions"]]
 
 
-def test_a_subscription_needs_its_subscribers_permissions_for_each_copy():
+RIGHTS = (Operation.READ, "sns.t"), (Operation.WRITE, "sqs.q"), (Operation.WRITE, "sqs.dead")
+
+
+def subscriber_of(sns, arn):
+    attributes = sns("GetSubscriptionAttributes", subscription_arn=arn).attributes
+    return attributes["SubscriptionPrincipal"].rpartition("/")[2]
+
+
+def restart_with(stage, settings):
+    stage.cluster.settings_of[stage.node.node_id] |= settings
+    stage.restart()
+
+
+def test_a_subscription_is_checked_when_it_is_made_and_outlives_its_subscribers_permissions():
     with Stage(WITH_ACLS) as stage:
         admin = StagedSns(stage)
         team = StagedSns(stage, user="team")
         admin.create("t")
         admin.sqs.create("q")
         admin.sqs.create("dead")
-        for right in (Operation.READ, "sns.t"), (Operation.WRITE, "sqs.q"), (Operation.WRITE, "sqs.dead"):
+        for right in RIGHTS:
             with pytest.raises(AwsError, match=right[1]):
                 team.subscribe("t", "q", dead="dead")
             grant(stage, "team", *right)
-        team.subscribe("t", "q", dead="dead")
-        admin.publish("t", "permitted")
-        revoke(stage, "team", Operation.WRITE, "sqs.q")
-        admin.publish("t", "no write")
-        grant(stage, "team", Operation.WRITE, "sqs.q")
-        revoke(stage, "team", Operation.READ, "sns.t")
-        admin.publish("t", "no read")
-        assert exported_subscribers(stage) == []
-
-        for right in (Operation.READ, "sns.t"), (Operation.WRITE, "sqs.q"), (Operation.WRITE, "sqs.dead"):
-            grant(stage, "heir", *right)
-        StagedSns(stage, user="heir").subscribe("t", "q")
-        admin.publish("t", "taken over")
+        arn = team.subscribe("t", "q", dead="dead")
+        for right in RIGHTS:
+            revoke(stage, "team", *right)
+        admin.publish("t", "kept")
+        assert admin.drain("q") == ["kept"]
         assert exported_subscribers(stage) == ["q"]
-        assert admin.drain("q") == ["permitted", "taken over"]
-        assert admin.drain("dead") == ["no write"]
+        assert subscriber_of(admin, arn) == "team"
+        admin.sqs("DeleteQueue", "q")
+        admin.publish("t", "letter")
+        assert admin.drain("dead") == ["letter"]
+
+
+def test_an_unchecked_subscription_outlives_its_subscriber_only_once_acls_have_permitted_it():
+    """Release 0.5.0 has stored all subscriptions as a cluster without an authorizer does."""
+    with Stage() as stage:
+        admin = StagedSns(stage)
+        admin.create("t")
+        for queue in "q", "of-root", "stopped":
+            admin.sqs.create(queue)
+        arn = StagedSns(stage, user="team").subscribe("t", "q")
+        StagedSns(stage, user="root").subscribe("t", "of-root")
+        StagedSns(stage, user="gone").subscribe("t", "stopped")
+        restart_with(stage, WITH_ACLS | {"super.users": "User:ANONYMOUS;User:root"})
+        restart_with(stage, WITH_ACLS)
+        admin.publish("t", "first")
+        for change in grant, revoke:
+            for right in RIGHTS[:2]:
+                change(stage, "team", *right)
+        admin.publish("t", "second")
+        assert admin.drain("of-root") == ["first", "second"]
+        assert admin.drain("q") == ["second"]
+        assert admin.drain("stopped") == []
+        assert exported_subscribers(stage) == ["of-root", "q"]
+        assert subscriber_of(admin, arn) == "team"
+        admin.subscribe("t", "stopped")
+        admin.publish("t", "taken over")
+        assert admin.drain("stopped") == ["taken over"]
 
 
 def test_a_queue_that_another_user_creates_anew_gets_copies_only_if_that_user_may_read_the_topic():
@@ -366,7 +422,9 @@ def test_a_queue_that_another_user_creates_anew_gets_copies_only_if_that_user_ma
             assert admin.drain("q") == expected
         grant(stage, "stranger", Operation.READ, "sns.t")
         admin.publish("t", "m")
-        assert admin.drain("q") == ["m"]
+        revoke(stage, "stranger", Operation.READ, "sns.t")
+        admin.publish("t", "after its creator has left")
+        assert admin.drain("q") == ["m", "after its creator has left"]
 
 
 def test_subscriptions_of_an_open_cluster_go_on_when_it_gets_acls():

@@ -9,13 +9,12 @@ Each `require_` function takes names, raises AwsError, and writes its decision t
 A subscription, a dead-letter queue and a move are checked when a client makes them, as AMQP's bindings are. So a
 publisher needs no permission on the subscribed queues, and one team can subscribe its queue to another's topic without
 stopping that team's publishers. A move task also needs its client's permissions while it runs (`queues/moves/routes`).
-So does a subscription, which outlives its queue: `why_no_copies` checks it again for each copy.
+A subscription outlives its subscriber, and also its queue: `why_no_copies` keeps it from a stranger's new queue.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import replace
 from typing import Final
 
 from odradek.node.aws.call import AwsCall
@@ -23,6 +22,7 @@ from odradek.node.aws.errors import ACCESS_DENIED, AwsError, AwsErrorType
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.sns_tables import SnsSubscriptionRecord, unpack
 from odradek.node.requests.api import Operation, Resource
+from odradek.node.security.authorization.access import Access
 from odradek.proto.aws.names import TOPIC_PREFIX, queue_key, topic_key
 
 _ANONYMOUS: Final = "User:ANONYMOUS"
@@ -162,32 +162,42 @@ def accountable_principal(call: AwsCall) -> str:
 def why_no_copies(ports: CallPorts, subscription: SnsSubscriptionRecord, queue: str) -> str:
     """Return why a subscription may not write to its queue or its dead-letter queue now, or an empty text.
 
-    Its subscriber must still have what Subscribe needs. If another user has created the queue since, that one needs
-    Read on the topic too, because the subscriber has not chosen it."""
+    What passes these checks becomes exempt from them (`sns/approval`)."""
     access = ports.access
     if not access.is_enabled:
         return ""
+    refusal = why_subscriber_is_refused(access, subscription, queue)
+    return refusal or why_creator_is_refused(access, subscription, queue)
+
+
+def why_subscriber_is_refused(access: Access, subscription: SnsSubscriptionRecord, queue: str) -> str:
+    """A subscription that ACLs have not permitted yet needs a subscriber who could make it now."""
+    user = subscription.principal
+    if not user:
+        return ""
     topic = topic_key(subscription.topic)
     key = queue_key(queue)
-    subscriber = replace(
-        ports.router.own,
-        principal=subscription.principal,
-        client_host=subscription.client_host,
-        is_node=False,
-    )
-    is_of_client = subscription.principal != ""  # else it is from an open cluster, or a node's definitions
-    if is_of_client and not access.allows(subscriber, Operation.READ, Resource.TOPIC, topic):
-        return f"Its subscriber {subscriber.principal} lacks Read on the topic '{topic}'."
-    if is_of_client and not access.allows(subscriber, Operation.WRITE, Resource.TOPIC, key):
-        return f"Its subscriber {subscriber.principal} lacks Write on the topic '{key}'."
-    row = ports.image().amqp_queues.get(key)
-    # Such a queue has no creator either.
+    if not _user_may(access, user, subscription.client_host, Operation.READ, topic):
+        return f"Its subscriber {user} lacks Read on the topic '{topic}'."
+    if not _user_may(access, user, subscription.client_host, Operation.WRITE, key):
+        return f"Its subscriber {user} lacks Write on the topic '{key}'."
+    return ""
+
+
+def why_creator_is_refused(access: Access, subscription: SnsSubscriptionRecord, queue: str) -> str:
+    """Another user who has created the queue since needs Read on the topic, as the subscriber has not chosen it."""
+    row = access.image().amqp_queues.get(queue_key(queue))
+    # A queue has no creator if it is from an open cluster, or from a node's definitions.
     if row is None or row.principal in ("", unpack(subscription.known_creators).get(queue)):
         return ""
-    creator = replace(subscriber, principal=row.principal, client_host=row.client_host)
-    if access.allows(creator, Operation.READ, Resource.TOPIC, topic):
+    topic = topic_key(subscription.topic)
+    if _user_may(access, row.principal, row.client_host, Operation.READ, topic):
         return ""
-    return f"{creator.principal} has created the queue since, and lacks Read on the topic '{topic}'."
+    return f"{row.principal} has created the queue since, and lacks Read on the topic '{topic}'."
+
+
+def _user_may(access: Access, principal: str, host: str, operation: Operation, key: str) -> bool:
+    return bool(access.authorizer.operations(principal, host, Resource.TOPIC, key) >> operation & 1)
 
 
 def _require_to_configure(call: AwsCall, key: str) -> None:

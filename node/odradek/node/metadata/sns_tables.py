@@ -48,11 +48,13 @@ class SnsSubscriptionRecord(Message, versions="0", flexible="0+"):
     """The queue's ARN as the client gave it, with any region and account."""
     attributes: bytes = octets("0+")
     principal: str = string("0+")
+    """The subscriber, until ACLs have permitted the subscription. So long, each copy needs that user's permissions."""
     client_host: str = string("0+")
-    """With `principal`, the subscriber: the client that has made or last changed it. Copies need its permissions."""
     known_creators: bytes = octets("0+")
-    """Who had created its queue and its dead-letter queue at that time, as a JSON object by the name of the queue."""
+    """The accepted creators of its queue and its dead-letter queue, as a JSON object by the name of the queue."""
     is_removed: bool = boolean("0+")
+    subscriber: str = string("0+", tag=0)
+    """The user that has made or last changed it. It is only shown. Release 0.5.0 drops it."""
 
     @property
     def key(self) -> SubscriptionKey:

@@ -4,7 +4,7 @@ A topic has no log. It and its subscriptions are rows of the metadata (`metadata
 message stores the copies before it answers. `actions` lists what is served.
 
 * `topics` and `subscriptions` have the actions on those. `topic_attributes` and `subscription_attributes` check their
-  attributes, and `rows` finds, lists and changes the rows.
+  attributes, and `rows` finds, lists and changes the rows. `approval` lets subscriptions outlive users.
 * `publishing` has Publish and its batch. `notifications` checks a message, `routes` has a topic's compiled
   subscriptions with their `filters`, `copies` makes each one's message, with its `envelope`, and `fanout` stores them.
 * `service` is what a node keeps between requests. `message_ids` makes ids and sequence numbers.

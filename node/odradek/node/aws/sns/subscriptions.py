@@ -53,7 +53,7 @@ async def subscribe(call: AwsCall, request: shapes.SubscribeRequest) -> shapes.S
     if _differs(unpack(found.attributes), unpack(asked.attributes), request.attributes):
         raise invalid_attributes("Subscription already exists with different attributes")
     if permissions.why_no_copies(call.ports, found, queue):
-        # Subscribing again mends a subscription whose subscriber has lost its permissions.
+        # Subscribing again mends a subscription that gets no copies.
         find = partial(rows.existing_subscription, call, found.key)
         await rows.edit(call, find, partial(change_subscription, call, changes={}))
     await call.queues.catalog.spread()
@@ -79,7 +79,9 @@ def subscribed_queue(topic: str, protocol: str, endpoint: str) -> str:
 
 
 async def change_subscription(call: AwsCall, row: SnsSubscriptionRecord, changes: Mapping[str, str]) -> None:
-    """Change the attributes of a row, and make the client its subscriber. Raises InvalidSettingError."""
+    """Change the attributes of a row for a client that may subscribe, and make it the subscriber.
+
+    Raises InvalidSettingError."""
     attributes = await slices.run(with_attributes(row, changes))
     names = [row.queue]
     if dead_letter_queue := dead_letter_queue_of(attributes):
@@ -87,7 +89,9 @@ async def change_subscription(call: AwsCall, row: SnsSubscriptionRecord, changes
         names.append(dead_letter_queue)
     queues = [find_queue(call.ports.image(), name) for name in names]
     row.attributes = pack(attributes)
-    row.principal = permissions.accountable_principal(call)
+    row.subscriber = permissions.accountable_principal(call)
+    is_checked = call.ports.access.is_enabled
+    row.principal = "" if is_checked else row.subscriber
     row.client_host = call.context.client_host
     row.known_creators = pack({queue.name: queue.principal for queue in queues if queue})
 
@@ -133,7 +137,7 @@ async def get_subscription_attributes(
     call: AwsCall, request: shapes.SubscriptionName
 ) -> shapes.AttributesResult:
     row = _described(call, request.subscription_arn)
-    subscriber = row.principal.partition(":")[2] or "ANONYMOUS"
+    subscriber = (row.principal or row.subscriber).partition(":")[2] or "ANONYMOUS"
     attributes = {
         "SubscriptionArn": rows.arn_of_subscription(call, row),
         "TopicArn": rows.arn_of_topic(call, row.topic),

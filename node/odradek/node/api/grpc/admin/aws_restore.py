@@ -78,6 +78,7 @@ def _subscription_row(saved: pb.SnsSubscriptionSnapshot) -> Steps[SnsSubscriptio
         principal=short_id(saved.principal, "principal"),
         client_host=short_id(saved.client_host, "client_host"),
         known_creators=pack(dict(saved.known_creators)),
+        subscriber=short_id(saved.subscriber, "subscriber"),
     )
     row.attributes = pack((yield from with_attributes(row, saved.attributes)))
     return row

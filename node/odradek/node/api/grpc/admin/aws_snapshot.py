@@ -42,5 +42,6 @@ def add_aws(saved: pb.AwsSnapshot, image: MetadataImage) -> Steps[None]:
             principal=subscription.principal,
             client_host=subscription.client_host,
             known_creators=unpack(subscription.known_creators),
+            subscriber=subscription.subscriber,
         )
         yield

@@ -51,6 +51,7 @@ async def create_acls(
     faults = await run(collect(map(AclBinding.fault, asked)))
     if valid := [acl for acl, fault in zip(asked, faults, strict=True) if fault is None]:
         await node.data_format.require_tables()
+        await node.approve_subscriptions()
         await node.controller.run(lambda image: acls.create(image, valid))
         node.data_format.on_acls_changed(acl.pattern for acl in valid)
     results = collect(CreateAclsResponse.AclCreationResult(**_outcome(fault)) for fault in faults)
@@ -64,6 +65,7 @@ async def delete_acls(
     filters = await run(collect(map(_filter, request.filters)))
     faults = await run(collect(map(AclBindingFilter.fault, filters)))
     valid = [one for one, fault in zip(filters, faults, strict=True) if fault is None]
+    await node.approve_subscriptions()
     matches = await node.controller.run(lambda image: acls.delete(image, valid))
     if matches is None:
         raise ControllerError(ErrorCode.INVALID_REQUEST, f"{_TOO_MANY}: use narrower filters")
