@@ -187,6 +187,8 @@ class Generator:
         self._wrong_share = self._pick([0.01, 0.03, 0.2])
         self._has_quorum = seed % 4 == 0
         self._has_limits = seed % 5 == 4
+        self._has_refusals = self._has_limits and seed % 15 != 4
+        """Then no stored message dies, because its letter would wait for a full queue, unlike on RabbitMQ."""
         self._has_standbys = seed % 10 == 7
         self._start = ["declare_grave"] * self._has_quorum + _START
         self._bindings = []
@@ -312,7 +314,7 @@ class Generator:
         """With priorities and a limit in bytes, what a burst pushes out depends on when the queue looks."""
         limits = [{"x-max-length": one} for one in (0, 1, 2, 4)]
         limits += [] if "x-max-priority" in arguments else [{"x-max-length-bytes": 5}]
-        overflow = self._pick(["drop-head", "reject-publish", "reject-publish-dlx"])
+        overflow = self._pick(["reject-publish", "reject-publish-dlx"]) if self._has_refusals else "drop-head"
         return self._pick(limits) | {"x-overflow": overflow}
 
     def _binding(self, source):
@@ -442,7 +444,7 @@ class Generator:
         name = self._pick(["Basic.Ack", "Basic.Nack", "Basic.Reject"])
         fields = {"delivery_tag": self._pick(tags)}
         if name != "Basic.Ack":
-            fields["requeue"] = self._chance(0.5)
+            fields["requeue"] = self._has_refusals or self._chance(0.5)
         if name != "Basic.Reject" and self._chance(0.4):
             fields |= {"multiple": True} | ({"delivery_tag": 0} if self._chance(0.2) else {})
         return [(name, fields)]

@@ -13,6 +13,7 @@ from tests.amqp.player import QUORUM, REPLY_TO
 from tests.amqp.scripts import (
     AS_QUORUM,
     SCRIPTS,
+    TWO_LETTERS_TO_A,
     bind,
     consume,
     dead_letters_to,
@@ -131,6 +132,24 @@ INTENDED = {
         [declare("a"), publish("a"), then_wait(publish("a", expiration="100"))],
         "'message_count': 2",
         "'message_count': 1",
+    ),
+    "keeps a dead letter for a full queue until that has room": (
+        [
+            declare("a", {"x-max-length": 1, "x-overflow": "reject-publish"}),
+            *TWO_LETTERS_TO_A,
+            then_wait(do("Queue.Purge", queue="a"), 2.5),
+        ],
+        "'queue a': {'consumer_count': 0, 'message_count': 0}",
+        "'queue a': {'consumer_count': 0, 'message_count': 1}",
+    ),
+    "does not pass on a dead letter for a full queue with reject-publish-dlx": (
+        [
+            declare("dead"),
+            declare("a", {"x-max-length": 1, "x-overflow": "reject-publish-dlx"} | dead_letters_to("dead")),
+            *TWO_LETTERS_TO_A,
+        ],
+        "'queue dead': {'consumer_count': 0, 'message_count': 1}",
+        "'queue dead': {'consumer_count': 0, 'message_count': 0}",
     ),
     "continues the count of an x-death that a publisher sends": (
         [

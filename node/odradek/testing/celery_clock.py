@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from odradek.node.amqp.copies import MessageCopier
+from odradek.node.amqp.copies import Copies, MessageCopier
 from odradek.node.amqp.messages import AmqpMessage, Destination, MessageContent, changed
 from odradek.node.gateway.call import CallPorts
-from odradek.node.queues.publishing.batch import RecordCopy
 from odradek.node.runtime.clock import wall_ms
 
 _NO_VALUE: Final = b"V"
@@ -24,7 +23,7 @@ class CountdownCopier(MessageCopier):
         super().__init__(ports)
         self._ahead_ms = ahead_ms
 
-    def copies_of(self, message: AmqpMessage, destinations: Sequence[Destination]) -> list[RecordCopy]:
+    def copies_of(self, message: AmqpMessage, destinations: Sequence[Destination]) -> Copies:
         content = message.content
         left_ms = content.eta_ms - wall_ms()
         if left_ms > 0 and all(_holds(to, content, left_ms) for to in destinations):

@@ -3,7 +3,7 @@
 import json
 
 from tests.sim.amqp.staged import StagedClient, listening
-from tests.sim.settings.stage import Stage
+from tests.sim.health.checks import CheckedStage
 from tests.support.security.kafka_permissions import AUTHORIZER, acl
 
 from odradek.node.metadata.image import ResourceType
@@ -23,7 +23,7 @@ _SETTINGS = AUTHORIZER | {
 
 
 def secured_stage():
-    return listening(Stage(_SETTINGS))
+    return listening(CheckedStage(_SETTINGS))
 
 
 def is_earlier_rule_reported(stage):

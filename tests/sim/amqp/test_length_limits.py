@@ -1,5 +1,6 @@
 """The length limits of declared queues, in virtual time. The body of each message is a number."""
 
+import asyncio
 from random import Random
 
 import pytest
@@ -10,8 +11,10 @@ from tests.sim.amqp.policies import StagedPolicies
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.health.checks import CheckedStage
 
+from odradek.node.queues.letters import exchange_letters
 from odradek.node.queues.limits.log_reading import LogReading
 from odradek.node.queues.publishing.remote import RemoteAppender
+from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.proto.kafka.errors import ErrorCode
 
 REJECT = {"x-overflow": "reject-publish"}
@@ -231,18 +234,81 @@ def test_a_consumer_gets_the_first_messages_of_a_burst_as_far_as_its_credit_goes
     assert (letters(stage, client), taken(client)) == ([20, 21, 22], [23, 24])
 
 
+@pytest.mark.parametrize(
+    ("source", "overflow"),
+    [
+        ({"x-message-ttl": 50}, "reject-publish"),
+        pytest.param({"x-max-length": 0}, "reject-publish-dlx", marks=pytest.mark.ci),
+        pytest.param({"x-message-ttl": 50} | AT_LEAST_ONCE, "reject-publish", marks=pytest.mark.ci),
+    ],
+)
+def test_a_dead_letter_waits_for_a_full_queue_and_holds_up_no_other(stage, client, source, overflow):
+    client.declare("other", {"x-max-length": 2, "x-overflow": overflow} | letters_to("dead"))
+    client.declare("q", source | {"x-dead-letter-exchange": "amq.fanout"})
+    for queue in ("other", "dead"):
+        client.bind(queue, "amq.fanout")
+    confirmed(stage, client, range(4))
+    assert letters(stage, client) == [0, 1, 2, 3]
+    (partition,) = stage.admin("describe_queue", "amqp.q").partitions
+    assert "the queue 'amqp.other' is full" in partition.dead_letter_error
+    assert (counts(stage).dead_pending, counts(stage, "other").refused) == (2, 0)
+    first = taken(client, "other")
+    stage.wait(3)
+    assert first + taken(client, "other") == [0, 1, 2, 3]
+    assert (letters(stage, client), counts(stage).dead_pending) == ([], 0)
+
+
+def test_dead_letters_exceed_a_limit_before_they_stop_their_queue(stage, client, monkeypatch):
+    monkeypatch.setattr(exchange_letters, "_WAITING_DIVISOR", 100_000 // 5)
+    client.declare("other", {"x-max-length": 1} | REJECT)
+    client.declare("q", {"x-max-length": 0} | letters_to("other"))
+    for numbers, ready in ((range(5), 1), ([5], 6), ([6], 6)):
+        confirmed(stage, client, numbers)
+        stage.wait(3)
+        assert counts(stage, "other").ready == ready
+    assert confirmed(stage, client, [7], to=("", "other"), headers={"amqp.exceeding": ""}) == []
+    assert taken(client, "other")[:6] == [0, 1, 2, 3, 4, 5]
+
+
+@pytest.mark.long
+def test_a_queue_keeps_delivering_behind_more_dead_letters_than_it_can_hold_open(stage, client):
+    client.declare("other", {"x-max-length": 1} | REJECT)
+    client.declare("q", letters_to("other"))
+    for first in range(0, 110_000, 5_000):
+        confirmed(stage, client, range(first, first + 5_000), expiration="1")
+    confirmed(stage, client, [-1])
+    stage.wait(60)
+    assert taken(client) == [-1]
+    assert counts(stage).dead_pending + counts(stage, "other").ready == 110_000
+
+
 @pytest.mark.ci
-def test_a_full_queue_drops_a_dead_letter_unless_that_must_arrive(stage, client):
-    client.declare("other", {"x-max-length": 2} | REJECT)
-    for strategy, arrives in (({}, [0, 1]), (AT_LEAST_ONCE, [0, 1, 2, 3])):
-        client.declare("q", {"x-message-ttl": 50} | letters_to("other") | strategy)
-        confirmed(stage, client, range(4))
-        stage.wait(3)
-        assert counts(stage).dead_pending == len(arrives) - 2
-        first = taken(client, "other")
-        stage.wait(3)
-        assert first + taken(client, "other") == arrives
-        client.delete("q")
+def test_a_refused_message_passes_through_a_chain_of_full_queues(stage, client):
+    for queue, behind in (("q", "other"), ("other", "dead")):
+        client.declare(queue, {"x-max-length": 1, "x-overflow": "reject-publish-dlx"} | letters_to(behind))
+    assert confirmed(stage, client, range(4)) == [0]
+    assert (letters(stage, client), taken(client, "other")) == ([2, 3], [1])
+
+
+@pytest.mark.ci
+def test_a_dead_letter_is_routed_anew_if_its_queue_is_deleted_before_the_write(stage, client, monkeypatch):
+    client.declare("q", {"x-message-ttl": 50, "x-dead-letter-exchange": "failures"})
+    client.declare_exchange("failures", "fanout", arguments={"alternate-exchange": "amq.fanout"})
+    client.declare("other")
+    client.bind("other", "failures")
+    client.bind("dead", "amq.fanout")
+    write_letters = MessageWriter.write_letters
+
+    async def write_late(writer, copies):
+        await asyncio.sleep(1)
+        return await write_letters(writer, copies)
+
+    monkeypatch.setattr(MessageWriter, "write_letters", write_late)
+    confirmed(stage, client, [0])
+    stage.wait(0.5)
+    client.delete("other")
+    stage.wait(2)
+    assert letters(stage, client) == [0]
 
 
 @pytest.mark.ci

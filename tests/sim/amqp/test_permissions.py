@@ -123,7 +123,7 @@ def test_a_subscribers_alias_stops_no_publisher_and_gets_only_permitted_records(
     assert teams.publish("root", "events", body=b"of root") == "ack"
     assert teams.take("audit") == [b"of bob", b"of root"]
     assert teams.records() == [b"of root"]
-    assert f"the topic '{teams.vhost}' gets no copy" in caplog.text
+    assert f"the queue 'amqp-{teams.vhost}.mail.alias' gets no copy" in caplog.text
     teams.root.delete("audit")
     assert teams.publish("bob", "events", mandatory=True) == "returned"
 
@@ -150,34 +150,61 @@ def test_an_owners_way_to_an_alias_counts_beside_a_subscribers(teams):
         pytest.param({}, 406, id="delay"),
     ],
 )
-def test_the_limits_of_a_subscribers_topic_stop_no_publisher(teams, configs, refusal):
+def test_the_limits_of_a_subscribers_topic_cause_a_nack_and_close_no_channel(teams, configs, refusal):
     eve = teams.user("eve", "READ delayed", "ALL mail.*", f"WRITE /{teams.vhost}")
     teams.root.declare_exchange("delayed", "x-delayed-message", arguments={"x-delayed-type": "fanout"})
     teams.root.bind("audit", "delayed")
     eve.declare("mail.alias", teams.topic(configs))
     eve.bind("mail.alias", "delayed")
     headers = {} if configs else {"x-delay": 10}
-    assert teams.publish("root", "delayed", body=LARGE, headers=headers) == "ack"
-    assert teams.take("audit", after_s=1) == [LARGE]
+    assert teams.publish("root", "delayed", body=LARGE, headers=headers) == "nack"
+    plain = StagedClient(teams.stage, virtual_host=teams.vhost, user="root", confirms=False, pause_s=0.05)
+    plain.publish("delayed", "", LARGE, headers=headers)
+    assert teams.take("audit", after_s=1) == [LARGE, LARGE]
+    plain.call("Tx.Select")
+    plain.publish("delayed", "", LARGE, headers=headers)
+    with pytest.raises(Closed, match="partial tx completion"):
+        plain.call("Tx.Commit")
     teams.root.bind("mail.alias", "delayed")
     assert teams.publish("root", "delayed", body=LARGE, headers=headers) == refusal
 
 
 @pytest.mark.ci
-def test_a_message_that_only_a_subscribers_topic_gets_is_not_confirmed_if_it_is_invalid(teams):
+def test_a_message_that_is_invalid_for_a_subscribers_topic_gets_a_nack(teams):
     eve = teams.user("eve", "READ events", "ALL alias", f"WRITE /{teams.vhost}")
     eve.declare("alias", teams.topic(VALIDATING))
     eve.bind("alias", "events")
-    assert teams.publish("root", "events", mandatory=True) == "ack"
-    teams.root.delete("audit")
-    assert teams.publish("root", "events") == "nack"
-    client = StagedClient(teams.stage, virtual_host=teams.vhost, user="root", confirms=False, pause_s=0.05)
-    client.publish("events", "", b"m", mandatory=True)
-    teams.stage.until(lambda: client.returned)
-    client.call("Tx.Select")
-    client.publish("events", "", b"m")
-    with pytest.raises(Closed, match="refuses a message"):
-        client.call("Tx.Commit")
+    assert teams.publish("root", "events", mandatory=True) == "nack"
+    plain = StagedClient(teams.stage, virtual_host=teams.vhost, user="root", confirms=False, pause_s=0.05)
+    plain.publish("events", "", b"m")
+    assert teams.take("audit", after_s=1) == [b"m", b"m"]
+    assert plain.closed is None
+
+
+@pytest.mark.parametrize(
+    "overflow", ["reject-publish", pytest.param("reject-publish-dlx", marks=pytest.mark.ci)]
+)
+def test_a_subscribers_full_queue_causes_a_nack(teams, overflow):
+    eve = teams.user("eve", "READ events", "ALL mail.*")
+    eve.declare("mail.in", {"x-max-length": 1, "x-overflow": overflow})
+    eve.bind("mail.in", "events")
+    assert [teams.publish("bob", "events") for _ in range(2)] == ["ack", "nack"]
+    assert (teams.take("mail.in"), teams.take("audit")) == ([b"m"], [b"m", b"m"])
+
+
+def test_a_subscribers_queue_counts_the_messages_and_letters_that_it_misses(teams):
+    add_retries(teams)
+    name = teams.vhost
+    teams.stage.admin("create_queue", name)
+    eve = teams.user("eve", "READ events", "READ retry", "ALL alias", f"ALL /{name}", f"ALL GROUP /{name}")
+    eve.declare("alias", {"x-odradek-queue": name})
+    eve.bind("alias", "events")
+    eve.bind("alias", "retry")
+    bob = teams.client("bob")
+    for route in ("events", ""), ("events", ""), ("events", ""), ("", "wait"):
+        bob.publish(*route, b"m")
+    assert teams.take("jobs", after_s=1) == [b"m"]
+    assert teams.stage.admin("describe_queue", name).counts.discards == {"refused": 4}
 
 
 def test_a_publisher_gets_a_nack_from_its_own_alias_without_owning_the_exchange(teams):
@@ -295,10 +322,9 @@ def test_a_publisher_cannot_write_a_topic_by_rejecting_its_own_message(teams):
 
 
 @pytest.mark.ci
-def test_a_letter_that_must_arrive_waits_if_only_a_subscribers_alias_refuses_it(teams):
+def test_a_letter_waits_if_its_only_queue_is_a_subscribers_alias_that_refuses_it(teams):
     teams.root.declare_exchange("retry", "fanout")
-    keeping = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
-    teams.root.declare("wait", TO_RETRY | keeping)
+    teams.root.declare("wait", TO_RETRY)
     eve = teams.user("eve", "READ retry", "ALL alias", f"WRITE /{teams.vhost}")
     eve.declare("alias", teams.topic({"max.message.bytes": 1000}))
     eve.bind("alias", "retry")
@@ -311,10 +337,9 @@ def test_a_letter_that_must_arrive_waits_if_only_a_subscribers_alias_refuses_it(
 
 
 @pytest.mark.ci
-def test_a_letter_that_must_arrive_waits_if_it_is_invalid_for_a_subscribers_alias(teams):
+def test_a_letter_waits_if_it_is_invalid_for_a_subscribers_alias_and_has_no_other_queue(teams):
     teams.root.declare_exchange("retry", "fanout")
-    keeping = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
-    teams.root.declare("wait", TO_RETRY | keeping)
+    teams.root.declare("wait", TO_RETRY)
     eve = teams.user("eve", "READ retry", "ALL alias", f"WRITE /{teams.vhost}")
     eve.declare("alias", teams.topic(VALIDATING))
     eve.bind("alias", "retry")

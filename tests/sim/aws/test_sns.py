@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 from tests.sim.aws.staged_sqs import ARN, StagedSqs
+from tests.sim.health.checks import CheckedStage
 from tests.sim.settings.stage import Stage
 from tests.support.in_process.sqs_queues import run_on
 
@@ -113,6 +114,19 @@ def test_a_subscription_changes_in_place_and_outlives_its_queue_and_a_restart(st
     sns("Unsubscribe", subscription_arn=arn)
     sns.publish("t", '{"a": [1]}')
     assert sns.drain("q") == ['{"a": 1}']
+
+
+def test_a_queue_at_another_node_counts_the_copies_that_are_dropped():
+    with CheckedStage(brokers=2) as stage:
+        sns = StagedSns(stage)
+        sns.create("t")
+        sns.sqs.create("small", MaximumMessageSize="1024")
+        sns.subscribe("t", "small")
+        stage.reassign("sqs.small", 2)
+        for _ in range(3):
+            sns.publish("t", "x" * 1025)
+        stage.wait(1)
+        assert stage.admin("describe_queue", "sqs.small").counts.discards == {"refused": 3}
 
 
 def test_a_copy_that_its_queue_cannot_take_is_a_dead_letter_or_is_dropped(sns, caplog):

@@ -4,7 +4,10 @@
 letter.
 
 A letter skips the queues that would close a cycle. If that leaves none, the letter is dropped, or with
-`x-dead-letter-strategy=at-least-once` waits for another route.
+`x-dead-letter-strategy=at-least-once` waits for another route. No other letter ends without being in a queue.
+
+A letter waits for each queue that refuses it, and for a full one as `IfFull` says. But the settings and permissions of
+an optional queue may never let it in. Such a queue misses the letter once another queue has it, and counts that.
 
 Source: RabbitMQ's "Dead Letter Exchanges", and RabbitMQ 4.2, observed.
 """
@@ -13,7 +16,6 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from itertools import chain
 from typing import Final, NamedTuple
 
 from odradek.node.amqp.copies import MessageCopier
@@ -25,9 +27,10 @@ from odradek.node.amqp.replies.addresses import ReplyAddresses, addresses_among
 from odradek.node.amqp.routing import ExchangeRouter, ReachedQueue, find_exchange
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
-from odradek.node.queues.letters.dead_messages import DeadMessage, LetterRound, LetterState
+from odradek.node.queues.letters.dead_messages import DeadMessage, IfFull, LetterRound, LetterState
+from odradek.node.queues.limits.rule import EXCEEDING_HEADER
 from odradek.node.queues.options import options_of
-from odradek.node.queues.publishing.batch import RecordCopy
+from odradek.node.queues.publishing.batch import QueueFull, RecordCopy, SubscriberRefusal
 from odradek.node.queues.publishing.writer import MessageWriter
 from odradek.node.queues.state.queue import EXCEEDED, EXPIRED, OVERFLOWED
 from odradek.proto.amqp.names import resource_name
@@ -40,7 +43,7 @@ from odradek.proto.amqp.tables import (
     table_field,
     value_of,
 )
-from odradek.proto.kafka.record_batch import Record
+from odradek.proto.kafka.record_batch import Header, Record
 
 _REASONS: Final = {EXPIRED: "expired", EXCEEDED: "delivery_limit", OVERFLOWED: "maxlen"}
 _REJECTED: Final = "rejected"
@@ -57,6 +60,14 @@ class _Letter(NamedTuple):
     state: LetterState
     queue_key: str
     copy: RecordCopy
+
+
+class _Refusal(NamedTuple):
+    """An optional queue whose settings or permissions refuse a letter."""
+
+    state: LetterState
+    queue_key: str
+    reason: str
 
 
 async def publish_dead(
@@ -100,6 +111,7 @@ class _LetterBatch:
         self._exchange = find_exchange(this_round.image, queue.vhost, self._exchange_name)
         self._by_partition: dict[tuple[str, int], list[_Letter]] = defaultdict(list)
         self._checked: dict[object, _Destinations] = {}
+        self._refusals: list[_Refusal] = []
 
     def add(self, dead: DeadMessage) -> None:
         record, state = dead
@@ -115,28 +127,36 @@ class _LetterBatch:
             if self._must_arrive and not state.written_to:
                 state.problem = self._why_unrouted(reached)
             return
+        onward = self._without_deleted(onward, state)
         has_expired = state.reason == EXPIRED
         destinations, refused = self._destinations(record, onward, letter.routing_key, has_expired)
-        is_kept = bool(state.written_to)
         for found, why in refused:
             if found.queue.key in state.written_to:
                 continue
-            is_kept = True
-            if found.queue.target_topic:  # later letters may have other publishers, so they go on
+            if found.is_optional:
+                self._refusals.append(_Refusal(state, found.queue.key, why))
+            elif found.queue.target_topic:  # later letters may have other publishers, so they go on
                 state.problem = why
             else:
                 self._fail(state, found.queue.key, why)
         for key, to in destinations.items():
             if key not in state.written_to:
-                is_kept |= self._add_copy(letter, state, key, to, passed)
-        if not is_kept:
-            self._on_refused_everywhere(state)
+                self._add_copy(letter, state, key, to, passed)
 
-    def _on_refused_everywhere(self, state: LetterState) -> None:
-        if self._must_arrive:
-            state.problem = (
-                f"each queue behind the dead-letter exchange '{self._exchange_name}' refuses a letter"
-            )
+    def _is_deleted(self, topic: str) -> bool:
+        """Whether a topic was deleted during the round. Another one may have its name by now."""
+        routed_to = self._round.image.topics_by_name[topic]
+        return routed_to.topic_id not in self._ports.image().topics_by_id
+
+    def _without_deleted(self, reached: list[ReachedQueue], state: LetterState) -> list[ReachedQueue]:
+        """Return the queues that still exist. If one does not, the next round routes the letter anew."""
+        existing = []
+        for found in reached:
+            if self._is_deleted(found.queue.topic):
+                self._fail(state, found.queue.key, _was_deleted(found.queue.topic))
+            else:
+                existing.append(found)
+        return existing
 
     def _send_as_reply(self, letter: AmqpMessage, keys: list[str], state: LetterState) -> None:
         """Pass a letter of the default exchange to the consumers of direct replies that it names, once."""
@@ -158,8 +178,7 @@ class _LetterBatch:
         routed = self._router.route(
             self._round.image, self._exchange, keys, content.headers, content.properties
         )
-        topics = self._ports.image().topics_by_name  # which lacks those that were deleted during the round
-        return [found for found in routed.queues.values() if found.queue.topic in topics]
+        return list(routed.queues.values())
 
     def _destinations(
         self, record: Record, onward: list[ReachedQueue], routing_key: bytes, has_expired: bool
@@ -185,35 +204,41 @@ class _LetterBatch:
 
     def _add_copy(
         self, letter: AmqpMessage, state: LetterState, key: str, to: Destination, passed: list[bytes]
-    ) -> bool:
-        """Return False if the copy is left out for good."""
+    ) -> None:
         if key in self._round.failed:
             self._fail(state, key, self._round.failed[key])
-            return True
+            return
         try:
-            copies = self._copier.copies_of(letter, [to])
+            copies, refusals = self._copier.copies_of(letter, [to])
         except AmqpError as refusal:  # of this letter alone, so later ones go on
             state.problem = str(refusal)
-            return True
-        if not copies:
-            return False
+            return
+        if refusals:
+            self._refusals.append(_Refusal(state, key, refusals[key]))
+            return
         (copy,) = copies
         if passed and not copy.to.is_alias:
-            names = b" ".join(passed)
-            now_ms, record_key, body, headers = copy.entry
-            entry = now_ms, record_key, body, [*headers, (_PASSED_HEADER, names)]
-            copy = RecordCopy(copy.to, entry, copy.size + len(names))
+            copy = _with_header(copy, (_PASSED_HEADER, b" ".join(passed)))
+        if self._round.if_full is IfFull.EXCEED:
+            copy = _with_header(copy, EXCEEDING_HEADER)
         self._by_partition[copy.to.topic, copy.to.partition].append(_Letter(state, key, copy))
-        return True
 
     def _fail(self, state: LetterState, queue_key: str, problem: str) -> None:
         state.problem = self._round.failed[queue_key] = problem
         state.waits_for.add(queue_key)
 
     async def write(self) -> None:
+        if self._by_partition:
+            await self._write_to_partitions()
+        for state, queue_key, reason in self._refusals:
+            if state.written_to:
+                state.written_to.add(queue_key)
+                self._writer.count_refusal(queue_key, reason)
+            elif not state.problem:
+                state.problem = reason
+
+    async def _write_to_partitions(self) -> None:
         """Write to all partitions at once. A slow write is left running, so that no letter is written twice."""
-        if not self._by_partition:
-            return
         writes = {self._begin_write(letters): letters for letters in self._by_partition.values()}
         done, _ = await asyncio.wait(writes, timeout=_SLOW_WRITE_S)
         for write, letters in writes.items():
@@ -222,9 +247,6 @@ class _LetterBatch:
             else:
                 for one in letters:
                     self._fail(one.state, one.queue_key, _no_answer(one))
-        for one in chain.from_iterable(writes.values()):
-            if one.copy.is_left_out and not one.state.written_to and not one.state.problem:
-                self._on_refused_everywhere(one.state)
 
     def _begin_write(self, letters: list[_Letter]) -> asyncio.Task[None]:
         write = asyncio.create_task(self._write_to_partition(letters))
@@ -233,23 +255,33 @@ class _LetterBatch:
         return write
 
     async def _write_to_partition(self, letters: list[_Letter]) -> None:
-        copies = [one.copy for one in letters]
-        # A full declared queue drops a letter, as in RabbitMQ. A native queue's limit only slows down its sources.
-        is_needed = not all(copy.to.is_optional for copy in copies)
-        waits_for_room = is_needed and (self._must_arrive or copies[0].to.is_alias)
-        for copy in copies:
-            copy.waits_for_room = waits_for_room
-        stored, failure = await self._writer.write_letters(copies)
         topic = letters[0].copy.to.topic
-        letters = [one for one in letters if not one.copy.is_left_out]
-        stored -= len(copies) - len(letters)
-        if self._must_arrive and self._ports.image().topic(topic) is None:
-            stored = 0  # the writer counts a message for a deleted queue as stored
-            failure = f"the topic '{topic}' was deleted"
-        for one in letters[:stored]:
-            one.state.written_to.add(one.queue_key)
-        for one in letters[stored:]:
-            self._fail(one.state, one.queue_key, failure)
+        failures = await self._writer.write_letters([one.copy for one in letters])
+        if self._is_deleted(topic):  # the writer counts a message for a deleted queue as stored
+            failures = dict.fromkeys(range(len(letters)), _was_deleted(topic))
+        overflowed = []
+        for place, (state, queue_key, copy) in enumerate(letters):
+            failure = failures.get(place)
+            if failure is None:
+                state.written_to.add(queue_key)
+            elif isinstance(failure, SubscriberRefusal):
+                self._refusals.append(_Refusal(state, queue_key, failure))
+            elif isinstance(failure, QueueFull) and self._round.if_full is IfFull.REFUSE:
+                state.problem = failure
+                overflowed.append(copy.entry)
+            else:
+                self._fail(state, queue_key, failure)
+        self._writer.write_refused(topic, overflowed)
+
+
+def _with_header(copy: RecordCopy, header: Header) -> RecordCopy:
+    now_ms, record_key, body, headers = copy.entry
+    _, value = header
+    return RecordCopy(copy.to, (now_ms, record_key, body, [*headers, header]), copy.size + len(value or b""))
+
+
+def _was_deleted(topic: str) -> str:
+    return f"the topic '{topic}' was deleted"
 
 
 def _no_answer(letter: _Letter) -> str:

@@ -17,7 +17,8 @@ names the queue. If it has chosen only the routing key, both count. So neither c
 A declarer has the permissions of today, and those that it had at the declaration (but see `earlier_rule`). The same
 goes for an author.
 
-A subscriber must not stop a publisher, so a refused copy is left out if it is optional (`routing.ReachedQueue`).
+A subscriber must not stop a publisher, so an optional copy (`routing.ReachedQueue`) that lacks a permission is left
+out. The caller has it counted by `queues/publishing/refusals`.
 
 With `odradek.amqp.authorization=queue`, the rule of release 0.4.0 applies instead: each queue needs today's permission
 of the publisher, or for dead letters that of the declarer. `controller/amqp_authorization` chooses the rule.
@@ -38,7 +39,6 @@ from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_policies import AmqpPolicyRecord
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord, AmqpQueueRecord
 from odradek.node.queues.options import options_of, queue_options
-from odradek.node.queues.publishing.writer import log_left_out
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.authorization.authorizer import WriteGrants
@@ -46,7 +46,7 @@ from odradek.proto.amqp.names import resource_name
 
 
 class RefusedQueue(NamedTuple):
-    """A queue that a dead letter may not reach."""
+    """A queue that a message or a dead letter may not reach."""
 
     reached: ReachedQueue
     reason: str
@@ -71,8 +71,8 @@ def permitted_for_message(
     exchange: AmqpExchangeRecord,
     routing_keys: Sequence[str],
     reached: Iterable[ReachedQueue],
-) -> list[ReachedQueue]:
-    """Return the queues that get a client's message. Raises AmqpError, and then none gets it.
+) -> tuple[list[ReachedQueue], list[RefusedQueue]]:
+    """Return the queues that get a client's message, and those left out. Raises AmqpError, and then none gets it.
 
     An alias that the publisher has declared is no other team's subscription, so its copy is not optional."""
     if not exchange.name:
@@ -81,10 +81,11 @@ def permitted_for_message(
             key = resource_name(exchange.vhost, name)
             queue = ports.image().amqp_queues.get(key)
             _require(ports, publisher, named("queue", name, exchange.vhost), queue.topic if queue else key)
-        return list(reached)
+        return list(reached), []
     _require_exchange(ports, publisher, exchange)
     is_earlier_rule = checks_each_queue(ports)
     permitted = []
+    left_out = []
     for one in reached:
         try:
             if one.queue.target_topic or (is_earlier_rule and not _is_generated(one.queue)):
@@ -92,11 +93,11 @@ def permitted_for_message(
         except AmqpError as refusal:
             if is_earlier_rule or not one.is_optional:
                 raise
-            log_left_out(one.queue.topic, str(refusal))
+            left_out.append(RefusedQueue(one, str(refusal)))
         else:
             is_own_alias = bool(one.queue.target_topic) and one.queue.principal == publisher.principal
             permitted.append(one._replace(is_optional=False) if is_own_alias else one)
-    return permitted
+    return permitted, left_out
 
 
 class LetterPermissions:
@@ -130,9 +131,9 @@ class LetterPermissions:
     def decide(
         self, reached: Iterable[ReachedQueue], publisher: RequestContext, has_expired: bool
     ) -> tuple[list[ReachedQueue], list[RefusedQueue]]:
-        """Return the queues that get a letter, and those for which it must wait.
+        """Return the queues that get a letter, and those that refuse it. It waits for these, unless they are optional.
 
-        No client could be told of a refusal. So a letter waits for an alias only if it has no other place."""
+        No client could be told of a refusal. So an alias is optional if the letter has another place."""
         permitted = []
         refused = []
         for one in reached:
@@ -148,14 +149,10 @@ class LetterPermissions:
         if any(not queue.target_topic for queue in places):
             permitted = [_with_optional_alias(one) for one in permitted]
         if checks_each_queue(self._ports):
-            return permitted, refused
-        awaited = []
-        for alias in refused:
-            if places or alias.reached.is_optional:
-                log_left_out(alias.reached.queue.topic, alias.reason)
-            else:
-                awaited.append(alias)
-        return permitted, awaited
+            refused = [_with_optional(one, is_optional=False) for one in refused]
+        elif places:
+            refused = [_with_optional(one, is_optional=True) for one in refused]
+        return permitted, refused
 
     def allows_name(self, queue: AmqpQueueRecord) -> bool:
         """Whether a letter may reach a queue by its name. It must be no alias, so the publisher does not count."""
@@ -203,6 +200,10 @@ def declarer_of(ports: CallPorts, queue: AmqpQueueRecord) -> RequestContext:
 
 def _with_optional_alias(reached: ReachedQueue) -> ReachedQueue:
     return reached._replace(is_optional=True) if reached.queue.target_topic else reached
+
+
+def _with_optional(refused: RefusedQueue, *, is_optional: bool) -> RefusedQueue:
+    return refused._replace(reached=refused.reached._replace(is_optional=is_optional))
 
 
 def _is_generated(queue: AmqpQueueRecord) -> bool:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 from odradek.node.amqp.messages import PUBLISHER_HEADER, Destination
 from odradek.node.amqp.permissions import LetterPermissions, RefusedQueue, permitted_for_message
@@ -21,17 +22,25 @@ from odradek.proto.kafka.partitioner import partition_for
 from odradek.proto.kafka.record_batch import Record
 
 
+class MessageRoute(NamedTuple):
+    """The queues that a client's message reaches."""
+
+    destinations: list[Destination]
+    left_out: list[RefusedQueue]
+    """The aliases of subscribers whose topics the client may not write."""
+
+
 def destinations_of(
     ports: CallPorts,
     publisher: RequestContext,
     exchange: AmqpExchangeRecord,
     reached: Iterable[ReachedQueue],
     routing_keys: Sequence[str],
-) -> list[Destination]:
+) -> MessageRoute:
     """Return where a client's message goes. The keys of `CC` and `BCC` follow its own. Raises AmqpError."""
-    permitted = permitted_for_message(ports, publisher, exchange, routing_keys, reached)
+    permitted, left_out = permitted_for_message(ports, publisher, exchange, routing_keys, reached)
     routing_key = routing_keys[0].encode(errors="surrogateescape")
-    return [_destination(ports, publisher, one, routing_key) for one in permitted]
+    return MessageRoute([_destination(ports, publisher, one, routing_key) for one in permitted], left_out)
 
 
 def destinations_of_letter(
@@ -43,7 +52,7 @@ def destinations_of_letter(
     routing_key: bytes,
     has_expired: bool,
 ) -> tuple[dict[str, Destination], list[RefusedQueue]]:
-    """Return where the dead letter of a record of `source` goes, by the key of the queue, and what it waits for."""
+    """Return where the dead letter of a record of `source` goes, by the key of the queue, and which refuse it."""
     permissions = LetterPermissions(ports, source, exchange)
     publisher = _publisher_of(record, permissions.declarer)
     permitted, refused = permissions.decide(reached, publisher, has_expired)
@@ -74,6 +83,7 @@ def _destination(
         max_message_bytes=config.max_message_bytes,
         is_alias=bool(queue.target_topic),
         is_optional=reached.is_optional,
+        queue_key=queue.key,
     )
     return Destination(
         queue=partition,

@@ -44,7 +44,7 @@ class ReachedQueue(NamedTuple):
     is_delayed: bool
     """Whether a delayed exchange is on the way there."""
     is_optional: bool
-    """Whether the message goes on if this queue refuses it, because each way there has a subscriber's binding."""
+    """Whether each way there has a subscriber's binding, so that a refusal must not close the publisher's channel."""
 
 
 @dataclass(slots=True)

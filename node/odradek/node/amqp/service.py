@@ -12,7 +12,7 @@ from odradek.common.slices import Steps
 from odradek.node.amqp.copies import MessageCopier
 from odradek.node.amqp.dead_lettering import publish_dead
 from odradek.node.amqp.earlier_rule import keep_earlier_rule, note_declarers
-from odradek.node.amqp.messages import Destination
+from odradek.node.amqp.publishing import MessageRoute
 from odradek.node.amqp.replies.addresses import ReplyAddresses
 from odradek.node.amqp.revocations.held_tasks import HeldTaskPorts
 from odradek.node.amqp.revocations.led_queues import LedHeldTasks
@@ -49,7 +49,7 @@ class AmqpService:
         self.spawn = queues.spawn
         self.quotas = quotas
         self.router = ExchangeRouter()
-        self.routes: defaultdict[object, dict[tuple[bytes, bytes], list[Destination]]] = defaultdict(dict)
+        self.routes: defaultdict[object, dict[tuple[bytes, bytes], MessageRoute]] = defaultdict(dict)
         """Where each channel's exchanges and routing keys have led since the last change of the metadata."""
         self.replies = ReplyAddresses(ports, node_id, shares.memory, queues.spawn)
         self.copier = MessageCopier(ports)

@@ -37,6 +37,7 @@ from odradek.node.queues.loans.service import Loans
 from odradek.node.queues.members.roster import Rosters
 from odradek.node.queues.moves.service import MoveTasks
 from odradek.node.queues.publishing.local import LocalAppender
+from odradek.node.queues.publishing.refusals import RefusalCounter
 from odradek.node.queues.publishing.sender import MessageSender
 from odradek.node.queues.publishing.unique import UniqueWriter
 from odradek.node.queues.publishing.writer import MessageWriter
@@ -82,7 +83,10 @@ class QueueService:
         producer_name = f"amqp-{controller.node_id}-{shares.ports.random.getrandbits(64):x}"
         self.limits = LimitGate(shares, self.catalog, produce)
         refused = RefusedLetters(share_ports, self.spawn)
-        self.writer = MessageWriter(ports, controller.node_id, appender, producer_name, refused.write)
+        self.refusals = RefusalCounter(ports, self.catalog, self.spawn)
+        self.writer = MessageWriter(
+            ports, controller.node_id, appender, producer_name, refused.write, self.refusals.count
+        )
         self.unique_writer = UniqueWriter(ports, self.spawn)
         self.sender = MessageSender(ports, self.writer, self.unique_writer)
         self.id_tables = IdTables(share_ports)

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 from pamqp import commands
 
+from odradek.node.amqp.copies import Copies
 from odradek.node.amqp.errors import AmqpError, ReplyCode, named, not_found, precondition_failed, unavailable
 from odradek.node.amqp.messages import (
     AmqpMessage,
@@ -18,7 +19,7 @@ from odradek.node.amqp.messages import (
     changed,
     read_content,
 )
-from odradek.node.amqp.publishing import destinations_of
+from odradek.node.amqp.publishing import MessageRoute, destinations_of
 from odradek.node.amqp.replies.addresses import REPLY_TO
 from odradek.node.amqp.replies.forwarding import ReplyOutcome
 from odradek.node.amqp.revocations.memory import Revoker
@@ -29,7 +30,7 @@ from odradek.node.api.amqp.deliveries import Deliveries
 from odradek.node.api.amqp.frames import BODY, CONTENT_HEAD, HEADER, METHOD, TAG_AND_BIT, method_frame
 from odradek.node.api.amqp.link import ClientLink
 from odradek.node.queues.catalog.declared_configs import BODY_BYTES_MAX
-from odradek.node.queues.publishing.batch import InvalidCopy, QueueFull, RecordCopy
+from odradek.node.queues.publishing.batch import InvalidCopy, QueueFull, SubscriberRefusal
 from odradek.proto.amqp.tables import MalformedError
 
 _MANDATORY: Final = 1
@@ -39,6 +40,8 @@ _ROUTES_MAX: Final = 64
 _NACK: Final = commands.Basic.Nack.index.to_bytes(4)
 _REPLY_TO: Final = REPLY_TO.encode()
 _UNROUTED_BYTES: Final = 512
+_UNTOLD: Final = (QueueFull, SubscriberRefusal)
+"""As in RabbitMQ, a publisher without confirms does not hear that a queue has refused its message."""
 _COMMAND_FIRST_S: Final = 1.0
 """A revocation waits no longer for its command to be stored, because the queue of one worker may be down."""
 
@@ -47,25 +50,15 @@ class _Uncommitted(NamedTuple):
     """A message that waits for the commit of its transaction."""
 
     message: AmqpMessage
-    destinations: list[Destination]
+    route: MessageRoute
     is_mandatory: bool
-
-
-class _Copied(NamedTuple):
-    """A message that is being stored, and whose copies may all be left out."""
-
-    message: AmqpMessage
-    copies: list[RecordCopy]
-    is_mandatory: bool
-
-    @property
-    def is_refused_everywhere(self) -> bool:
-        return all(copy.is_left_out for copy in self.copies)
 
 
 class ChannelPublisher:
-    """A message is confirmed when all its copies are stored. Without confirms, a failed write closes the connection,
-    and an invalid message the channel."""
+    """A message is confirmed when all its copies are stored, and gets a nack if any queue refuses its copy.
+
+    Without confirms, a failed write closes the connection, and an invalid message the channel. A full queue and a
+    subscriber's queue close nothing."""
 
     def __init__(self, link: ClientLink, number: int, deliveries: Deliveries) -> None:
         self._link = link
@@ -87,8 +80,6 @@ class ChannelPublisher:
         self._unstored: OrderedDict[int, int] = OrderedDict()
         """By the number of a message, how many of its copies are being written."""
         self._failed: set[int] = set()
-        self._optional: dict[int, _Copied] = {}
-        """By number, the messages whose copies may all be left out."""
         self._all_stored: asyncio.Event | None = None
 
     def begin_confirms(self) -> None:
@@ -152,31 +143,31 @@ class ChannelPublisher:
             raise AmqpError(ReplyCode.FRAME_ERROR, f"cannot decode a content header: {error}") from None
         if "user_id" in content.properties or "reply_to" in content.properties:
             content = self._with_sender(content)
-        destinations = None if content.copies else self._service.routes[self].get((exchange, routing_key))
-        if destinations is None:
-            destinations = self._route(exchange, routing_key, content)
+        route = None if content.copies else self._service.routes[self].get((exchange, routing_key))
+        if route is None:
+            route = self._route(exchange, routing_key, content)
         message = AmqpMessage(exchange, routing_key, content, body)
         self._link.published_bytes += len(body) + len(properties)
         is_mandatory = bits & _MANDATORY != 0
         if self.transaction is not None:
-            size = len(body) + len(properties) + _UNROUTED_BYTES * (1 + len(destinations))
+            size = len(body) + len(properties) + _UNROUTED_BYTES * (1 + len(route.destinations))
             self._link.hold_partial(size)
             self._transaction_bytes += size
-            self.transaction.append(_Uncommitted(message, destinations, is_mandatory))
+            self.transaction.append(_Uncommitted(message, route, is_mandatory))
             return
-        copies = self._copies(message, destinations)
+        copies, refusals = self._copies(message, route)
         self._last_number += 1
         self._unstored[self._last_number] = len(copies) or 1
+        if refusals:
+            self._failed.add(self._last_number)
         if not copies or content.copies:
-            returning = self._reply_or_return(message, is_mandatory, has_queue=bool(copies))
+            returning = self._reply_or_return(message, is_mandatory, has_queue=bool(copies or refusals))
             if returning is not None:
                 self._confirm_after(returning, message, self._last_number)
         if exchange.endswith(CONTROL_SUFFIX):
-            revoking = self._service.spawn(self._revoke_when_stored(message, destinations))
+            revoking = self._service.spawn(self._revoke_when_stored(message, route.destinations))
             self._confirm_after(revoking, message, self._last_number)
         if copies:
-            if copies[0].to.is_optional:
-                self._optional[self._last_number] = _Copied(message, copies, is_mandatory)
             self._link.hold(self._service.queues.writer.write(copies, self._on_written, self._last_number))
         else:
             self._on_written([self._last_number], 0, "")
@@ -213,7 +204,7 @@ class ChannelPublisher:
             raise precondition_failed("fast reply consumer does not exist")
         return changed(content, content.properties | {"reply_to": address.encode()}, content.headers)
 
-    def _route(self, exchange: bytes, routing_key: bytes, content: MessageContent) -> list[Destination]:
+    def _route(self, exchange: bytes, routing_key: bytes, content: MessageContent) -> MessageRoute:
         topology = self._link.topology
         image = self._link.node.image
         name = exchange.decode(errors="surrogateescape")
@@ -225,19 +216,24 @@ class ChannelPublisher:
             raise AmqpError(ReplyCode.ACCESS_REFUSED, text)
         keys = [key, *content.copies]
         routed = self._service.router.route(image, found, keys, content.headers, content.properties)
-        destinations = destinations_of(
-            self._service.ports, topology.context, found, routed.queues.values(), keys
-        )
+        route = destinations_of(self._service.ports, topology.context, found, routed.queues.values(), keys)
         if not (routed.has_read_content or content.copies):
             routes = self._service.routes[self]
             if len(routes) == _ROUTES_MAX:
                 routes.clear()
-            routes[exchange, routing_key] = destinations
-        return destinations
+            routes[exchange, routing_key] = route
+        return route
 
-    def _copies(self, message: AmqpMessage, destinations: list[Destination]) -> list[RecordCopy]:
-        self._service.counts["published"] += 1
-        return self._service.copier.copies_of(message, destinations)
+    def _copies(self, message: AmqpMessage, route: MessageRoute) -> Copies:
+        """Make the copies of a message, and count those that subscribers do not get."""
+        service = self._service
+        service.counts["published"] += 1
+        copies, refusals = service.copier.copies_of(message, route.destinations)
+        for reached, reason in route.left_out:
+            service.queues.refusals.count(reached.queue.key, reason)
+        for key in refusals:
+            service.queues.refusals.count(key, refusals[key])
+        return copies, refusals
 
     def _reply_or_return(
         self, message: AmqpMessage, is_mandatory: bool, *, has_queue: bool
@@ -261,17 +257,6 @@ class ChannelPublisher:
         if not any(one.result() for one in replies):
             self._on_unroutable(message, is_mandatory=True)
 
-    def _end_optional(self, number: int) -> None:
-        """Nack a message that no topic has taken. Without confirms it is unroutable, so the channel stays open."""
-        copied = self._optional.pop(number)
-        if not copied.is_refused_everywhere:
-            return
-        if self.has_confirms and number > self._confirms_from:
-            self._service.counts["failed"] += 1
-            self._failed.add(number)
-        else:
-            self._on_unroutable(copied.message, copied.is_mandatory)
-
     def _on_unroutable(self, message: AmqpMessage, is_mandatory: bool) -> None:
         self._service.counts["unroutable"] += 1
         if not is_mandatory:
@@ -293,9 +278,7 @@ class ChannelPublisher:
             else:
                 del unstored[number]
                 done.append(number)
-                if number in self._optional:
-                    self._end_optional(number)
-        if isinstance(failure, QueueFull):  # as in RabbitMQ, a publisher without confirms is not told
+        if isinstance(failure, _UNTOLD):
             self._failed.update(numbers)
         elif failure:
             self._service.counts["failed"] += len(numbers)
@@ -353,14 +336,14 @@ class ChannelPublisher:
         size = self._transaction_bytes
         copies = []
         returns = []
-        optional = []
+        reasons: list[str] = []
         messages = self.take_transaction()
         for number, one in enumerate(messages, 1):
-            stored = self._copies(one.message, one.destinations)
-            copies += stored
-            if stored and stored[0].to.is_optional:
-                optional.append(_Copied(one.message, stored, one.is_mandatory))
-            if returning := self._reply_or_return(one.message, one.is_mandatory, has_queue=bool(stored)):
+            made, refusals = self._copies(one.message, one.route)
+            copies += made
+            reasons += refusals.values()
+            has_queue = bool(made or refusals)
+            if returning := self._reply_or_return(one.message, one.is_mandatory, has_queue=has_queue):
                 returns.append(returning)
             if not number % _COPIED_PER_TURN:
                 await asyncio.sleep(0)
@@ -368,9 +351,8 @@ class ChannelPublisher:
         try:
             if failure := await self._service.queues.writer.write_all(copies):
                 raise precondition_failed(f"partial tx completion: {failure}")
-            if refused := next((one for one in optional if one.is_refused_everywhere), None):
-                topic = refused.copies[0].to.topic
-                raise precondition_failed(f"partial tx completion: the topic '{topic}' refuses a message")
+            if reasons:
+                raise precondition_failed(f"partial tx completion: {reasons[0]}")
             commands_sent = [one.message for one in messages if one.message.exchange.endswith(CONTROL_SUFFIX)]
             await asyncio.gather(*returns, *map(self._revoke, commands_sent))
         finally:

@@ -135,7 +135,12 @@ class Fanout:
 
     def _drop(self, route: SnsRoute, reason: str) -> None:
         self._counts.dropped += 1
-        _warn(route, "is dropped", reason)
+        queue = find_queue(self._call.ports.image(), route.row.queue)
+        if queue is None:
+            _warn(route, "is dropped", reason)
+        else:
+            cause = f"one of the SNS topic {route.row.topic} is dropped: {reason}"
+            self._call.queues.refusals.count(queue.key, cause)
 
     def _address(self, route: SnsRoute, name: str, message: AwsMessage) -> Outgoing | str:
         """Return the message for a queue, or the reason why that cannot get it."""

@@ -215,6 +215,20 @@ class QueueCatalog:
             total.problem = total.problem or one.counts.problem
         return total
 
+    async def count_refused(self, queue: AmqpQueueRecord, count: int) -> None:
+        """Tell the leader of a queue's first partition that the queue has missed so many copies."""
+        topic = self._ports.image().topic(queue.topic)
+        if topic is None:
+            raise not_found(queue)
+        request = ManageSharePartitionRequest(
+            group_id=queue.group,
+            topic=topic.name,
+            topic_id=topic.topic_id,
+            action=ShareAction.COUNT_REFUSED,
+            refused=count,
+        )
+        await self._manage_partition(queue, request)
+
     async def report_leave(self, queue: AmqpQueueRecord, topic_id: bytes, is_sent_away: bool) -> bool:
         """Tell the leader of an auto-delete queue that a consumer has left. False if that must be repeated.
 

@@ -154,10 +154,13 @@ class DeadLetters:
         pause_s = _PAUSE_S_MIN
         while queue.open.archiving:
             has_new_letters.clear()
+            stuck_before = len(self.stuck)
             try:
                 await self._write(queue)
             except ShareError as error:
                 self._report(error)
+                if len(self.stuck) < stuck_before:  # a full queue is making room
+                    pause_s = _PAUSE_S_MIN
                 if queue.is_changed:  # other letters have passed the stuck ones
                     self._sending.stored()
                 await self._pause(pause_s, self._destination_of(queue).rest_s, has_new_letters)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from odradek.node.metadata.image import MetadataImage
@@ -18,7 +19,9 @@ class LetterState:
 
     reason: str
     written_to: set[str] = field(default_factory=set)
-    """The queues that have the letter, and get none if the attempt is repeated."""
+    """The queues that have the letter, and get none if the attempt is repeated.
+
+    Once one has it, also those that have counted it as refused."""
     problem: str = ""
     """Why the attempt must be repeated, or ""."""
     waits_for: set[str] = field(default_factory=set)
@@ -32,6 +35,16 @@ class DeadMessage(NamedTuple):
     state: LetterState
 
 
+class IfFull(Enum):
+    """What becomes of a dead letter for a full queue that refuses publishers."""
+
+    WAIT = auto()
+    EXCEED = auto()
+    """The full queue takes it, because more waiting letters would stop the queue in which they have died."""
+    REFUSE = auto()
+    """It is refused like a message. That is for the letter of a message which was not confirmed."""
+
+
 class LetterRound(NamedTuple):
     """One walk through the dead messages of a queue. Its fields keep a letter from overtaking an earlier one."""
 
@@ -41,3 +54,4 @@ class LetterRound(NamedTuple):
     """The queues that have not taken a letter, and why. They get no later one."""
     writes: dict[asyncio.Task[None], dict[str, str]]
     """The writes in flight, each with the entries of `failed` for its queues. A slow one outlasts its round."""
+    if_full: IfFull

@@ -16,7 +16,13 @@ from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.reader import BatchReader
-from odradek.node.queues.letters.dead_messages import NO_EXCHANGE, DeadMessage, LetterRound, LetterState
+from odradek.node.queues.letters.dead_messages import (
+    NO_EXCHANGE,
+    DeadMessage,
+    IfFull,
+    LetterRound,
+    LetterState,
+)
 from odradek.node.queues.letters.letter_sending import LetterSending
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.dead_records import is_dead
@@ -28,6 +34,8 @@ from odradek.storage.queue.run import ranges_of
 _RECORDS_AT_ONCE_MAX: Final = 200
 _BYTES_AT_ONCE_MAX: Final = 1024 * 1024
 _SKIPPED_AT_ONCE_MAX: Final = 2_000
+_WAITING_DIVISOR: Final = 10
+"""Letters wait for a full queue until they are this fraction of the open records. At a quarter, expiry would stop."""
 _REST_S_PER_FAILURE: Final = 0.000_2
 """A few times what an attempt costs, so that many stuck letters cannot keep a node busy."""
 
@@ -73,7 +81,9 @@ class ExchangeLetters:
         if declared is None:
             raise ShareError(ErrorCode.POLICY_VIOLATION, NO_EXCHANGE)
         unanswered = {key: why for queues in self._writes.values() for key, why in queues.items()}
-        this_round = LetterRound(self._ports.image(), unanswered, self._writes)
+        is_crowded = len(self.stuck) >= queue.settings.max_open // _WAITING_DIVISOR
+        if_full = IfFull.EXCEED if is_crowded else IfFull.WAIT
+        this_round = LetterRound(self._ports.image(), unanswered, self._writes, if_full)
         is_unchanged = this_round.image.applied_index == self._tried_at
         self._tried_at = None
         self.rest_s = 0.0

@@ -26,7 +26,7 @@ from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.limits.length import NAMED_MAX, Overflows, QueueLength
 from odradek.node.queues.limits.limited_topics import LimitedTopics
-from odradek.node.queues.limits.rule import NO_LIMIT, UNCOUNTED
+from odradek.node.queues.limits.rule import EXCEEDING_HEADER, NO_LIMIT, UNCOUNTED
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.settings import share_settings
 from odradek.proto.kafka.errors import ErrorCode
@@ -227,7 +227,8 @@ class LimitGate:
             if refused:
                 if length.awaits_consumers:
                     raise _UndecidedError(group_id)
-                length.on_refused(len(refused))
+                if not _is_of_letters(header):  # those wait, and come again
+                    length.on_refused(len(refused))
                 partition.sequence_gaps.on_given_up(header, partition.log.offsets.log_end)
                 return _full(group_id, partition, length, refused if len(refused) < len(sizes) else ())
         for length, (_, sizes) in weighed.items():
@@ -240,12 +241,17 @@ def _is_of_node(header: BatchHeader) -> bool:
     return FIRST_SPARSE_PRODUCER_ID <= header.producer_id < LETTER_PRODUCER_BITS
 
 
+def _is_of_letters(header: BatchHeader) -> bool:
+    return header.producer_id >= LETTER_PRODUCER_BITS
+
+
 def _sizes(
     records: Records, partition: LocalPartition, length: QueueLength, now_ms: int
 ) -> Steps[Sequence[int]]:
     """Return the size of each record's value, or UNCOUNTED. Raises InvalidBatchError."""
     has_index = partition.log.config.queue_enable
     bindings = length.queue.settings.bindings.get(partition.topic)
+    has_letters = _is_of_letters(parse_header(records))
 
     def would_be_ready(headers: QueueHeaders) -> bool:
         is_bound = bindings is None or bindings.matches(headers.route or b"")
@@ -258,7 +264,8 @@ def _sizes(
         for record in run:
             if record.headers != last_headers:
                 last_headers = record.headers
-                is_counted = would_be_ready(valid_queue_headers(record.headers))
+                may_exceed = has_letters and EXCEEDING_HEADER in record.headers
+                is_counted = not may_exceed and would_be_ready(valid_queue_headers(record.headers))
             sizes.append(len(record.value or b"") if is_counted else UNCOUNTED)
         yield
     return sizes

@@ -1,23 +1,27 @@
 """Writes the dead letters of the messages that a queue with `reject-publish-dlx` has refused.
 
 The queue never had these messages, so the publisher's node writes the letters, and tries only once. The publisher gets
-its nack after that.
+its nack after that. A letter that cannot be written is logged.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final
 
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.leader.ports import SharePorts
-from odradek.node.queues.letters.dead_messages import DeadMessage, LetterRound, LetterState
+from odradek.node.queues.letters.dead_messages import DeadMessage, IfFull, LetterRound, LetterState
 from odradek.node.queues.options import Overflow, options_of
 from odradek.node.queues.state.queue import OVERFLOWED
 from odradek.proto.kafka.record_batch import Entry, Record
 
 _LETTERS_AT_ONCE_MAX: Final = 200
+
+_warnings: Final = RateLimitedLog(logging.getLogger(__name__))
 
 
 class RefusedLetters:
@@ -47,11 +51,14 @@ class RefusedLetters:
         try:
             if earlier is not None:
                 await asyncio.wait([earlier])
-            this_round = LetterRound(self._ports.image(), failed={}, writes={})
+            this_round = LetterRound(self._ports.image(), failed={}, writes={}, if_full=IfFull.REFUSE)
             for first in range(0, len(entries), _LETTERS_AT_ONCE_MAX):
                 some = entries[first : first + _LETTERS_AT_ONCE_MAX]
                 dead = [DeadMessage(Record(0, *entry), LetterState(OVERFLOWED)) for entry in some]
                 await self._ports.dead_letter_exchange(queue, dead, this_round)
+                if problem := next((one.state.problem for one in dead if one.state.problem), ""):
+                    text = "a message that the full queue %r has refused gets no dead letter: %s"
+                    _warnings.warn(queue.key, text, queue.key, problem)
                 await asyncio.sleep(0)
         finally:
             if self._last.get(queue.topic) is asyncio.current_task():

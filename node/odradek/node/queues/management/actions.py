@@ -19,6 +19,7 @@ from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.queues.state.settings import share_settings
 from odradek.node.queues.state.unbinding import count_changes, drop_unbound
+from odradek.proto.discards import DiscardReason
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
@@ -79,6 +80,8 @@ async def _carry_out(
             response.unbound, response.added = await slices.run(count_changes(queue, view, bindings))
         case ShareAction.DROP_UNBOUND:
             await _drop_unbound(share, queue)
+        case ShareAction.COUNT_REFUSED:
+            queue.count_discarded(DiscardReason.REFUSED, request.refused)
         case ShareAction.CANCEL_ONE:
             view = await slices.run(current_view(share, queue))
             await slices.run(cancel(share, queue, view, request.offset))

@@ -13,5 +13,6 @@ queue that deduplicates then go through `unique`, because only its leader can te
 `budget` limits the memory of a large message that is copied to many queues.
 
 A full queue refuses a batch, and names the copies without room (`queues/limits`). So does a topic with the copies
-that lack a schema id (`schemas/validation`). `writer` sends the others again.
+that lack a schema id (`schemas/validation`). `writer` sends the others again. `refusals` counts the copies that a
+subscriber's queue misses for another cause than its length limit.
 """

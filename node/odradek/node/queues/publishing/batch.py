@@ -33,6 +33,12 @@ class InvalidCopy(str):
     __slots__ = ()
 
 
+class SubscriberRefusal(str):
+    """The failure of an optional copy that its topic's settings have refused. It closes no publisher's channel."""
+
+    __slots__ = ()
+
+
 @dataclass(frozen=True, slots=True)
 class CopyTarget:
     """The partition that stores a queue's copy of a message."""
@@ -43,7 +49,9 @@ class CopyTarget:
     is_alias: bool
     """Whether the queue only stands for the topic, which is then not deleted with it."""
     is_optional: bool
-    """Whether a copy that the topic's settings refuse is left out, instead of failing its message."""
+    """Whether the topic's settings must not hold up the other queues of a message: see `SubscriberRefusal`."""
+    queue_key: str = ""
+    """The declared queue for which the refusal of an optional copy is counted."""
 
 
 @dataclass(slots=True)
@@ -53,10 +61,6 @@ class RecordCopy:
     to: CopyTarget
     entry: Entry
     size: int
-    waits_for_room: bool = False
-    """Whether it is a dead letter that is written again later if its queue is full."""
-    is_left_out: bool = False
-    """Whether it is an optional copy that its topic's settings have refused. It is reported like a stored one."""
     on_written: OnWritten | None = None
     number: int = 0
     """That of its message. `CopyBatch.add` sets it, like `on_written`."""

@@ -32,6 +32,7 @@ from odradek.node.queues.publishing.batch import (
     OnWritten,
     QueueFull,
     RecordCopy,
+    SubscriberRefusal,
 )
 from odradek.node.queues.publishing.budget import SendingBudget
 from odradek.node.queues.publishing.local import LocalAppender
@@ -54,16 +55,12 @@ _REFUSED_BY_SETTINGS: Final = (
     ErrorCode.MESSAGE_TOO_LARGE,
     ErrorCode.RECORD_LIST_TOO_LARGE,
 )
-"""The owner of a topic can cause these errors, so they do not fail an optional copy's message."""
+"""The owner of a topic can cause these errors, so for an optional copy they are a `SubscriberRefusal`."""
 
 WriteRefused = Callable[[str, Sequence[Entry]], "asyncio.Task[None] | None"]
 """Begins to write the dead letters of records that the queue of a topic has refused, if it asks for that."""
 
 _warnings: Final = RateLimitedLog(logging.getLogger(__name__))
-
-
-def log_left_out(topic: str, reason: str) -> None:
-    _warnings.warn(topic, "the topic %r gets no copy of a message: %s", topic, reason)
 
 
 class MessageWriter:
@@ -76,8 +73,11 @@ class MessageWriter:
         local: LocalAppender,
         producer_name: str,
         write_refused: WriteRefused,
+        count_refusal: Callable[[str, str], None],
     ) -> None:
-        self._write_refused = write_refused
+        self.write_refused = write_refused
+        self.count_refusal = count_refusal
+        """`RefusalCounter.count`. The writer calls it for messages, and leaves dead letters to its caller."""
         self._ports = ports
         self._node_id = node_id
         self._local = local
@@ -118,20 +118,22 @@ class MessageWriter:
 
     async def write_all(self, copies: list[RecordCopy]) -> str:
         """Store copies, and return why one has failed, or ""."""
-        outcome = await self._write_and_wait(copies, is_dead=False)
-        return outcome.failure
-
-    async def write_letters(self, copies: list[RecordCopy]) -> tuple[int, str]:
-        """Store dead letters in one partition. Returns how many of the first are stored, and why the rest is not."""
-        outcome = await self._write_and_wait(copies, is_dead=True)
-        return outcome.stored, outcome.failure
-
-    async def _write_and_wait(self, copies: list[RecordCopy], *, is_dead: bool) -> _AwaitedCopies:
         outcome = _AwaitedCopies(len(copies))
         if copies:
-            self.write(copies, outcome.on_written, 0, is_dead)
+            self.write(copies, outcome.on_written, 0)
             await outcome.is_complete.wait()
-        return outcome
+        return outcome.failures.get(0, "")
+
+    async def write_letters(self, copies: list[RecordCopy]) -> dict[int, str]:
+        """Store dead letters in one partition, and return by their places why some are not stored.
+
+        None is stored behind one that has failed, unless that is a `SubscriberRefusal`."""
+        assert copies
+        outcome = _AwaitedCopies(len(copies))
+        for place, copy in enumerate(copies):
+            self.write([copy], outcome.on_written, place, is_dead=True)
+        await outcome.is_complete.wait()
+        return outcome.failures
 
     async def drained(self, topic: str) -> None:
         """Wait for what this node's clients have published to a topic so far, so that the caller's request sees it."""
@@ -258,38 +260,43 @@ class MessageWriter:
         self._make_due(batch)
         places = set(batch.refused or range(len(batch.copies)))
         batch.refused = ()
-        is_full = isinstance(failure, QueueFull)
-        if batch.is_dead and (is_full or not batch.to.is_optional):
+        if isinstance(failure, InvalidCopy) and batch.to.is_optional:
+            refused = batch.take_out(places)
+            _report(batch.disown(refused), self._subscriber_refusal(batch, refused, failure))
+        elif batch.is_dead:
             self._on_letters_refused(batch, places, failure)
-            return
+        else:
+            self._on_messages_refused(batch, places, failure)
+
+    def _subscriber_refusal(
+        self, batch: CopyBatch, refused: list[RecordCopy], failure: str
+    ) -> SubscriberRefusal:
+        if not batch.is_dead:
+            for copy in refused:
+                self.count_refusal(copy.to.queue_key, failure)
+        return SubscriberRefusal(failure)
+
+    def _on_messages_refused(self, batch: CopyBatch, places: set[int], failure: str) -> None:
+        topic = batch.to.topic
+        is_full = isinstance(failure, QueueFull)
         refused = batch.take_out(places)
-        for copy in refused:
-            copy.is_left_out = batch.to.is_optional and not is_full
-        if batch.to.is_alias or batch.to.is_optional or not is_full:  # a publisher may not hear of it, or why
-            log_left_out(batch.to.topic, failure)
-        report = partial(_report, batch.disown(refused), "" if batch.to.is_optional else failure)
-        letters = self._write_refused(batch.to.topic, [copy.entry for copy in refused]) if is_full else None
+        if batch.to.is_alias or not is_full:  # a publisher may not hear of it, or why
+            _warnings.warn(topic, "the topic %r gets no copy of a message: %s", topic, failure)
+        report = partial(_report, batch.disown(refused), failure)
+        letters = self.write_refused(topic, [copy.entry for copy in refused]) if is_full else None
         if letters is None:
             report()
         else:
             letters.add_done_callback(lambda _: report())
 
     def _on_letters_refused(self, batch: CopyBatch, places: set[int], failure: str) -> None:
-        """Fail the letters that are invalid or wait for room, each with the later ones of its write.
-
-        The others count as written."""
-
-        def fails(copy: RecordCopy) -> bool:
-            return copy.waits_for_room or isinstance(failure, InvalidCopy)
-
+        """Fail the letters at these places, each with the later ones of its write."""
         failed_writes: set[OnWritten | None] = set()
         for place, copy in enumerate(batch.copies):
-            if fails(copy) and (place in places or copy.on_written in failed_writes):
+            if place in places or copy.on_written in failed_writes:
                 failed_writes.add(copy.on_written)
                 places.add(place)
-        refused = batch.take_out(places)
-        self._write_refused(batch.to.topic, [copy.entry for copy in refused if not fails(copy)])
-        _report(batch.disown(filter(fails, refused)), failure)
+        _report(batch.disown(batch.take_out(places)), failure)
         for later in [*self._lines[batch.to.topic, batch.to.partition, True]][1:]:
             behind = {place for place, copy in enumerate(later.copies) if copy.on_written in failed_writes}
             _report(later.disown(later.take_out(behind)), failure)
@@ -307,10 +314,7 @@ class MessageWriter:
         error = batch.error or ErrorCode.REQUEST_TIMED_OUT
         failure = _failure_of(batch, error, batch.reason)
         if batch.to.is_optional and error in _REFUSED_BY_SETTINGS:
-            log_left_out(batch.to.topic, failure)
-            failure = ""
-            for copy in batch.copies:
-                copy.is_left_out = True
+            failure = self._subscriber_refusal(batch, batch.copies, failure)
         self._end(batch, failure)
 
     def _free_budget(self, batch: CopyBatch) -> None:
@@ -325,7 +329,8 @@ class MessageWriter:
         ended = [line.popleft()]
         if batch.size > LARGE_BATCH_BYTES:
             self._free_budget(batch)
-        if failure and batch.is_dead:  # or later letters would overtake those that have failed
+        is_tried_again = batch.is_dead and bool(failure) and not isinstance(failure, SubscriberRefusal)
+        if is_tried_again:  # later letters must not overtake those that have failed
             ended += line
             line.clear()
         if line:
@@ -352,17 +357,15 @@ class _AwaitedCopies:
 
     def __init__(self, count: int) -> None:
         self._left = count
-        self.stored = 0
-        self.failure = ""
-        """Why the first copy that has failed did so."""
+        self.failures: dict[int, str] = {}
+        """By number, why the first copy that has failed did so."""
         self.is_complete = asyncio.Event()
 
     def on_written(self, numbers: list[int], size: int, failure: str) -> None:
         self._left -= len(numbers)
         assert self._left >= 0, self._left
         if failure:
-            self.failure = self.failure or failure
-        else:
-            self.stored += len(numbers)
+            for number in numbers:
+                self.failures.setdefault(number, failure)
         if not self._left:
             self.is_complete.set()

@@ -388,6 +388,8 @@ class ShareAction(IntEnum):
     """A new leader asks its predecessor to store its last changes. A node of 0.4.0 stores none."""
     TAKE_OVER = 10
     """A single active consumer begins. The leader first takes back what its predecessor has lost. Needs format 19."""
+    COUNT_REFUSED = 11
+    """Adds `refused` to the queue's discarded messages. A node of 0.5.0 takes it for a PEEK at nothing."""
 
 
 class ShareRecordState(IntEnum):
@@ -430,6 +432,8 @@ class ManageSharePartitionRequest(Message, key=10006, versions="0", flexible="0+
     """Whether an AMQP client has used the queue, which puts off its `x-expires`."""
     has_left: bool = boolean("0+", tag=4)
     """Whether a consumer has left, so that an auto-delete queue may have to go."""
+    refused: int = int64("0+", tag=5)
+    """COUNT_REFUSED: how many copies the queue's settings or permissions have refused."""
     others: list[HandedPartition] = array(HandedPartition, "0+", tag=20)
     """HAND_OVER: further partitions. From data version 18 on."""
 
