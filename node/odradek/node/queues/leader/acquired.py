@@ -23,7 +23,9 @@ READ_BYTES_MAX: Final = 8 * 1024 * 1024
 
 
 class AcquiredBatches:
-    """Up to `most` records of one partition in `room` bytes. With `is_first`, the first batch may be larger."""
+    """Up to `most` records of one partition in `room` bytes. With `is_first`, the first batch may be larger.
+
+    It `verifies` checksums for a Kafka client, which may not do that itself. Other members are nodes, which do."""
 
     __slots__ = (
         "_counts",
@@ -31,8 +33,10 @@ class AcquiredBatches:
         "_is_first",
         "_most",
         "_parts",
+        "_verifies",
         "_void_first",
         "count",
+        "damaged",
         "is_complete",
         "read_bytes",
         "risk",
@@ -40,7 +44,7 @@ class AcquiredBatches:
         "unsure_end",
     )
 
-    def __init__(self, most: int, room: int, is_first: bool) -> None:
+    def __init__(self, most: int, room: int, is_first: bool, verifies: bool = False) -> None:
         self.room = room
         self.count = 0
         self.risk = HARMLESS
@@ -49,6 +53,9 @@ class AcquiredBatches:
         """A consumer may have had the records below it, whatever their delivery count."""
         self.is_complete = True
         """False if records were put back, for lack of room or because they are not in the page cache."""
+        self.damaged: list[tuple[int, int]] = []
+        """First offset and end offset of the records that were left out, because their batch is damaged."""
+        self._verifies = verifies
         self._most = most
         self._is_first = is_first
         self._failure: ShareError | None = None
@@ -91,6 +98,8 @@ class AcquiredBatches:
                 queue.turns[span.lane] = queue.turn
                 if span.suspicion:
                     self.risk = max(self.risk, queue.risk(span))
+        for first, end in self.damaged:
+            queue.put_back_damaged(first, end, log.wall_ms)
         self._parts.sort()
         reader.forget(reached)  # the next fetch probably goes on there
         failure = self._failure
@@ -130,6 +139,9 @@ class AcquiredBatches:
             if batch.is_void:
                 self._count_void(batch)
                 queue.finish_void(at, stop)
+            elif self._verifies and not (batch.is_verified or batch.is_intact()):
+                self._count_void(batch)
+                self.damaged.append((at, stop))
             elif not self._add(batch, at, stop, deliveries):
                 break
             at = stop

@@ -5,8 +5,10 @@ Whatever keeps a record back here also arranges that the waiters are woken after
 
 from __future__ import annotations
 
+import logging
 from typing import Final
 
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.metadata.node_bound import is_node_bound
 from odradek.node.queues.leader import aging
 from odradek.node.queues.leader.acquired import READ_BYTES_MAX, AcquiredBatches
@@ -39,9 +41,11 @@ _NEAR_MS: Final = 100
 _WATCHERS_AT_ONCE_MAX: Final = 32
 """The most records that `has_records` makes ready."""
 _ATTEMPTS: Final = range(4)
-"""How often one fetch acquires again, after it got only markers or aborted records."""
+"""How often one fetch acquires again, after it got only markers, or aborted or damaged records."""
 _AFTER_VOID: Final = 500
 """How many records it looks at then, because aborted records come in long runs."""
+
+_warnings = RateLimitedLog(logging.getLogger(__name__))
 
 
 def acquire(
@@ -72,6 +76,7 @@ def acquire(
         _overtake_worker(share, share.turn, member_id)
     if waiters > 1 and share.settings.splits_bursts:
         most = _fair_share(share, most, waiters)
+    is_kafka_client = member_id not in share.streams.members
     for attempt in _ATTEMPTS:
         spans = choose(share, member_id, max(most, _AFTER_VOID) if attempt else most, risk_max, now_ms)
         if not spans:
@@ -79,8 +84,10 @@ def acquire(
         if ownership.horizon is not None and not ownership.horizon.admits(spans):
             _await_horizon(share, spans)
             return None
-        acquired = AcquiredBatches(most, room, is_first)
+        acquired = AcquiredBatches(most, room, is_first, verifies=is_kafka_client)
         read_locked(share, member_id, spans, acquired, whole_batches, now_ms)
+        if acquired.damaged:
+            _report_damage(share, acquired)
         if acquired.count:
             share.turn = None
             share.partition.traffic.bytes_out += room - acquired.room
@@ -93,6 +100,12 @@ def acquire(
             return None
     share.timer.schedule(now_ms)  # go on after other requests have had their turn
     return None
+
+
+def _report_damage(share: SharePartition, acquired: AcquiredBatches) -> None:
+    first, _ = acquired.damaged[0]
+    text = "%s is damaged: the batch with offset %d has a wrong checksum, and its messages wait"
+    _warnings.warn(str(share.partition), text, share.partition, first)
 
 
 def read_locked(

@@ -70,12 +70,16 @@ class StoredBatch:
     """Whether compaction has removed some of its records."""
     fetches: int = 0
     """How many fetches have ended inside it."""
+    is_verified: bool = False
+    """Whether `is_intact` has found its checksum right."""
     _offsets: list[int] | None = None  # of its records, if it has gaps and was cut
     _next_number: int = -1  # of the record after the last cut, or -1 before the first
     _next_position: int = HEADER_SIZE
 
     def is_intact(self) -> bool:
-        return compute_crc(self.data, 0, len(self.data)) == parse_header(self.data).crc
+        if not self.is_verified:
+            self.is_verified = compute_crc(self.data, 0, len(self.data)) == parse_header(self.data).crc
+        return self.is_verified
 
     def records_between(self, first: int, end: int) -> Buffer | None:
         """Return the encoded records with these offsets, or None if the whole batch is to be sent."""
@@ -243,7 +247,7 @@ class BatchReader:
             is_void = bool(header.attributes & CONTROL) or not header.record_count
             if aborts and _is_aborted(header, aborts):
                 is_void = True
-            # Damage can make any batch look void. It is then handed out whole, and its consumer's check refuses it.
+            # Damage can make any batch look void. Its records must then wait like any damaged ones.
             if is_void and compute_crc(data, at, header.size) != header.crc:
                 is_void = False
             has_gaps = header.record_count != end - first

@@ -25,6 +25,7 @@ from odradek.node.queues.state.acknowledgements import (
     ABANDON_SEVERAL,
     ACCEPT,
     ACCEPT_AGAIN,
+    DAMAGE_RETRY_MS,
     GAP,
     HOLD,
     PUT_BACK,
@@ -510,6 +511,12 @@ class ShareQueue:
             if holder is None or (span.state == ACQUIRED and span.member_id == holder):
                 self.open.move(span, READY)
                 span.deliveries -= 1
+
+    def put_back_damaged(self, first: int, end: int, now_ms: int) -> None:
+        """Undo the acquisition of records that cannot be read, and keep them out of the way of others for a while."""
+        for span in self.open.isolate(first, end):
+            self.put_back(span.first, span.end)
+            self.open.move(span, BACKING_OFF, now_ms + DAMAGE_RETRY_MS)
 
     # -- acknowledging
 
