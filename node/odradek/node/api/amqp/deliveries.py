@@ -45,7 +45,7 @@ from odradek.node.queues.consuming.subscription import (
 )
 from odradek.node.queues.consuming.timeouts import ConsumerTimeouts, MessageHolder, timeout_ms_of
 from odradek.node.queues.errors import QueueError
-from odradek.node.queues.members.admission import QueueMembership
+from odradek.node.queues.members.admission import MembershipEvents, QueueMembership
 from odradek.node.queues.options import options_of
 from odradek.node.requests.api import Operation
 from odradek.proto.amqp.tables import field_of, short
@@ -190,7 +190,8 @@ class Deliveries:
         on_cancelled = partial(self._on_cancelled, consuming)
         is_open = partial(self._takes_deliveries, membership)
         consuming.consumer = SubscribedConsumer(own, shared, is_open, deliver, on_cancelled, self)
-        membership.stay(partial(self._wake_one, consuming), on_cancelled)
+        on_topics = partial(self._add_topics, consuming)
+        membership.stay(MembershipEvents(partial(self._wake_one, consuming), on_cancelled, on_topics))
         self._consumers[consuming.tag] = consuming
         self._link.consumer_count += 1
         consuming.consumer.timeout_ms = asked.timeout_ms
@@ -245,6 +246,11 @@ class Deliveries:
     def _wake_one(self, consuming: _Consuming) -> None:
         if self._consumers.get(consuming.tag) is consuming:
             consuming.consumer.wake(consuming.consumer)
+
+    def _add_topics(self, consuming: _Consuming, topics: list[str]) -> None:
+        if self._consumers.get(consuming.tag) is consuming:
+            membership = consuming.membership
+            consuming.subscription = membership.add_topics(topics, consuming.subscription, consuming.consumer)
 
     def check_permissions(self) -> None:
         for one in self._consumers.values():

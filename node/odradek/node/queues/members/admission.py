@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import cast
+from typing import NamedTuple, cast
 
 from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.gateway.consume.subscription import ConsumeError
@@ -29,9 +29,21 @@ from odradek.node.queues.members.roster import RETRY_PAUSE_S, Leave
 from odradek.node.queues.members.standby import Standby, prepare_term
 from odradek.node.queues.options import options_of
 from odradek.node.queues.service import QueueService
+from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import AmqpChange
+
+
+class MembershipEvents(NamedTuple):
+    """What a running consumer hears of its membership."""
+
+    on_admitted: Callable[[], None]
+    """It was held back, and may go on."""
+    on_refused: Callable[[], None]
+    """It must end."""
+    on_topics: Callable[[list[str]], None]
+    """The queue of its alias has gained these topics. It then calls `add_topics`."""
 
 
 class QueueMembership:
@@ -40,6 +52,7 @@ class QueueMembership:
     Call `join`, `stay`, `subscribe` and `unsubscribe`, and `leave` also after an error."""
 
     __slots__ = (
+        "_context",
         "_is_held_back",
         "_member",
         "_priority",
@@ -67,6 +80,7 @@ class QueueMembership:
             if not options.is_quorum:
                 raise _in_exclusive_use(queue)
             is_exclusive = False  # as in RabbitMQ
+        self._context = context
         self._priority = priority
         self._standby: Standby | None = None
         self.queue = queue
@@ -138,9 +152,11 @@ class QueueMembership:
 
     # -- while the consumer runs
 
-    def stay(self, on_admitted: Callable[[], None], on_refused: Callable[[], None]) -> None:
-        """Call `on_admitted` when a consumer that was held back may go on, or `on_refused` if it must end."""
-        self._member.stay(partial(self._on_heartbeat, on_admitted, on_refused))
+    def stay(self, events: MembershipEvents) -> None:
+        follows_topics = bool(self.queue.target_group)
+        self._member.stay(partial(self._on_heartbeat, events), follows_topics=follows_topics)
+        if follows_topics and self._gained_topics():  # since the consumer has asked for them
+            self._member.heartbeat_within(0)
 
     def subscribe(self, subscription: QueueSubscription, consumer: SubscribedConsumer) -> None:
         """Have messages delivered to the consumer, at once or when it is the queue's single active consumer."""
@@ -170,15 +186,43 @@ class QueueMembership:
         self._member.heartbeat_within(RETRY_PAUSE_S)
         return False
 
-    def _on_heartbeat(self, on_admitted: Callable[[], None], on_refused: Callable[[], None]) -> None:
+    def _on_heartbeat(self, events: MembershipEvents) -> None:
         self._session_s = self._configured_session_s()
         if self._standby is not None:
             self._standby.follow()
         if self._member.failure is not None or self._member.is_group_full:
-            on_refused()
-        elif self._is_held_back and self.is_admitted():
+            events.on_refused()
+            return
+        if self.queue.target_group and (gained := self._gained_topics()):
+            events.on_topics(gained)
+        if self._is_held_back and self.is_admitted():
             self._is_held_back = False
-            on_admitted()
+            events.on_admitted()
+
+    def _gained_topics(self) -> list[str]:
+        """Return the topics of an alias's queue that the consumer may read, and does not read yet."""
+        ports = self._service.ports
+        topics = filter(None, map(ports.image().topics_by_id.get, self._member.group_topic_ids))
+        names = [one.name for one in topics if one.name not in self.topics]
+        return [
+            one for one in names if ports.access.allows(self._context, Operation.READ, Resource.TOPIC, one)
+        ]
+
+    def add_topics(
+        self, topics: list[str], subscription: QueueSubscription, consumer: SubscribedConsumer
+    ) -> QueueSubscription:
+        """Move a consumer to the subscription that reads these topics too, and return that.
+
+        The old one still settles the messages that it has delivered."""
+        assert self._standby is None, "an alias has no single active consumer"
+        if subscription.is_ended:  # the consumer is about to be cancelled
+            return subscription
+        self.topics = sorted([*self.topics, *topics])
+        self._member.subscribe(self.topics, wants_partitions=True)
+        wider = self._service.subscription(self.queue, self.topics)
+        subscription.remove(consumer)
+        wider.add(consumer)
+        return wider
 
     def _configured_session_s(self) -> float:
         ports = self._service.ports
