@@ -224,6 +224,10 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
             ],
         },
     ],
+    # Tells the deletion of a queue from that of unused groups, which spares queues.
+    "DeleteGroupsRequest": [
+        {"name": "DeletesQueues", "type": "bool", "versions": "2+", "taggedVersions": "2+", "tag": 10_000},
+    ],
     # For the gRPC API. The responses have these fields only on request, so no Kafka client gets them.
     "DescribeGroupsRequest": [
         {

@@ -305,6 +305,8 @@ def test_an_amqp_consumer_works_on_a_queue_of_the_command(node):
             "mails", b"%d" % number, key=b"k", partition=number % 3, headers=[("a", b"b"), forged]
         )
     assert producer.flush(10) == 0
+    admin = AdminClient({"bootstrap.servers": node.bootstrap})
+    assert "POLICY_VIOLATION" in str(admin.delete_consumer_groups(["mails"])["mails"].exception())
     with connect(HOST, node.amqp_port) as client:
         declared = client.call(1, "Queue.Declare", queue="m", arguments={"x-odradek-queue": "mails"})
         assert declared["message_count"] == 30

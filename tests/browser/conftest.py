@@ -52,8 +52,9 @@ def admin(nodes):
             {one.group_id for one in client.list_groups()},
         )
         yield client
-        for name in {one.group_id for one in client.list_groups()} - groups:
-            client.delete_group(name)
+        for one in list(client.list_groups()):
+            if one.group_id not in groups:
+                (client.delete_queue if one.type == "share" else client.delete_group)(one.group_id)
         for name in {one.name for one in client.list_topics()} - topics - {"_odradek_schemas"}:
             client.delete_topic(name)
 

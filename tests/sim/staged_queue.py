@@ -9,7 +9,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     ShareAction,
     ShareRecordState,
 )
-from odradek.proto.queue_configs import QUEUE_MARK
+from odradek.proto.queue_configs import DELETING, QUEUE_MARK
 
 TOPIC = {"odradek.queue.enable": "true", "retention.ms": 3000, "file.delete.delay.ms": 0}
 QUEUE = QUEUE_MARK | {LETTER_TOPIC: "dlq.t"}
@@ -31,6 +31,11 @@ def offsets(offset, group="t", topic="t"):
 
 def start_at(stage, *place):
     assert not stage.ask("ALTER_SHARE_GROUP_OFFSETS", **offsets(*place)).error_code
+
+
+def delete_queue(stage, group="t"):
+    stage.configure("GROUP", group, {DELETING: "true"})
+    assert not stage.ask("DELETE_GROUPS", groups_names=[group]).results[0].error_code
 
 
 def managed(stage, action, *states, **fields):

@@ -3,7 +3,7 @@
 import pytest
 from tests.sim.amqp.stored import limit_segments, stored_values
 from tests.sim.settings.of_groups import ACCEPT, REJECT, RELEASE, Worker
-from tests.sim.staged_queue import QUEUE, managed, offsets, staged, start_at
+from tests.sim.staged_queue import QUEUE, delete_queue, managed, offsets, staged, start_at
 from tests.support.clients.kafka_messages import build
 
 from odradek.node.log_dirs.cleaner import LogCleaner
@@ -92,6 +92,18 @@ def test_a_cancelled_delay_behind_a_waiting_message_goes_after_its_retention(sta
     assert kept(stage) == [b"waiting", b"later", *[FINISHED] * 12]
 
 
+def test_the_size_limit_of_the_cluster_removes_finished_messages_behind_an_unfinished_one(stage):
+    stage.configure("TOPIC", "t", {"retention.ms": -1})
+    stage.configure("BROKER", "", {"log.retention.bytes": 3000})
+    worker = Worker(stage, "t")
+    stage.write("t", b"delayed", headers=delay(1000))
+    pass_traffic(stage, worker, count=24)
+    stage.wait(FREED_S)
+    delayed, *finished = kept(stage)
+    assert delayed == b"delayed"
+    assert 5 <= len(finished) <= 12
+
+
 def test_a_record_stays_until_every_queue_has_finished_it(stage):
     worker = Worker(stage, "t")
     stage.configure("GROUP", "slow", QUEUE)
@@ -100,7 +112,7 @@ def test_a_record_stays_until_every_queue_has_finished_it(stage):
     pass_traffic(stage, worker)
     stage.wait(FREED_S)
     assert kept(stage) == [b"delayed", *[FINISHED] * 6]
-    stage.ask("DELETE_GROUPS", groups_names=["slow"])
+    delete_queue(stage, "slow")
     stage.wait(FREED_S)
     assert kept(stage) == [b"delayed"]
 

@@ -4,7 +4,7 @@ from unittest.mock import ANY, AsyncMock
 
 import pytest
 from tests.sim.settings.of_groups import ACCEPT, REJECT, RELEASE, Worker
-from tests.sim.staged_queue import QUEUE, managed, offsets, staged, start_at
+from tests.sim.staged_queue import QUEUE, delete_queue, managed, offsets, staged, start_at
 from tests.support.clients.kafka_messages import build
 
 from odradek.node.api.kafka.handlers import backup, share_offsets
@@ -18,6 +18,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
     ShareAction,
 )
+from odradek.proto.queue_configs import QUEUE_MARK
 from odradek.storage.log_config import LogConfig
 
 LATER_S = 7
@@ -77,13 +78,66 @@ def test_only_the_queues_of_the_topic_hold_it_and_only_while_they_exist(stage):
         start_at(stage, offset, group, topic)
     assert later_start(stage) == 0
     for group, start in ("t", 2), ("ahead", 3):
-        stage.ask("DELETE_GROUPS", groups_names=[group])
+        delete_queue(stage, group)
         assert later_start(stage) == start
     assert not stored_bytes(stage.node)
     (other,) = stage.ask(
         "DESCRIBE_SHARE_GROUP_OFFSETS", groups=[{"group_id": "other", "topics": None}]
     ).groups
     assert [one.topic_name for one in other.topics] == ["dlq.t"]
+
+
+def inherit_retention(stage, defaults):
+    stage.configure("TOPIC", "t", {"retention.ms": None})
+    stage.configure("BROKER", "", defaults)
+
+
+@pytest.mark.parametrize(
+    ("brokers", "keeps_unfinished"), [(1, "true"), pytest.param(2, "false", marks=pytest.mark.ci)]
+)
+def test_the_size_limit_of_the_cluster_deletes_only_what_the_queues_have_finished(brokers, keeps_unfinished):
+    with staged(brokers=brokers) as stage:
+        stage.configure("TOPIC", "t", {"odradek.queue.keep.unfinished": keeps_unfinished})
+        inherit_retention(stage, {"log.retention.bytes": 150_000})
+        stage.write("t", bytes(100_000), times=6)
+        assert later_start(stage) == 0
+        assert brokers == 1 or stored_bytes(stage.other) == stored_bytes(stage.node)
+        start_at(stage, 2)
+        assert later_start(stage) == 2
+        delete_queue(stage)
+        assert later_start(stage) == 4
+
+
+@pytest.mark.parametrize("default", [{"log.retention.ms": 1000}, {"log.retention.bytes": 0}], ids=str)
+def test_a_dead_message_outlasts_the_limits_of_the_cluster(stage, default):
+    inherit_retention(stage, default)
+    worker = Worker(stage, "t")
+    stage.write("t", b"dead")
+    worker.acknowledge(worker.fetch(), REJECT)
+    assert later_start(stage) == 1
+    assert managed(stage, "REDRIVE").changed == 1
+
+
+def test_a_queue_keeps_the_settings_that_make_it_one(stage):
+    with pytest.raises(AssertionError, match="would no longer keep its messages"):
+        stage.configure("GROUP", "t", dict.fromkeys(QUEUE))
+    stage.configure("GROUP", "kafka", QUEUE_MARK)
+    stage.configure("GROUP", "kafka", dict.fromkeys(QUEUE_MARK))
+
+
+def test_a_queue_gives_up_a_topic_only_if_it_has_no_messages_there_and_keeps_another(stage):
+    def delete_offsets(*names):
+        topics = [{"topic_name": name} for name in names]
+        response = stage.ask("DELETE_SHARE_GROUP_OFFSETS", group_id="t", topics=topics)
+        return [one.error_message for one in response.responses]
+
+    stage.create("u", {"odradek.queue.enable": "true"})
+    start_at(stage, 0, "t", "u")
+    assert all("no topic left" in one for one in delete_offsets("t", "u"))
+    stage.write("t")
+    assert "unfinished or dead messages" in delete_offsets("t")[0]
+    managed(stage, "PURGE", "READY", "DELAYED")
+    assert delete_offsets("t") == [None]
 
 
 def test_an_added_partition_is_held(stage):
@@ -126,7 +180,7 @@ def test_a_message_stays_for_the_retention_after_its_death(stage):
         lambda stage: managed(stage, "PURGE", "READY", "DELAYED"),
         lambda stage: managed(stage, "PURGE", "DEAD"),
         lambda stage: managed(stage, "DROP_ONE"),
-        lambda stage: stage.ask("DELETE_GROUPS", groups_names=["t"]),
+        delete_queue,
         lambda stage: stage.configure("TOPIC", "t", {"odradek.queue.keep.unfinished": "false"}),
     ],
     ids=["time", "purge", "purge-dead", "drop", "delete", "opt-out"],
@@ -180,7 +234,7 @@ def test_nothing_is_deleted_while_a_coordinator_fails(stage, monkeypatch):
 
 def test_nothing_is_deleted_during_a_restore(stage, monkeypatch):
     stage.write("t")
-    stage.ask("DELETE_GROUPS", groups_names=["t"])
+    delete_queue(stage, "t")
     monkeypatch.setattr(LogConfig, "restore_id", "1")  # only a restore can fill a topic that has the config
     assert later_start(stage) == 0
     monkeypatch.undo()
@@ -259,10 +313,9 @@ def test_an_idle_queue_with_old_messages_asks_no_coordinator(stage, monkeypatch,
     [
         lambda stage: managed(stage, "PURGE", "READY", "DELAYED"),
         lambda stage: start_at(stage, 1),
-        lambda stage: stage.ask("DELETE_GROUPS", groups_names=["t"]),
-        lambda stage: stage.ask("DELETE_SHARE_GROUP_OFFSETS", group_id="t", topics=[{"topic_name": "t"}]),
+        delete_queue,
     ],
-    ids=["purge", "reset", "delete", "delete-offsets"],
+    ids=["purge", "reset", "delete"],
 )
 def test_an_idle_queue_frees_its_log_after_a_change(stage, release):
     stage.write("t")

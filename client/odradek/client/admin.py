@@ -267,8 +267,8 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         return group_of((await self._call(group_pb.GetGroupRequest(group_id=group_id))).group)
 
     async def delete_group(self, group_id: str) -> None:
-        """Delete a group that has no members, and its offsets."""
-        await self._call_once(group_pb.DeleteGroupRequest(group_id=group_id))
+        """Delete a group that has no members, and its offsets. A queue is refused: use `delete_queue`."""
+        await self._call_once(group_pb.DeleteGroupRequest(group_id=group_id, refuse_queue=True))
 
     async def list_group_offsets(
         self, group_id: str, *, include_lag_ms: bool = False
@@ -531,7 +531,10 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         A queue created by a RabbitMQ (AMQP) client is deleted with its topic and bindings, even if it has consumers.
         One created by an SQS client is deleted with its topic."""
         queue = await self.describe_queue(name)  # also refuses a group of another type
-        await (self.delete_topic if queue.amqp or queue.sqs else self.delete_group)(name)
+        if queue.amqp or queue.sqs:
+            await self.delete_topic(name)
+        else:
+            await self._call_once(group_pb.DeleteGroupRequest(group_id=name))
         return queue
 
     # -- transactions

@@ -96,7 +96,7 @@ class _QueueCountsItems(NamedTuple):
 class QueueCounts(ExtendedTuple, _QueueCountsItems):
     """How many messages of a queue, or of one of its partitions, are in each state."""
 
-    #: The size of the records that are older than `retention.ms`, but are kept because the queue has unfinished
+    #: The size of the records that retention would delete, but that are kept because the queue has unfinished
     #: messages. Each replica uses this much disk space.
     held_bytes: int = 0
     #: When a message was last rejected or used up its attempts, or 0 if none has. In a queue with a dead-letter topic,

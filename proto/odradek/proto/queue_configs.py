@@ -11,6 +11,9 @@ from odradek.proto.aws.names import QUEUE_PREFIX as SQS_PREFIX
 DECLARED_PREFIXES: Final = (*AMQP_PREFIXES, SQS_PREFIX)
 """The topic and the group of a declared queue begin with one of them. So may a client's own."""
 DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
+DEAD_LETTER_ENABLE: Final = "errors.deadletterqueue.group.enable"
+DEAD_RETENTION_MS_MIN: Final = 7 * 86_400_000
+"""Dead messages stay at least so long, unless their topic has a `retention.ms` of its own."""
 DELETING: Final = "odradek.share.deleting"
 QUEUE_MARK: Final = {"odradek.share.backoff.ms": "0"}
 """Makes a share group a queue. It spells out a default, since a controller of 0.3.0 would refuse a new name."""
@@ -34,6 +37,12 @@ def is_queue(own: Mapping[str, str]) -> bool:
     return "share.isolation.level" in own and (
         "errors.deadletterqueue.copy.record.enable" in own or own.get(DEAD_LETTER_TOPIC) == ""
     )
+
+
+def dead_letter_defaults(cluster_retention_ms: int) -> dict[str, str]:
+    """Return the topic configs that a dead-letter topic has instead of the cluster's defaults, which are for logs."""
+    retention_ms = -1 if cluster_retention_ms < 0 else max(cluster_retention_ms, DEAD_RETENTION_MS_MIN)
+    return {"cleanup.policy": "delete", "retention.bytes": "-1", "retention.ms": str(retention_ms)}
 
 
 class RuleConfigs(NamedTuple):

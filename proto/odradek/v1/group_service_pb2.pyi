@@ -213,10 +213,12 @@ class GetGroupResponse(_message.Message):
     def __init__(self, group: _Optional[_Union[Group, _Mapping]] = ...) -> None: ...
 
 class DeleteGroupRequest(_message.Message):
-    __slots__ = ("group_id",)
+    __slots__ = ("group_id", "refuse_queue")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    REFUSE_QUEUE_FIELD_NUMBER: _ClassVar[int]
     group_id: str
-    def __init__(self, group_id: _Optional[str] = ...) -> None: ...
+    refuse_queue: bool
+    def __init__(self, group_id: _Optional[str] = ..., refuse_queue: _Optional[bool] = ...) -> None: ...
 
 class DeleteGroupResponse(_message.Message):
     __slots__ = ()

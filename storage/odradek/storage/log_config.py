@@ -139,7 +139,8 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
     ("remote.storage.enable", "BOOLEAN", "false", "", "",
      "Must be false, because Odradek cannot move old records to an object store (tiered storage)."),
     ("retention.bytes", "LONG", "-1", "", "log.retention.bytes",
-     "Size per partition above which the node deletes the oldest segments. -1 means no size limit."),
+     "Size per partition above which the node deletes the oldest segments. -1 means no size limit. Only a value that"
+     " is set on the topic itself deletes the unfinished messages or the dead letters of a queue."),
     ("retention.ms", "LONG", "604800000", ">=-1",
      "log.retention.ms log.retention.minutes log.retention.hours",
      "How long the topic keeps records. The node deletes a segment once its newest record is this old. -1 means no"
@@ -233,6 +234,10 @@ class LogConfig:
     """No topic config: the log would store arrivals, but a node may run a release that does not read them."""
     is_trimmed_by_queue: bool = False
     """No topic config: the log belongs to one queue, which deletes a message soon after it is finished."""
+    size_waits_for_queues: bool = False
+    """No topic config: `retention_bytes` is the cluster's, and deletes only what all queues have finished."""
+    dead_retention_ms_min: int = 0
+    """No topic config: a lower bound of `dead_retention_ms`, if `retention_ms` is the cluster's."""
     clock_ahead_ms: int = 0
     """No topic config: how far a test has advanced the node's clock. A batch of the real time gets the node's."""
 
@@ -268,6 +273,11 @@ class LogConfig:
     def waits_for_queues(self) -> bool:
         """Whether `retention.ms` deletes only what all queues of the topic have finished."""
         return self.queue_enable and self.queue_keep_unfinished
+
+    @property
+    def dead_retention_ms(self) -> int:
+        """How long a queue's message stays after its death, so that it can be redriven."""
+        return -1 if self.retention_ms < 0 else max(self.retention_ms, self.dead_retention_ms_min)
 
     @property
     def max_segment_ms(self) -> int:

@@ -76,7 +76,6 @@ EMPTIED = serves("later")
 NO_QUEUE = {"served": "no queue", "group": None}
 TOPIC_GONE = {"partitions": None, "served": ""}
 AMQP_GONE = TOPIC_GONE | NO_QUEUE
-MARKED = NO_QUEUE | sets("odradek.share.deleting=true")
 NO_CONFIGS = NO_QUEUE | dict.fromkeys(
     (
         "errors.deadletterqueue.copy.record.enable",
@@ -182,11 +181,11 @@ TABLE = (
             *[sets("share.session.timeout.ms=50000")] * 3),
     # Kafka: defaults of the cluster
     Row(ALTER, "default time", calls.set_defaults("log.retention.ms=1 log.roll.ms=1"),      SAME, SAME, SAME),
-    Row(ALTER, "default size", calls.set_defaults("log.retention.bytes=1 log.roll.ms=1"),   SAME, EMPTIED, SAME),
+    Row(ALTER, "default size", calls.set_defaults("log.retention.bytes=1 log.roll.ms=1"),   SAME, SAME, SAME),
     Row(ALTER, "default compaction", calls.set_defaults("log.cleanup.policy=compact"),      INVALID, INVALID, INVALID),
     Row(ALTER, "default compression", calls.set_defaults("compression.type=gzip"),          SAME, SAME, SAME),
     # Kafka: groups
-    Row("DELETE_GROUPS", "", calls.delete_group,                                POLICY, MARKED, NO_GROUP),
+    Row("DELETE_GROUPS", "", calls.delete_group,                                POLICY, POLICY, NO_GROUP),
     Row("OFFSET_COMMIT", "", calls.commit_offset,                               NO_GROUP, NO_GROUP, CLASSIC),
     Row("ADD_OFFSETS_TO_TXN, TXN_OFFSET_COMMIT", "", calls.commit_offset_in_transaction,
                                                                                 GENERATION, GENERATION, CLASSIC),
@@ -209,7 +208,7 @@ TABLE = (
                                                             POLICY, serves("finished waiting delayed later"), SHARE),
     Row("ALTER_SHARE_GROUP_OFFSETS", "other group", calls.reset_share_offset(other_group, 0), INVALID, SECOND, SECOND),
     Row("ALTER_SHARE_GROUP_OFFSETS", "other topic", calls.reset_share_offset(other_topic, 0), INVALID, SAME, SHARE),
-    Row("DELETE_SHARE_GROUP_OFFSETS", "", calls.delete_share_offsets,       POLICY, {"served": "no topic"}, NO_GROUP),
+    Row("DELETE_SHARE_GROUP_OFFSETS", "", calls.delete_share_offsets,           POLICY, POLICY, NO_GROUP),
     # gRPC: records and transactions
     Row("Publish", "", calls.publish,                                           ADDED, ADDED, INTERNAL,
             exclusive=ADDED),
@@ -239,6 +238,8 @@ TABLE = (
     Row("UpdateConfigs", "group", calls.update_config(GROUP, "odradek.share.bindings", "other:a"),
             CONFIG, sets("odradek.share.bindings=other:a"), sets("odradek.share.bindings=other:a")),
     Row("DeleteGroup", "", calls.rpc("DeleteGroup", lambda it: {"group_id": it.group}), INVALID, NO_CONFIGS, NO_GROUP),
+    Row("DeleteGroup", "unused", calls.rpc("DeleteGroup", lambda it: {"group_id": it.group, "refuse_queue": True}),
+                                                                                INVALID, POLICY, NO_GROUP),
     Row("SetGroupOffsets", "", calls.set_group_offsets,                         INVALID, INVALID, CLASSIC,
             exclusive=INVALID),
     Row("DeleteGroupOffsets", "", calls.delete_group_offsets,                   NO_GROUP, NO_GROUP, NO_GROUP),
@@ -514,7 +515,8 @@ def test_a_refusal_names_sqs_and_gives_no_advice_for_amqp(clients, call):
 def test_only_the_guarded_items_of_a_request_fail(clients):
     amqp = AmqpQueue(clients)
     native = NativeQueue(clients)
-    refused, deleted = clients.stage.ask("DELETE_GROUPS", groups_names=[amqp.group, native.group]).results
+    names = [amqp.group, native.group]
+    refused, deleted = clients.stage.ask("DELETE_GROUPS", groups_names=names, deletes_queues=True).results
     assert "use `odradek queue delete`" in refused.error_message
     assert not deleted.error_code
     topics = [{"topic_name": one.topic, "partitions": [{"start_offset": 0}]} for one in (amqp, native)]
@@ -524,9 +526,10 @@ def test_only_the_guarded_items_of_a_request_fail(clients):
     native.remove()
 
 
-def test_a_new_queue_does_not_inherit_the_bindings_of_one_that_kafka_deleted(clients):
+def test_a_new_queue_does_not_inherit_the_bindings_of_one_that_release_0_5_has_begun_to_delete(clients):
     target = NativeQueue(clients)
     clients.grpc("BindQueue", queue=target.group, add=["old"])
+    calls.alter(GROUP, "odradek.share.deleting=true")(target)
     calls.delete_group(target)
     clients.grpc("CreateQueue", queue=target.group, dead_letter_topic="dlq.all")
     target.add_later()

@@ -13,7 +13,7 @@ from typing import Final
 
 from odradek.client.backup.plan import PartitionPlan, RestorePlan
 from odradek.client.backup.settings import group_settings
-from odradek.client.filling.settings import QUEUE_ENABLE, is_true
+from odradek.client.filling.settings import QUEUE_ENABLE, is_true, with_defaults
 from odradek.client.wording import counted, few
 from odradek.proto.kafka.codec import decode_exactly
 from odradek.proto.kafka.messages.between_nodes import RestoreShareGroupRequest
@@ -40,16 +40,25 @@ class _RetentionScan:
 class TopicExpiry:
     """What expires in one topic, which has all of `settings` after the restore."""
 
-    def __init__(self, name: str, settings: Mapping[str, str], saved_ms: int, now_ms: int) -> None:
+    def __init__(
+        self,
+        name: str,
+        settings: Mapping[str, str],
+        saved_ms: int,
+        now_ms: int,
+        *,
+        inherits_size: bool = False,
+    ) -> None:
         self._name = name
         self._saved_ms, self._now_ms = saved_ms, now_ms
         is_deleted = "delete" in settings["cleanup.policy"]
         self._limits = {one: int(settings[one]) if is_deleted else -1 for one in (_BY_TIME, _BY_SIZE)}
         self._has_ttls = is_true(settings, QUEUE_ENABLE)
         self._waits_for_queues = self._has_ttls and is_true(settings, "odradek.queue.keep.unfinished")
+        self._size_waits_for_queues = self._has_ttls and inherits_size
+        self._queues: set[str] = set()
         self._positions: defaultdict[str, dict[int, int]] = defaultdict(dict)  # by group and partition
         self._share_groups: set[str] = set()
-        self._holders: set[str] = set()  # the queues whose unfinished messages outlast `retention.ms`
         self._scans: dict[int, _RetentionScan] = {}
         self._behind: set[str] = set()
         self._counts: Counter[str] = Counter()
@@ -60,8 +69,14 @@ class TopicExpiry:
         self._positions[group_id][index] = offset
         if shares:
             self._share_groups.add(group_id)
-        if shares and is_queue and self._waits_for_queues:
-            self._holders.add(group_id)
+        if shares and is_queue:
+            self._queues.add(group_id)
+
+    def _holders(self, *, by_time: bool, by_size: bool) -> set[str]:
+        """Return the queues whose unfinished messages outlast these limits."""
+        if (by_time and not self._waits_for_queues) or (by_size and not self._size_waits_for_queues):
+            return set()
+        return self._queues
 
     def add_batch(self, partition: PartitionPlan, batch: Buffer, header: BatchHeader, count: int) -> None:
         """Take the next batch of a partition, of which `count` records are restored."""
@@ -76,10 +91,11 @@ class TopicExpiry:
             self.exceeded.update([_BY_TIME] * scan.is_old + [_BY_SIZE] * is_excess)
             self._counts["expired"] += count
             end = min(header.last_offset + 1, partition.cut_offset)
+            holders = self._holders(by_time=scan.is_old, by_size=is_excess)
             unread = {
                 group: end - offsets.get(partition.index, 0)
                 for group, offsets in self._positions.items()
-                if offsets.get(partition.index, 0) < end and (is_excess or group not in self._holders)
+                if offsets.get(partition.index, 0) < end and group not in holders
             }
             self._behind.update(unread)
             self._counts["unread"] += (
@@ -107,7 +123,8 @@ class TopicExpiry:
         counts = self._counts
         why = ", ".join(f"{one}={self._limits[one]}" for one in sorted(self.exceeded))
         by = f", unread by {few(sorted(self._behind))}" if self._behind else ""
-        if 0 < counts["expired"] == counts["all"] and not self._holders:
+        holders = self._holders(by_time=_BY_TIME in self.exceeded, by_size=_BY_SIZE in self.exceeded)
+        if 0 < counts["expired"] == counts["all"] and not holders:
             yield f"retention will delete all records of {self._name} soon after the restore ({why}){by}"
         elif counts["unread"]:
             lost = counted(counts["unread"], "record")
@@ -118,10 +135,14 @@ class TopicExpiry:
 
     def remedies(self) -> Iterator[str]:
         """Say what it takes to keep the records, and how to undo it."""
-        if self.exceeded:
-            limits = " ".join(f"{one}={self._limits[one]}" for one in sorted(self.exceeded))
-            command = f"odradek config set topic:{self._name} {limits}"
-            yield f"{self._name} keeps its records, and grows, until you run: {command}"
+        # As the topic's own, the cluster's size limit would delete unfinished messages.
+        inherited = self.exceeded & {_BY_SIZE} if self._size_waits_for_queues else set()
+        commands = [f"odradek config delete topic:{self._name} {one}" for one in inherited]
+        if own := sorted(self.exceeded - inherited):
+            limits = " ".join(f"{one}={self._limits[one]}" for one in own)
+            commands.append(f"odradek config set topic:{self._name} {limits}")
+        if commands:
+            yield f"{self._name} keeps its records, and grows, until you run: {'; '.join(commands)}"
         if count := self._counts["overdue"]:
             yield f"{self._name} gets {counted(count, 'message')} without the ttl"
 
@@ -134,10 +155,19 @@ def position_of(state: GroupPartitionSnapshot) -> int:
 
 
 def expiries_of(
-    plan: RestorePlan, settings: Mapping[str, Mapping[str, str]], now_ms: int
+    plan: RestorePlan, settings: Mapping[str, Mapping[str, str]], defaults: Mapping[str, str], now_ms: int
 ) -> dict[str, TopicExpiry]:
-    """Return a `TopicExpiry` with its readers for each topic. `settings` has all those of each topic."""
-    found = {name: TopicExpiry(name, its, plan.snapshot.time_ms, now_ms) for name, its in settings.items()}
+    """Return a `TopicExpiry` with its readers for each topic. `settings` has each topic's own."""
+    found = {
+        name: TopicExpiry(
+            name,
+            with_defaults(own, defaults),
+            plan.snapshot.time_ms,
+            now_ms,
+            inherits_size=_BY_SIZE not in own,
+        )
+        for name, own in settings.items()
+    }
     queues = {name for name, own in group_settings(plan.snapshot).items() if is_queue(own)}
     for group in plan.groups:
         for one in group.partitions:

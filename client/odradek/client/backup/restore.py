@@ -255,10 +255,8 @@ class Restore:
 
     async def read(self, earlier: Backup | None, progress: Progress) -> None:
         """Read the whole backup, and find what the operator should know beforehand."""
-        settings = {
-            one.name: {**self._target.topic_defaults, **self._settings(one)} for one in self.plan.topics
-        }
-        self._expiries = expiries_of(self.plan, settings, self._target.time_ms)
+        settings = {one.name: self._settings(one) for one in self.plan.topics}
+        self._expiries = expiries_of(self.plan, settings, self._target.topic_defaults, self._target.time_ms)
         await self.plan.read(
             self._options.until_ms,
             earlier.manifest if earlier else None,

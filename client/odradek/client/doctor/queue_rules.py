@@ -259,7 +259,7 @@ def _retention(queue: Queue, now_ms: int) -> Iterator[DoctorFinding]:
         yield DoctorFinding(
             "warning", "queue", name,
             f"Queue {name} holds back the retention of {few(held)}: its unfinished or dead messages keep"
-            f" {format_size(counts.held_bytes)} that are older than retention.ms.",
+            f" {format_size(counts.held_bytes)} that its retention would delete.",
             "Let workers finish them, or purge or delete the queue. The topic's retention.bytes sets a limit.",
             "OdradekQueueHoldsRetention",
         )  # fmt: skip

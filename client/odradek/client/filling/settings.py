@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from odradek.client.filling.restore_id import RESTORE_ID, RestoreId
+from odradek.proto.queue_configs import DEAD_LETTER_ENABLE, dead_letter_defaults
 from odradek.v1.backup_service_pb2 import ClusterSnapshot, TopicSnapshot
 
 QUEUE_ENABLE: Final = "odradek.queue.enable"
@@ -42,8 +43,17 @@ def is_true(settings: Mapping[str, str], name: str) -> bool:
 
 def effective(snapshot: ClusterSnapshot, topic: TopicSnapshot) -> dict[str, str]:
     """Return all settings of a topic, with those that it has from its cluster."""
-    is_queue = is_true(topic.configs, QUEUE_ENABLE)
-    return {**snapshot.topic_defaults, **({"cleanup.policy": "delete"} if is_queue else {}), **topic.configs}
+    return with_defaults(topic.configs, snapshot.topic_defaults)
+
+
+def with_defaults(own: Mapping[str, str], cluster_defaults: Mapping[str, str]) -> dict[str, str]:
+    """Return all settings of a topic that has the settings `own` in a cluster with these defaults."""
+    defaults = dict(cluster_defaults)
+    if is_true(own, QUEUE_ENABLE):
+        defaults["cleanup.policy"] = "delete"
+    if is_true(own, DEAD_LETTER_ENABLE) and "retention.ms" in defaults:
+        defaults |= dead_letter_defaults(int(defaults["retention.ms"]))
+    return {**defaults, **own}
 
 
 def restored_settings(
@@ -51,7 +61,9 @@ def restored_settings(
 ) -> dict[str, str]:
     """Return the topic's own settings, and those of its old cluster's defaults that it needs in the new one."""
     inherited = _inherited(source, topic, target_defaults)
-    pinned = {name: value for name, value in inherited.items() if _is_kept(name, value, target_defaults)}
+    pinned = {
+        name: value for name, value in inherited.items() if _is_kept(topic, name, value, target_defaults)
+    }
     return pinned | {name: value for name, value in topic.configs.items() if name not in _OF_NODES}
 
 
@@ -60,7 +72,9 @@ def unkept_settings(
 ) -> dict[str, str]:
     """Return the defaults of a topic's old cluster that `restored_settings` leaves behind."""
     inherited = _inherited(source, topic, target_defaults)
-    return {name: value for name, value in inherited.items() if not _is_kept(name, value, target_defaults)}
+    return {
+        name: value for name, value in inherited.items() if not _is_kept(topic, name, value, target_defaults)
+    }
 
 
 def _inherited(
@@ -76,7 +90,9 @@ def _inherited(
     }
 
 
-def _is_kept(name: str, value: str, target_defaults: Mapping[str, str]) -> bool:
+def _is_kept(topic: TopicSnapshot, name: str, value: str, target_defaults: Mapping[str, str]) -> bool:
+    if name == "retention.bytes" and is_true(topic.configs, QUEUE_ENABLE):
+        return int(value) < 0  # as the topic's own, a limit would delete unfinished messages
     if name in SAFER:
         return SAFER[name](int(value), int(target_defaults[name])) == int(value)
     return not name.startswith(_WITHOUT_EFFECT)

@@ -150,6 +150,9 @@ def _changes_of(
         raise ItemError(*refusal)
     if refusal := guards.config_change(image, resource, changes):
         raise ItemError(*refusal)
+    is_end_of_deletion = replace and entry.is_of_node
+    if not is_end_of_deletion and (refusal := guards.config_removal(image, resource, after)):
+        raise ItemError(*refusal)
     touched = [change.name for change in entry.changes]
     message = rules.check(image, resource, after, touched if not replace else [*touched, *changes])
     if message is not None:

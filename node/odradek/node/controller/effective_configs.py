@@ -32,6 +32,7 @@ from odradek.node.metadata.image import (
 )
 from odradek.node.metadata.topic_names import AMQP_SEGMENT_BYTES
 from odradek.proto.kafka.config_types import ConfigDefinition, split_list
+from odradek.proto.queue_configs import DEAD_LETTER_ENABLE, DEAD_RETENTION_MS_MIN, dead_letter_defaults
 from odradek.proto.standby import FENCED, FOLLOWED
 from odradek.storage.log_config import LogConfig, topic_definitions
 
@@ -117,6 +118,8 @@ class EffectiveConfigs:
                 config = node.topic_defaults
             if is_of_queue:
                 config = _of_queue(config, overrides)
+            elif config.queue_enable:
+                config = _of_queue_topic(config, overrides)
             if len(self._current.log_configs) >= _CACHED_MAX:
                 self._current.log_configs.clear()
             self._current.log_configs[key] = config
@@ -226,6 +229,15 @@ def _of_queue(config: LogConfig, overrides: Mapping[str, str]) -> LogConfig:
     )
 
 
+def _of_queue_topic(config: LogConfig, overrides: Mapping[str, str]) -> LogConfig:
+    """Return the config of a topic that queues may read. The cluster's limits take no message from them."""
+    return replace(
+        config,
+        size_waits_for_queues=config.retention_bytes >= 0 and "retention.bytes" not in overrides,
+        dead_retention_ms_min=0 if "retention.ms" in overrides else DEAD_RETENTION_MS_MIN,
+    )
+
+
 def _check_data_format(image: MetadataImage, names: Iterable[str]) -> None:
     """Refuse the configs of queues while a node may run a release that does not know them."""
     for name in names:
@@ -247,6 +259,8 @@ def _fitted_defaults(defaults: LogConfig, overrides: Mapping[str, str]) -> dict[
         return cast(int, topic_definitions()[name].parse(overrides[name]))
 
     fitted = {"cleanup.policy": "delete"} if defaults.is_compacted and _is_queue(overrides) else {}
+    if _is_on(overrides, DEAD_LETTER_ENABLE):
+        fitted |= dead_letter_defaults(defaults.retention_ms)
     if _MIN_LAG in overrides and lag_ms(_MIN_LAG) > defaults.max_compaction_lag_ms:
         fitted[_MAX_LAG] = overrides[_MIN_LAG]
     if _MAX_LAG in overrides and lag_ms(_MAX_LAG) < defaults.min_compaction_lag_ms:
@@ -262,7 +276,11 @@ def _may_follow(old: str | None, new: str | None) -> bool:
 
 
 def _is_queue(overrides: Mapping[str, str]) -> bool:
-    return _QUEUE in overrides and bool(topic_definitions()[_QUEUE].parse(overrides[_QUEUE]))
+    return _is_on(overrides, _QUEUE)
+
+
+def _is_on(overrides: Mapping[str, str], name: str) -> bool:
+    return name in overrides and bool(topic_definitions()[name].parse(overrides[name]))
 
 
 def _check_no_queue_inherits(image: MetadataImage) -> None:

@@ -27,6 +27,7 @@ from odradek.proto.queue_configs import (
     MAX_BYTES,
     MAX_MESSAGES,
     ORDERED,
+    QUEUE_MARK,
     is_queue,
 )
 from odradek.proto.schemas import SCHEMAS_TOPIC
@@ -95,6 +96,13 @@ _FIXED_FOR_SQS: Final[Mapping[tuple[int, str], _FixedConfig]] = {
     (ResourceType.GROUP, "share.partition.max.record.locks"): _LIMITED_IN_FLIGHT,
 }
 _QUEUE_CONFIG_PREFIXES: Final = ("odradek.", "errors.deadletterqueue.")
+_OF_CREATED_QUEUE: Final = (DEAD_LETTER_TOPIC, "share.isolation.level")
+"""CreateQueue of every release sets both."""
+
+
+def is_kept_queue(own: Mapping[str, str]) -> bool:
+    """Whether a group with the configs `own` is a queue whose deletion nobody has begun (`queues/catalog/deletion`)."""
+    return is_queue(own) and DELETING not in own
 
 
 # -- topics
@@ -179,7 +187,7 @@ def config_replacement(
     """A client's AlterConfigs removes all configs but `kept`. It may not know those that a queue was created with."""
     kind, name = resource
     own = image.config(kind, name)
-    if kind != ResourceType.GROUP or not is_queue(own) or DELETING in own:
+    if kind != ResourceType.GROUP or not is_kept_queue(own):
         return None
     lost = sorted(one for one in own if one.startswith(_QUEUE_CONFIG_PREFIXES) and one not in kept)
     if not lost:
@@ -187,6 +195,23 @@ def config_replacement(
     message = (
         f"'{name}' is a queue, and AlterConfigs would remove its {', '.join(lost)}:"
         " use IncrementalAlterConfigs or `odradek config set`"
+    )
+    return Refusal(ErrorCode.INVALID_CONFIG, message)
+
+
+def config_removal(image: MetadataImage, resource: ConfigResource, left: Mapping[str, str]) -> Refusal | None:
+    """A queue that is `left` with only Kafka's configs would be a share group, for which retention does not wait.
+
+    A share group that has only been given a config of queues may lose that again."""
+    kind, name = resource
+    own = image.config(kind, name)
+    if kind != ResourceType.GROUP or not is_kept_queue(own) or is_queue(left):
+        return None
+    if own.keys().isdisjoint(_OF_CREATED_QUEUE):
+        return None
+    message = (
+        f"'{name}' is a queue, and without these settings it would no longer keep its messages:"
+        f" leave {', '.join(QUEUE_MARK)} set, or use `odradek queue delete`"
     )
     return Refusal(ErrorCode.INVALID_CONFIG, message)
 
@@ -202,6 +227,28 @@ def is_reserved_for_share_group(image: MetadataImage, group_id: str) -> bool:
 def share_group_deletion(image: MetadataImage, group_id: str) -> Refusal | None:
     if queue := image.amqp_queue_of(group_id):
         message = f"'{group_id}' is an {queue.protocol} queue, which goes with its topic: use `odradek queue delete`"
+        return Refusal(ErrorCode.POLICY_VIOLATION, message)
+    return None
+
+
+def deletion_as_group(image: MetadataImage, group_id: str) -> Refusal | None:
+    """A deletion that is not meant for queues. A queue has no members while its workers are down, but is in use."""
+    if not is_kept_queue(image.config(ResourceType.GROUP, group_id)):
+        return None
+    message = f"'{group_id}' is a queue, which keeps its messages without workers: use `odradek queue delete`"
+    return Refusal(ErrorCode.POLICY_VIOLATION, message)
+
+
+def topic_removal(group_id: str, topic: str, *, keeps_a_topic: bool, message_count: int) -> Refusal | None:
+    """A deletion of a native queue's offsets, which takes the topic from it. The count includes dead messages."""
+    if not keeps_a_topic:
+        message = f"'{group_id}' is a queue, and would have no topic left: use `odradek queue delete`"
+        return Refusal(ErrorCode.POLICY_VIOLATION, message)
+    if message_count:
+        message = (
+            f"'{group_id}' is a queue, and has unfinished or dead messages in topic '{topic}':"
+            " let its workers finish them, or use `odradek queue purge`"
+        )
         return Refusal(ErrorCode.POLICY_VIOLATION, message)
     return None
 

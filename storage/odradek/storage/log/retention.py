@@ -6,8 +6,9 @@ without it still has at least `retention.bytes`, or when it ends at or below the
 may be deleted too (by age or start offset): the log then rolls first. With `cleanup.policy=compact` only the rule of
 the log start offset applies.
 
-A log that waits for its queues loses nothing by age here. Only its leader can know what they have finished, so that
-raises the log start offset (`node/queues/upkeep/retention`), and the followers take it over.
+A log that waits for its queues loses nothing by age here, nor by a size limit that it has from the cluster. Only its
+leader can know what they have finished, so that raises the log start offset (`node/queues/upkeep/retention`), and the
+followers take it over.
 """
 
 from __future__ import annotations
@@ -48,7 +49,8 @@ def plan_retention(
     count = _by_start_offset(segments, log_start_offset)
     if config.is_deleted:
         by_age = 0 if config.waits_for_queues else _by_age(segments, config.retention_ms, now_ms)
-        count = max(count, by_age, _by_size(segments, config.retention_bytes))
+        by_size = 0 if config.size_waits_for_queues else _by_size(segments, config.retention_bytes)
+        count = max(count, by_age, by_size)
     return min(count, deletable)
 
 

@@ -6,13 +6,14 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import takewhile
 from typing import Final
 
-from odradek.common.slices import Steps, as_long_as, collect
+from odradek.common.slices import Steps, as_long_as
 from odradek.storage.disk.port import DiskError, DiskFullError
 from odradek.storage.log.arrivals import summary_by_arrival
 from odradek.storage.log.local_log import LocalLog
@@ -106,28 +107,47 @@ def _close_old_segment(log: PartitionLog, local: LocalLog, now_ms: int) -> None:
 
 
 def overdue_segments(log: PartitionLog, now_ms: int) -> Steps[list[SegmentSummary]]:
-    """Return the segments that `retention.ms` would delete if the log did not wait for its queues. Raises DiskError."""
+    """Return the segments that retention would delete if the log did not wait for its queues. Raises DiskError."""
     local, index, config = log.local, log.queue, log.config
-    if local is None or index is None or not (config.waits_for_queues and config.is_deleted):
+    if local is None or index is None or not config.is_deleted:
         return []
+    retention_ms = config.retention_ms if config.waits_for_queues else -1
     summaries = (index.summary(local, config, now_ms, one) for one in local.segments if one.size)
-    overdue = takewhile(
-        lambda one: one.end_offset <= log.high_watermark and one.is_overdue(config.retention_ms, now_ms),
-        summaries,
-    )
-    return (yield from local.unless_changed(collect(overdue), []))
+    committed = takewhile(lambda one: one.end_offset <= log.high_watermark, summaries)
+    return (yield from local.unless_changed(_beyond_limits(log, local, committed, retention_ms, now_ms), []))
 
 
 def retained_from(log: PartitionLog, now_ms: int) -> Steps[int]:
-    """Return the offset below which a queue topic's records arrived before its `retention.ms`. Raises DiskError."""
+    """Return the offset below which a queue topic's records are kept only for its queues. Raises DiskError.
+
+    They arrived before its `retention.ms`, or exceed the cluster's size limit."""
     local = log.local
     config = log.config
     if local is None or log.queue is None or not config.is_deleted:
         return 0
     summaries = (summary_by_arrival(local, one, config, now_ms) for one in local.segments if one.size)
-    old = takewhile(lambda one: one.is_overdue(config.retention_ms, now_ms), summaries)
-    ends = yield from local.unless_changed(collect(one.end_offset for one in old), [])
-    return max(ends, default=0)
+    old = yield from local.unless_changed(
+        _beyond_limits(log, local, summaries, config.retention_ms, now_ms), []
+    )
+    return old[-1].end_offset if old else 0
+
+
+def _beyond_limits(
+    log: PartitionLog, local: LocalLog, summaries: Iterable[SegmentSummary], retention_ms: int, now_ms: int
+) -> Steps[list[SegmentSummary]]:
+    """Return the first segments, as far as they are too old, or exceed a size limit that waits for queues."""
+    config = log.config
+    excess = local.segments.size - config.retention_bytes if config.size_waits_for_queues else 0
+    is_old = True
+    found = []
+    for one in summaries:
+        excess -= one.size
+        is_old = is_old and one.is_overdue(retention_ms, now_ms)
+        if not is_old and excess < 0:
+            break
+        found.append(one)
+        yield
+    return found
 
 
 def drop_oldest(log: PartitionLog, local: LocalLog, start: int, due_ms: int) -> bool:

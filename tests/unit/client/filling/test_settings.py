@@ -44,3 +44,12 @@ def test_defaults_that_nobody_chose_are_neither_kept_nor_named():
 def test_a_setting_that_only_one_release_knows_is_no_difference():
     source = ClusterSnapshot(topic_defaults={"retention.ms": "5", "later.setting": "1"})
     assert restored_settings(source, TopicSnapshot(), DEFAULTS) == {"retention.ms": "5"}
+
+
+def test_a_queue_and_its_dead_letters_do_not_get_the_limits_of_the_cluster_as_their_own():
+    queue = {"odradek.queue.enable": "true"}
+    limit = {"retention.bytes": "7"}
+    assert moved(limit, own=queue) == (queue, limit)
+    assert moved({}, limit, own=queue | limit) == (queue | limit, {})
+    letters = {"errors.deadletterqueue.group.enable": "true"}
+    assert moved(limit | {"retention.ms": "7", "cleanup.policy": "compact"}, own=letters) == (letters, {})

@@ -108,7 +108,9 @@ async def groups_lost(admin: Admin, group_ids: Iterable[str]) -> Table:
         with suppress(UnknownGroupError):
             group = await admin.get_group(group_id)
             offsets = [one async for one in admin.list_group_offsets(group_id)]
-            lost = "none, but it loses its progress as a queue" if group.type == "share" else len(offsets)
+            lost = (
+                "none, but it loses its progress as a share group" if group.type == "share" else len(offsets)
+            )
             rows.append(
                 {
                     "group": group_id,

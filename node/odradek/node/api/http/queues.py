@@ -100,7 +100,7 @@ class _QueueFamilies:
         )
         self._held = page.gauge(
             prefix + "held_bytes",
-            "Bytes older than retention.ms that the topic keeps because the queue still needs them",
+            "Bytes beyond its retention that the topic keeps because the queue still needs them",
         )
         self._totals = {name: page.counter(prefix + name, text) for name, text in _TOTALS.items()}
         self._discards = page.counter(

@@ -4,12 +4,11 @@ The group and the configs are in different Raft logs, and a CreateQueue can come
 get a mark first, and the controller removes them only while they have it. A CreateQueue that finds the mark and no
 group removes them itself, before it sets its own. A refused deletion leaves the mark, as another one may need it.
 
-Kafka's DeleteGroups only sets the mark. As in Kafka, a share consumer that joins the group again finds its configs.
+A coordinator deletes a queue's group only for a request with `deletes_queues`, or if the configs have the mark. That is
+all that a node of release 0.5.0 sends. So a queue that has workers is refused before it gets the mark.
 """
 
 from __future__ import annotations
-
-from collections.abc import Iterable
 
 from odradek.node.controller.configs import ConfigOperation
 from odradek.node.gateway.call import ClientCall, check
@@ -17,15 +16,19 @@ from odradek.node.metadata.image import ResourceType
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import DeleteGroupsRequest
 from odradek.proto.kafka.messages.configs import AlterConfigsRequest, IncrementalAlterConfigsRequest
+from odradek.proto.kafka.messages.share import ShareGroupDescribeRequest
 from odradek.proto.queue_configs import DELETING
 
 
 async def delete_queue(call: ClientCall, name: str) -> None:
     """Serve DeleteGroup for a share group that the client may delete. Raises CallError."""
-    error = (await mark_queues(call, [name]))[name]
+    (group,) = (await call.send_as_node(ShareGroupDescribeRequest(group_ids=[name]))).groups
+    if group.members:
+        check(ErrorCode.NON_EMPTY_GROUP, group_id=name)
+    error = await _mark(call, name)
     if error != ErrorCode.INVALID_CONFIG:  # a queue whose configs are outside new bounds goes without a mark
         check(error, group_id=name)
-    (result,) = (await call.send(DeleteGroupsRequest(groups_names=[name]))).results
+    (result,) = (await call.send(DeleteGroupsRequest(groups_names=[name], deletes_queues=True))).results
     check(result.error_code, group_id=name)
     await _remove_configs(call, name, only_with="" if error else DELETING)
 
@@ -37,16 +40,15 @@ async def finish_deletion(call: ClientCall, name: str) -> None:
         await call.ports.router.catch_up()
 
 
-async def mark_queues(call: ClientCall, names: Iterable[str]) -> dict[str, ErrorCode]:
-    """Mark the configs of these groups as those of deleted queues, and return the error code of each."""
+async def _mark(call: ClientCall, name: str) -> ErrorCode:
+    """Mark the configs of a group as those of a deleted queue."""
     asked = IncrementalAlterConfigsRequest()
     mark = asked.AlterableConfig(name=DELETING, config_operation=ConfigOperation.SET, value="true")
     asked.resources = [
         asked.AlterConfigsResource(resource_type=ResourceType.GROUP, resource_name=name, configs=[mark])
-        for name in names
     ]
-    response = await call.send_as_node(asked)
-    return {one.resource_name: ErrorCode(one.error_code) for one in response.responses}
+    (result,) = (await call.send_as_node(asked)).responses
+    return ErrorCode(result.error_code)
 
 
 async def _remove_configs(call: ClientCall, name: str, *, only_with: str) -> None:

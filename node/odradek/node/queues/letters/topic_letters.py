@@ -98,7 +98,7 @@ class TopicLetters:
             place = letter_places.add(
                 queue, series, topic.topic_id, index, range(first, first + len(letters))
             )
-            retention_ms = self._partition.log.config.retention_ms
+            retention_ms = self._partition.log.config.dead_retention_ms
             letter_places.note_death(place, min(done), retention_ms, self._ports.wall_ms())
         for first, end in ranges_of(sorted(done)):
             queue.finish_forwarded(first, end)

@@ -163,7 +163,7 @@ def _held_bytes(share: SharePartition, queue: ShareQueue, counts: ShareCounts) -
     log = share.partition.log
     now_ms = share.ports.wall_ms()
     old = yield from overdue_segments(log, now_ms)
-    retention_ms = log.config.retention_ms
+    retention_ms = log.config.dead_retention_ms
     start = counts.start_offset if counts.lag or share.log.index_error else NEVER
     for place in queue.progress.letters:
         for offset, died_ms in recent_deaths(place, retention_ms, now_ms):

@@ -54,7 +54,9 @@ def first_needed(shares: ShareService, partition: LocalPartition, count: StoredC
         needed.append(spans[0].first)
     now_ms = shares.ports.wall_ms()
     for place in count.state.progress.letters:
-        needed += (offset for offset, _ in recent_deaths(place, partition.log.config.retention_ms, now_ms))
+        needed += (
+            offset for offset, _ in recent_deaths(place, partition.log.config.dead_retention_ms, now_ms)
+        )
     return min(needed)
 
 
@@ -63,12 +65,12 @@ def holds_log_until(partition: LocalPartition, count: StoredCount) -> int:
     log_start = partition.log.offsets.log_start
     if count.counts.start_offset <= log_start:
         return NEVER
-    retention_ms = partition.log.config.retention_ms
+    retention_ms = partition.log.config.dead_retention_ms
     until_ms = 0
     for place in count.state.progress.letters:
         for offset, died_ms in zip(place.deaths[::2], place.deaths[1::2], strict=True):
             if offset <= log_start:
-                until_ms = max(until_ms, died_ms + retention_ms)
+                until_ms = max(until_ms, NEVER if retention_ms < 0 else died_ms + retention_ms)
     return until_ms
 
 

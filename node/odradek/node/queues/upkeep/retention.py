@@ -1,9 +1,10 @@
-"""Expires the messages of queue topics, and applies their retention by time, on each partition's leader.
+"""Expires the messages of queue topics, and applies their retention, on each partition's leader.
 
 Only the coordinators know which queues read a topic, and only their loaded states what is unfinished. So the leader
-first asks its own log whether a record has expired, or a segment is older than `retention.ms`. If so, it *visits* the
-partition: it counts each of its queues, which expires what is due, and raises the log start offset as far as both
-retention and the queues allow. Old records that an unfinished one still holds are left to `compaction`.
+first asks its own log whether a record has expired, or a segment is *overdue*: older than `retention.ms`, or beyond the
+cluster's size limit. If so, it *visits* the partition: it counts each of its queues, which expires what is due, and
+raises the log start offset as far as both retention and the queues allow. Old records that an unfinished one still
+holds are left to `compaction`.
 
 Overdue and expired records may stay in the log after a visit. The next retention checks pass over the partition until
 something has changed (`rests`).

@@ -123,7 +123,7 @@ class ReturningTopics:
         """Whether the queue still exists, and has not chosen another dead-letter topic."""
         own = image.config(ResourceType.GROUP, awaited.queue)
         shard = self._coordinators.shard(awaited.queue)
-        # Kafka's DeleteGroups leaves the configs.
+        # A deletion may have left the configs.
         exists = shard.is_loading or awaited.queue in shard.machine(GroupShard).stored.groups
         return exists and is_queue(own) and (awaited.is_read or own.get(DEAD_LETTER_TOPIC) == awaited.topic)
 

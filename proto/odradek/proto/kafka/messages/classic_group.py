@@ -182,6 +182,7 @@ class ListGroupsResponse(Message, key=16, versions="0-5", flexible="3+"):
 
 class DeleteGroupsRequest(Message, key=42, versions="0-3", flexible="2+"):
     groups_names: list[str] = array(string, "0+")
+    deletes_queues: bool = boolean("2+", tag=10000)
 
 
 class DeleteGroupsResponse(Message, key=42, versions="0-3", flexible="2+"):

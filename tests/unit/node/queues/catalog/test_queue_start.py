@@ -13,7 +13,6 @@ from odradek.node.coordinator.records import encode_entry, record_types, replay_
 from odradek.node.groups.share.state import ShareStates
 from odradek.node.queues.catalog.deletion import delete_queue
 from odradek.proto.kafka.errors import ErrorCode as E
-from odradek.proto.kafka.messages.classic_group import DeleteGroupsRequest
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest
 from odradek.v1.topic_service_pb2 import DeleteTopicRequest
 
@@ -22,10 +21,6 @@ RESET = "share.auto.offset.reset"
 
 def states(node):
     return node.services.coordinators.read(ShareStates, "t")
-
-
-async def delete_group(call, name):
-    await call.send(DeleteGroupsRequest(groups_names=[name]))
 
 
 async def skipped_and_ready(queue, **fields):
@@ -69,17 +64,16 @@ async def test_the_start_of_a_first_queue_whose_creation_is_repeated(node, name,
     assert await skipped_and_ready(queue, topic="t", **fields) == (skipped, 2 - skipped)
 
 
-@pytest.mark.parametrize("delete", [delete_queue, delete_group])
 @on_node
-async def test_a_queue_or_a_member_begins_where_the_deleted_queue_ended(node, delete):
+async def test_a_queue_or_a_member_begins_where_the_deleted_queue_ended(node):
     queue = await used_queue(node)
-    await delete(queue.call(), "t")
+    await delete_queue(queue.call(), "t")
     await node.write(0, b"between")
     assert await work(queue, topics=["t"]) == [b"between"]
-    await delete(queue.call(), "t")
+    await delete_queue(queue.call(), "t")
     await node.write(1, b"later")
     assert await skipped_and_ready(queue, configs={RESET: "earliest"}) == (3, 1)
-    await delete(queue.call(), "t")
+    await delete_queue(queue.call(), "t")
     assert await skipped_and_ready(queue, start="EDGE_EARLIEST") == (0, 4)
 
 

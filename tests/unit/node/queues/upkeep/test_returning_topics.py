@@ -94,20 +94,20 @@ async def test_a_topic_is_created_as_asked_and_the_queue_waits_on(node, asked):
         assert configs(node, "t") == expected
 
 
-@pytest.mark.parametrize("by_kafka", [False, True])
+@pytest.mark.parametrize("leaves_configs", [False, True])
 @on_node
-async def test_the_topics_of_a_deleted_queue_come_back_plain(node, by_kafka):
+async def test_the_topics_of_a_deleted_queue_come_back_plain(node, leaves_configs):
     await Queue(node.services).create()
     await delete(node, "q", "dlq.q")
     await (
-        node.call().send(DeleteGroupsRequest(groups_names=["q"]))
-        if by_kafka
+        node.call().send(DeleteGroupsRequest(groups_names=["q"], deletes_queues=True))
+        if leaves_configs
         else delete_queue(node.call(), "q")
     )
     for name in ("q", "dlq.q"):
         await node.create(name, 1)
         assert configs(node, name) == {}
-    assert by_kafka or not has_awaited_topics(node.services.image)
+    assert leaves_configs or not has_awaited_topics(node.services.image)
 
 
 async def test_a_delayed_message_of_the_python_producer_brings_the_topic_back():

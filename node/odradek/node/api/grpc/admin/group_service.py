@@ -158,6 +158,8 @@ async def delete_group(call: GrpcCall, request: pb.DeleteGroupRequest) -> pb.Del
         await call.node.router.catch_up()
         if refusal := guards.share_group_deletion(call.node.image, name):
             raise invalid(refusal.message)
+        if request.refuse_queue and (refusal := guards.deletion_as_group(call.node.image, name)):
+            check(*refusal, group_id=name)
         await call.node.queues.catalog.native(call).delete(name)
     else:
         response = await call.send(DeleteGroupsRequest(groups_names=[name]))

@@ -15,21 +15,17 @@ from odradek.common.slices import Steps, collect, release, run
 from odradek.node.api.kafka.handlers.queue_ends import find_ends
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.coordinator.runtime import EXPELLING
-from odradek.node.gateway.call import ClientCall
 from odradek.node.groups import commands
 from odradek.node.groups.commands import GroupDescription, JoinResult, LeaveResult, SyncResult
 from odradek.node.groups.group import SHARE, AnyGroup
 from odradek.node.groups.records import RebalanceRecord
 from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata import guards
-from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, TRANSACTION_STATE
 from odradek.node.node import Node
-from odradek.node.queues.catalog.deletion import mark_queues
 from odradek.node.requests.api import Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.coordinator_proxy import proxy_of
-from odradek.node.requests.router import after
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.amqp.names import PREFIXES as AMQP_PREFIXES
 from odradek.proto.kafka.codec import decode
@@ -51,12 +47,10 @@ from odradek.proto.kafka.messages.classic_group import (
     SyncGroupResponse,
 )
 from odradek.proto.kafka.messages.coordinator import FindCoordinatorRequest, FindCoordinatorResponse
-from odradek.proto.queue_configs import DELETING, is_queue
 
 _GROUP, _TRANSACTION, _SHARE = range(3)
 _INTERNAL_TOPICS: Final = {_GROUP: CONSUMER_OFFSETS, _TRANSACTION: TRANSACTION_STATE}
 _LEAVING_PER_STEP: Final = 100
-_MARK_TIMEOUT_S: Final = 5.0
 
 
 def find_coordinator(
@@ -394,19 +388,20 @@ async def delete_groups(
 ) -> DeleteGroupsResponse:
     names: dict[str, None] = {}
     await run(names.setdefault(name) for name in request.groups_names)
-    if any(await run(collect(name.startswith(AMQP_PREFIXES) for name in names))):
-        await node.current()  # the metadata of a starting node lacks queues
-    unmarked = await _mark_queues(node, names)
+    # Any share group may be a queue. The metadata of a starting node lacks queues.
+    checked = set(await run(collect(name if _may_be_queue(node, name) else None for name in names)))
+    if any(checked):
+        await node.current()
     ends = await find_ends(node, names)
     is_late = not node.router.admit(context, request, version)
 
     def delete(name: str) -> Deferred[DeleteGroupsResponse.DeletableGroupResult]:
-        if refusal := _deletion_refusal(node, context, name):
+        if refusal := _deletion_refusal(node, context, request, name):
             result = DeleteGroupsResponse.DeletableGroupResult(group_id=name)
             result.error_code, result.error_message = refusal
             return Deferred.resolved(result)
         answer = Deferred.resolved(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
-        if not is_late and name not in unmarked:
+        if not is_late and (name in checked or not _may_be_queue(node, name)):
             command = commands.DeleteGroup(name, ends.get(name, ()))
             answer = node.coordinators.write(GroupShard, name, GroupShard.delete_group, command)
         return answer.map(
@@ -421,32 +416,25 @@ def _led_group(node: Node, name: str) -> AnyGroup | None:
     return None if isinstance(shard, ErrorCode) else shard.groups.get(name)
 
 
-def _deletion_refusal(node: Node, context: RequestContext, name: str) -> guards.Refusal | None:
+def _may_be_queue(node: Node, name: str) -> bool:
+    group = _led_group(node, name)
+    return name.startswith(AMQP_PREFIXES) or (group is not None and group.TYPE == SHARE)
+
+
+def _deletion_refusal(
+    node: Node, context: RequestContext, request: DeleteGroupsRequest, name: str
+) -> guards.Refusal | None:
     """Return why a group must stay. Logs it too, because only version 3 of the response has a message."""
     group = _led_group(node, name)
     if group is not None and group.TYPE != SHARE:
         return None
-    if refusal := guards.share_group_deletion(node.image, name):
+    refusal = guards.share_group_deletion(node.image, name)
+    if refusal is None and group is not None and group.is_empty and not request.deletes_queues:
+        refusal = guards.deletion_as_group(node.image, name)
+    if refusal is not None:
         text = "rejected DeleteGroups of client %r at %s: %s"
         node.warnings.warn("DeleteGroups", text, context.client_id, context.client_host, refusal.message)
     return refusal
-
-
-async def _mark_queues(node: Node, names: Iterable[str]) -> set[str]:
-    """Mark the configs of queues that are about to go (`queues/catalog/deletion`). Returns those to retry."""
-
-    def needs_mark(name: str) -> bool:
-        own = node.image.config(ResourceType.GROUP, name)
-        if not is_queue(own) or DELETING in own or guards.share_group_deletion(node.image, name):
-            return False
-        group = _led_group(node, name)
-        return group is not None and group.TYPE == SHARE and group.is_empty
-
-    queues = list(filter(None, await run(collect(name if needs_mark(name) else "" for name in names))))
-    if not queues:
-        return set()
-    errors = await mark_queues(ClientCall(node.call_ports, node.router.own, after(_MARK_TIMEOUT_S)), queues)
-    return {name for name, error in errors.items() if error.retriable}
 
 
 # -- the fast path of Heartbeat

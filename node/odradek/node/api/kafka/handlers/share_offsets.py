@@ -48,6 +48,7 @@ from odradek.proto.kafka.schema import ZERO_UUID
 _Group = DescribeShareGroupOffsetsResponse.DescribeShareGroupOffsetsResponseGroup
 _Topic = DescribeShareGroupOffsetsResponse.DescribeShareGroupOffsetsResponseTopic
 _Partition = DescribeShareGroupOffsetsResponse.DescribeShareGroupOffsetsResponsePartition
+_DeletedTopic = DeleteShareGroupOffsetsResponse.DeleteShareGroupOffsetsResponseTopic
 _Place = tuple[str, str, bytes, int]
 """A group id, the name and the id of a topic, and a partition."""
 
@@ -243,9 +244,12 @@ def _checked_offsets(
 async def delete(
     node: Node, context: RequestContext, request: DeleteShareGroupOffsetsRequest, version: int
 ) -> Any:
-    """Drop a group's state in some topics. It then starts there by `share.auto.offset.reset` again."""
+    """Drop a group's state in some topics. It then starts there by `share.auto.offset.reset` again.
+
+    A queue no longer reads those topics."""
+    await node.current()  # the metadata of a starting node lacks queues
     response, group_id, image = DeleteShareGroupOffsetsResponse(), request.group_id, node.image
-    known: dict[bytes, DeleteShareGroupOffsetsResponse.DeleteShareGroupOffsetsResponseTopic] = {}
+    known: dict[bytes, _DeletedTopic] = {}
 
     def look_up() -> Steps[None]:
         for one in request.topics:
@@ -261,9 +265,12 @@ async def delete(
             yield
 
     await run(look_up())
-    limited = set(listed_topics(image.config(ResourceType.GROUP, group_id)))
-    limited.intersection_update(result.topic_name for result in known.values())
+    own = image.config(ResourceType.GROUP, group_id)
     try:
+        if known and guards.is_kept_queue(own):
+            states = await _states(node, context, request, version, must_exist=True)
+            await _keep_needed_topics(node, image, group_id, set(states.groups.get(group_id, ())), known)
+        limited = set(listed_topics(own)).intersection(result.topic_name for result in known.values())
         if limited:
             await _states(node, context, request, version, must_exist=True)
             if await remove_topics(node.router, group_id, sorted(limited)):
@@ -285,6 +292,40 @@ async def delete(
         return DeleteShareGroupOffsetsResponse(error_code=error)
     await unload_at_leaders(node.router, group_id, deleted)
     return response
+
+
+async def _keep_needed_topics(
+    node: Node, image: MetadataImage, group_id: str, read: set[bytes], asked: dict[bytes, _DeletedTopic]
+) -> None:
+    """Refuse the topics that a queue must go on reading, and remove them from `asked`. Raises GroupError."""
+    keeps_a_topic = any(one in image.topics_by_id for one in read - asked.keys())
+    for topic_id in [one for one in asked if one in read]:
+        topic = image.topics_by_id[topic_id]
+        count = await _count_messages(node, group_id, topic) if keeps_a_topic else 0
+        refusal = guards.topic_removal(group_id, topic.name, keeps_a_topic=keeps_a_topic, message_count=count)
+        if refusal is not None:
+            result = asked.pop(topic_id)
+            result.error_code, result.error_message = refusal
+
+
+async def _count_messages(node: Node, group_id: str, topic: TopicImage) -> int:
+    """Return how many unfinished and dead messages a queue has in a topic. Raises GroupError."""
+    deadline = after(_LEADERS_TIMEOUT_S)
+    count = 0
+    for index in range(len(topic.partitions)):
+        request = ManageSharePartitionRequest(
+            group_id=group_id,
+            topic=topic.name,
+            topic_id=topic.topic_id,
+            partition=index,
+            action=ShareAction.DESCRIBE,
+        )
+        answer = await node.router.send(node.router.own, request, deadline)
+        if answer.error_code:
+            message = f"The messages of queue {group_id} in {topic.name}-{index} cannot be counted now."
+            raise GroupError(ErrorCode.COORDINATOR_NOT_AVAILABLE, message)
+        count += answer.counts.lag + answer.counts.dead
+    return count
 
 
 async def restore(

@@ -1,6 +1,7 @@
 """The unary methods of QueueService, on a node in virtual time."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 from tests.support.in_process.queue_worker import ACCEPT, REJECT, RELEASE, Queue
@@ -9,10 +10,12 @@ from tests.support.in_process.stream_node import on_node
 from odradek.node.api.grpc.admin import config_service, group_service, topic_service
 from odradek.node.api.grpc.queues import queue_service
 from odradek.node.api.grpc.refusal import StatusError, with_statuses
+from odradek.node.metadata import guards
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord
 from odradek.node.queues.catalog.deletion import delete_queue
 from odradek.proto.kafka.errors import ErrorCode as E
+from odradek.proto.kafka.messages.classic_group import DeleteGroupsRequest
 from odradek.proto.kafka.messages.share import DeleteShareGroupOffsetsRequest
 from odradek.v1 import queue_service_pb2 as pb
 from odradek.v1.config_service_pb2 import UpdateConfigsRequest
@@ -161,7 +164,8 @@ async def test_a_queue_without_a_topic_refuses_workers_until_it_has_one(node, na
     queue = await Queue(node.services, name).create(topic="t", bindings=["#"])
     asked = DeleteShareGroupOffsetsRequest(group_id=name)
     asked.topics = [asked.DeleteShareGroupOffsetsRequestTopic(topic_name="t")]
-    await node.call().send(asked)
+    with patch.object(guards, "topic_removal", return_value=None):  # as release 0.5.0 did
+        await node.call().send(asked)
     await node.write(0, b"kept")
     with pytest.raises(StatusError, match=f"has no topic.*queue create {name} --topic TOPIC --from-start"):
         await queue.worker()
@@ -236,6 +240,8 @@ async def test_a_refused_deletion_keeps_the_configs_and_invalid_ones_prevent_non
         await delete(node)
     assert dict((await described(queue)).configs) == configs
     await worker.close()
+    (tidied,) = (await node.call().send(DeleteGroupsRequest(groups_names=["q"]))).results
+    assert tidied.error_code == E.POLICY_VIOLATION
     node.errors["IncrementalAlterConfigs"] = [E.INVALID_CONFIG]
     await delete(node)
     assert not node.services.image.config(ResourceType.GROUP, "q")

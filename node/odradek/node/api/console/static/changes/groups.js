@@ -180,7 +180,7 @@ export function SkipRecord({ group, only }) {
 
 export function DeleteGroup({ group }) {
   const run = async () => {
-    await call("GroupService/DeleteGroup", { groupId: group.groupId });
+    await call("GroupService/DeleteGroup", { groupId: group.groupId, refuseQueue: true });
     go(["groups"]);
     return `The group ${visible(group.groupId)} is deleted.`;
   };
