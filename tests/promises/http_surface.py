@@ -75,6 +75,7 @@ def use(grpc, ca):
     with sync.Admin(grpc, security=root) as admin, sync.Producer(grpc, security=root) as producer:
         admin.create_queue("jobs", ordered=True, max_length=10)
         producer.publish("jobs", b"job")
+        admin.cancel_message("jobs", producer.publish("jobs", b"discarded").message_id)
         admin.set_group_offsets("readers", {TopicPartition("jobs", 0): 0})
     with sync.Admin(grpc, security=login(ca, "alice")) as admin, pytest.raises(AccessDeniedError):
         admin.delete_topic("jobs")

@@ -81,6 +81,12 @@ def test_the_oldest_messages_become_dead_letters_and_one_in_progress_does_not_co
     assert taken(client) == [4, 5, 6]
 
 
+def test_without_dead_letters_the_oldest_messages_are_counted_as_discarded(stage, client):
+    client.declare("q", {"x-max-length": 3})
+    confirmed(stage, client, range(5))
+    assert counts(stage).discards == {"length_limit": 2}
+
+
 def test_the_highest_priority_is_dropped_first(stage, client):
     client.declare("q", {"x-max-length": 2, "x-max-priority": 5} | letters_to("dead"))
     for number, priority in enumerate([1, 5, 0, 3]):

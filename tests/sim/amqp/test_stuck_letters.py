@@ -42,6 +42,8 @@ def counts_of(stage, queue):
 def test_a_letter_in_a_cycle_is_dropped_unless_it_must_arrive(stage):
     fail_into_a_cycle(stage, 1, arguments={})
     assert [counts_of(stage, queue) for queue in ("work", "wait")] == [(0, 0), (0, 0)]
+    discards = [stage.admin("describe_queue", queue).counts.discards for queue in ("amqp.work", "amqp.wait")]
+    assert discards == [{}, {"unroutable": 1}]
 
 
 def test_a_letter_in_a_cycle_waits_without_work_and_says_why(stage, monkeypatch):
@@ -70,6 +72,7 @@ def test_an_operator_sees_redrives_and_drops_letters_in_a_cycle(stage):
     assert stage.admin("purge_queue", "amqp.wait", dead=True) == 2
     stage.wait(3)
     assert counts_of(stage, "wait") == (2, 0)
+    assert stage.admin("describe_queue", "amqp.wait").counts.discards == {"purged": 3}
     client, held = holding(stage, "wait", 2)
     client.nack(held[-1], requeue=False, multiple=True)  # which breaks the cycle
     assert [int(one.body) for one in holding(stage, "work", 2)[1]] == [1, 3]

@@ -9,6 +9,7 @@ from tests.support.in_process.sqs_queues import redrive_policy
 
 from odradek.node.queues.upkeep.declared import DeclaredUpkeep
 from odradek.node.queues.upkeep.declared_log import DeclaredLog
+from odradek.proto.discards import totals_by_label
 
 pytestmark = pytest.mark.ci
 both_kinds = pytest.mark.parametrize("queue", ["q", "q.fifo"])
@@ -76,6 +77,7 @@ def test_old_messages_expire_in_any_state_and_make_no_dead_letters(stage, sqs, q
     assert bodies(sqs, queue) == ["young"]
     counts = engine_counts(stage, queue)
     assert (counts.expired, counts.lost) == (3, 0)
+    assert totals_by_label([counts.discards]) == {"expired": 3}
     assert sqs.counts(f"dead-{queue}") == (0, 0, 0)
 
 

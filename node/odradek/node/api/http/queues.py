@@ -104,7 +104,7 @@ class _QueueFamilies:
         )
         self._totals = {name: page.counter(prefix + name, text) for name, text in _TOTALS.items()}
         self._discards = page.counter(
-            prefix + "discarded_messages",
+            prefix + "discards",
             "Messages that left a queue unfinished and without a dead letter, by reason. A reason has no series until"
             " it has applied",
         )

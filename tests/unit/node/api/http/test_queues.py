@@ -80,6 +80,9 @@ async def test_each_state_and_each_loss_has_its_series(broker, scrape):
         "expired_total b b 0": 2,
         "discarded_total b b 0": 1,
         "lost_total q q 0": 2,
+        "discards_total b b 0 expired": 2,
+        "discards_total b b 0 rejected": 1,
+        "discards_total q q 0 trimmed": 2,
         "messages q q 1 ready": 1,
     }
 
