@@ -62,7 +62,7 @@ class _Letter(NamedTuple):
     copy: RecordCopy
 
 
-class _Refusal(NamedTuple):
+class _MissedLetter(NamedTuple):
     """An optional queue whose settings or permissions refuse a letter."""
 
     state: LetterState
@@ -111,7 +111,7 @@ class _LetterBatch:
         self._exchange = find_exchange(this_round.image, queue.vhost, self._exchange_name)
         self._by_partition: dict[tuple[str, int], list[_Letter]] = defaultdict(list)
         self._checked: dict[object, _Destinations] = {}
-        self._refusals: list[_Refusal] = []
+        self._refusals: list[_MissedLetter] = []
 
     def add(self, dead: DeadMessage) -> None:
         record, state = dead
@@ -134,7 +134,7 @@ class _LetterBatch:
             if found.queue.key in state.written_to:
                 continue
             if found.is_optional:
-                self._refusals.append(_Refusal(state, found.queue.key, why))
+                self._refusals.append(_MissedLetter(state, found.queue.key, why))
             elif found.queue.target_topic:  # later letters may have other publishers, so they go on
                 state.problem = why
             else:
@@ -214,7 +214,7 @@ class _LetterBatch:
             state.problem = str(refusal)
             return
         if refusals:
-            self._refusals.append(_Refusal(state, key, refusals[key]))
+            self._refusals.append(_MissedLetter(state, key, refusals[key]))
             return
         (copy,) = copies
         if passed and not copy.to.is_alias:
@@ -265,7 +265,7 @@ class _LetterBatch:
             if failure is None:
                 state.written_to.add(queue_key)
             elif isinstance(failure, SubscriberRefusal):
-                self._refusals.append(_Refusal(state, queue_key, failure))
+                self._refusals.append(_MissedLetter(state, queue_key, failure))
             elif isinstance(failure, QueueFull) and self._round.if_full is IfFull.REFUSE:
                 state.problem = failure
                 overflowed.append(copy.entry)
