@@ -7,6 +7,7 @@ from tests.browser.pages import MARKUP, assert_only_text, open_dialog, run_comma
 from odradek.client import TopicPartition
 from odradek.client.descriptions import QuotaEntity
 from odradek.client.sync import Consumer, Producer, QueueConsumer
+from odradek.node.queues.state.settings import WAITING_MAX
 
 #: Each would run `touch`, or become another word, if it were quoted wrongly.
 WORDS = ["-x $(touch a) `touch b`; 'c' \\' !! \"d\" \\", "a\ntouch b\t\u202e\x1b[2J"]
@@ -92,15 +93,15 @@ def test_a_name_with_hidden_characters_shows_them_and_is_confirmed_as_shown(page
 
 def test_the_key_that_blocks_an_ordered_queue_stays_text(page, nodes, admin, producer):
     key = "<b class=injected>\u202e"
-    admin.create_queue("keyed", ordered=True, configs={"odradek.share.max.open.records": 100})
-    for _ in range(120):
-        producer.send("keyed", b"v", key.encode())
+    admin.create_queue("keyed", ordered=True)
+    count = WAITING_MAX + 2
+    producer.send_many("keyed", [b"v"] * count, keys=[key.encode()] * count)
     producer.flush()
     with QueueConsumer(nodes.grpc, "keyed", credit=2) as worker:
         worker.receive()
         page.goto("#/queues/keyed/settings")
         expect(page.locator(".notice")).to_contain_text("with the key <b class=injected>\\u202e")
-        expect(page.locator(".facts")).to_contain_text("99 ready messages")
+        expect(page.locator(".facts")).to_contain_text("120,001 ready messages")
         expect(page.locator("main .injected")).to_have_count(0)
         screenshot(page, "queues/blocked")
         page.goto("about:blank")  # before the queue is deleted

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
+from unittest.mock import patch
 
 from tests.sim.amqp.client import PORT
 from tests.sim.amqp.staged import StagedClient
@@ -16,6 +17,7 @@ from tests.sim.settings.of_groups import ACCEPT, REJECT, RELEASE, Worker
 from tests.support.security.pki import Authority
 
 from odradek.client.patterns.worker.dead_letters import dead_letter_topic
+from odradek.node.queues.state import key_order
 from odradek.proto.kafka.record_batch import TRANSACTIONAL
 from odradek.storage.disk.port import DiskError
 
@@ -461,10 +463,11 @@ def a_queue_reaches_its_limit(stage):
 
 @scenario("One key blocks an ordered queue", SINGLE)
 def one_key_fills_the_look_ahead(stage):
-    worker = _queue(stage, ordered=True, configs={"odradek.share.max.open.records": 100})
-    stage.write("q", times=110)
-    assert worker.fetch() == [0]
-    assert worker.fetch() == [], "the queue has looked as far as it may"
+    worker = _queue(stage, ordered=True)
+    with patch.object(key_order, "WAITING_MAX", 100):
+        stage.write("q", times=110)
+        assert worker.fetch() == [0]
+        assert worker.fetch() == [], "the queue has looked as far as it may"
     yield stage.node
     stage.admin("purge_queue", "q")
 

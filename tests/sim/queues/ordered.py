@@ -13,7 +13,7 @@ from odradek.proto.kafka.messages.share import (
     ShareFetchRequest,
     ShareFetchResponse,
 )
-from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, ORDERED
+from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, ORDERED, QUEUE_MARK
 
 _NUMBERS = count()
 
@@ -34,7 +34,7 @@ class OrderedQueue:
             DEAD_LETTER_TOPIC: f"dlq.{self.name}",
             "share.isolation.level": "read_committed",
         }
-        self.configure(own | dict(configs))
+        self.configure(QUEUE_MARK | own | dict(configs))
         topics = [{"topic_name": self.name, "partitions": [{"start_offset": 0}]}]
         assert not stage.ask("ALTER_SHARE_GROUP_OFFSETS", group_id=self.name, topics=topics).error_code
 
@@ -109,10 +109,10 @@ class Consumer:
         (answer,) = self._partitions_of(self.begin_settling(offsets, kind))
         assert ErrorCode(answer.error_code) is ErrorCode.NONE
 
-    def drain(self):
+    def drain(self, wait_ms=600):
         """Accept all that comes, and return the offsets of each fetch."""
         rounds = []
-        while offsets := self.fetch():
+        while offsets := self.fetch(wait_ms=wait_ms):
             rounds.append(offsets)
             self.settle(offsets)
         return rounds

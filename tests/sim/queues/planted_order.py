@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from tests.sim.cluster import Patches
 
 from odradek.node.queues.state import look_ahead
@@ -27,15 +25,14 @@ def ordered_keys_forgotten_on_load(patch: Patches) -> None:
 
     def forgetful(self: OpenRecords, order: KeyOrder) -> None:
         original(self, order)
-        for offset in sorted(order.unread):
-            look_ahead.join(self, order, offset, None)
+        look_ahead.unblock(self, [offset for offset in sorted(order.unread) if order.join(offset, None)])
 
     patch.setattr(OpenRecords, "keep_order", forgetful)
 
 
 def ordered_records_join_before_all_lanes_have_passed_them(patch: Patches) -> None:
-    def unhindered(queue: Any, order: KeyOrder, log: Any) -> list[int] | None:
-        return sorted(order.unread) if order.may_join and log.end_offset >= queue.taken_end else None
+    def unhindered(order: KeyOrder, end: int) -> list[int]:
+        return sorted(order.unread)
 
     patch.setattr(look_ahead, "next_to_join", unhindered)
 

@@ -18,6 +18,7 @@ from odradek.node.metadata.image import ResourceType
 from odradek.node.queues.consuming import pending_verdicts
 from odradek.node.queues.leader import key_reader
 from odradek.node.queues.leader.reader import decode_batches
+from odradek.node.queues.state import key_order
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.compression import ZSTD
 from odradek.proto.kafka.messages.between_nodes import ShareCounts
@@ -33,6 +34,10 @@ def header(name, value):
     return [(f"odradek.{name}", str(value).encode())]
 
 
+def numbered(count):
+    return [b"%d" % number for number in range(count)]
+
+
 @pytest.fixture(scope="module")
 def stage():
     with listening(Stage(brokers=2)) as started:
@@ -42,6 +47,12 @@ def stage():
 @pytest.fixture
 def queue(stage):
     return OrderedQueue(stage)
+
+
+@pytest.fixture
+def short_look_ahead(monkeypatch):
+    """Queues stop after their first look ahead, which takes 256 records."""
+    monkeypatch.setattr(key_order, "WAITING_MAX", 100)
 
 
 @contextmanager
@@ -259,8 +270,7 @@ def test_the_backlog_of_one_key_is_passed_and_its_large_batch_decoded_once(queue
     assert len(decoded) == 1
 
 
-def test_an_operator_sees_what_waits_and_the_key_that_fills_the_look_ahead(stage):
-    queue = OrderedQueue(stage, {MAX_OPEN: 100})
+def test_an_operator_sees_what_waits_and_the_key_that_fills_the_look_ahead(queue, short_look_ahead):
     queue.publish("bb" + "a" * 50)
     consumer = Consumer(queue)
     assert consumer.fetch() == [0, 2]
@@ -269,10 +279,79 @@ def test_an_operator_sees_what_waits_and_the_key_that_fills_the_look_ahead(stage
     (entry,) = queue.manage("PEEK", "READY", limit=1).entries
     assert iter_records(entry.batch)[0].offset == 1
 
-    queue.publish("a" * 50 + "c")
+    queue.publish("a" * 256 + "c")
     assert consumer.fetch() == []
     counts = queue.manage("DESCRIBE").counts
-    assert (counts.ready, counts.blocked, counts.blocking_key) == (101, 98, b"a")
+    assert (counts.ready, counts.blocked, counts.blocking_key) == (307, 306, b"a")
+    assert counts.stop is None
+
+
+def test_records_that_wait_behind_a_key_do_not_count_as_busy(stage):
+    queue = OrderedQueue(stage, {MAX_OPEN: 100, BACKOFF: 60_000})
+    queue.publish("a" * 600 + "b")
+    consumer = Consumer(queue)
+    assert consumer.fetch(most=1) == [0]
+    consumer.settle([0], RELEASE)
+    assert consumer.fetch() == [600]
+
+
+def test_an_urgent_record_passes_a_backlog_of_other_keys_but_not_its_own_key(queue):
+    queue.publish(numbered(1_500))
+    queue.publish([b"7", b"urgent"], headers=header("priority", 7))
+    consumer = Consumer(queue)
+    assert consumer.fetch(most=1) == [1_501]
+    assert consumer.fetch(most=10) == list(range(10))
+    consumer.settle([7])
+    assert consumer.fetch(most=1) == [1_500]
+
+
+def test_a_tenant_takes_turns_with_the_backlog_of_another(queue):
+    queue.publish(numbered(1_500), headers=header("tenant", "large"))
+    queue.publish("abcda", headers=header("tenant", "small"))
+    assert Consumer(queue).fetch(most=6) == [0, 1, 2, 1_500, 1_501, 1_502]
+
+
+def test_a_look_ahead_for_an_urgent_record_does_not_raise_the_limit_of_busy_ones(stage):
+    queue = OrderedQueue(stage, {MAX_OPEN: 100, BACKOFF: 60_000})
+    queue.publish(numbered(300))
+    queue.publish("u", headers=header("priority", 7))
+    consumer = Consumer(queue)
+    assert consumer.fetch() == [*range(50), 300]
+    consumer.settle(range(50), RELEASE)
+    assert consumer.fetch() == []
+    assert queue.manage("DESCRIBE").counts.stop.is_partial
+    queue.publish("v", headers=header("priority", 7))
+    assert consumer.fetch() == [301]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("between", ["nothing", "other keys", "another tenant"])
+def test_other_keys_go_on_behind_120_000_records_also_at_a_new_leader(stage, between):
+    queue = OrderedQueue(stage, {BACKOFF: 3_600_000})
+    queue.publish("a")
+    consumer = Consumer(queue, is_stream=True)
+    consumer.settle(consumer.fetch(), RELEASE)
+    for _ in range(120):
+        if between == "other keys":
+            queue.publish("a-" * 1_000)
+        else:
+            queue.publish("a" * 1_000)
+        if between == "another tenant":
+            queue.publish("-", headers=header("tenant", "t"))
+    queue.publish("b")
+    end = queue.leader.broker.node.replicas.get(queue.name, 0).replica.log_end_offset
+    rounds = consumer.drain(wait_ms=2_500)
+    assert max(chain(*rounds)) == end - 1
+    counts = queue.manage("DESCRIBE").counts
+    assert (counts.ready, counts.blocked, counts.blocking_key) == (120_000, 120_000, None)
+
+    queue.move_leader()
+    queue.publish("ac")
+    successor = Consumer(queue)
+    assert (successor.fetch(wait_ms=2_500) or successor.fetch(wait_ms=2_500)) == [end + 1]
+    queue.publish("d")
+    assert successor.fetch() == []
+    assert queue.manage("DESCRIBE").counts.blocking_key == b"a"
 
 
 @pytest.mark.ci
@@ -308,9 +387,10 @@ def alias_client(queue):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("backlog", [1, 150], ids=["short", "beyond the look-ahead"])
-def test_a_get_finds_nothing_behind_a_busy_key_and_the_successor_right_after_the_ack(stage, backlog):
-    queue = OrderedQueue(stage, {MAX_OPEN: 100})
+@pytest.mark.parametrize("backlog", [1, 300], ids=["short", "beyond the look-ahead"])
+def test_a_get_finds_nothing_behind_a_busy_key_and_the_successor_right_after_the_ack(
+    queue, short_look_ahead, backlog
+):
     queue.publish("a", value=b"first")
     queue.publish("a" * backlog, value=b"later")
     client = alias_client(queue)
@@ -370,10 +450,10 @@ def test_an_amqp_consumer_that_has_lost_its_node_has_time_to_finish(ending):
         assert other.drain() == [[0], [1]]
 
 
-def test_only_a_reader_of_the_topic_is_told_the_key_that_fills_the_look_ahead():
+def test_only_a_reader_of_the_topic_is_told_the_key_that_fills_the_look_ahead(short_look_ahead):
     with Stage(AUTHORIZER | {"allow.everyone.if.no.acl.found": "true", "super.users": ""}) as stage:
-        queue = OrderedQueue(stage, {MAX_OPEN: 100})
-        queue.publish("a" * 101)
+        queue = OrderedQueue(stage)
+        queue.publish("a" * 102)
         assert Consumer(queue).fetch() == [0]
         assert Consumer(queue).fetch() == []
 
@@ -388,7 +468,7 @@ def test_only_a_reader_of_the_topic_is_told_the_key_that_fills_the_look_ahead():
         allowed["resource_pattern_type"] = allowed.pop("pattern_type")
         assert not stage.ask("CREATE_ACLS", creations=[allowed]).results[0].error_code
         stage.wait(0.1)
-        assert (counts().blocked, counts().blocking_key) == (99, None)
+        assert (counts().blocked, counts().blocking_key) == (101, None)
 
 
 def order(stage, group_id, **fields):

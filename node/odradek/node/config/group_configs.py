@@ -94,7 +94,7 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
      " partition gets an equal part of the limit. With 0, there is no limit."),
     ("odradek.share.max.open.records", "INT", "20000", "100..100000",
      "Maximum number of records per partition that are in progress or waiting for a retry. At the limit, delivery of"
-     " new records pauses."),
+     " new records pauses. Records that wait behind their key in an ordered queue do not count."),
     (ORDERED, "BOOLEAN", "false", "",
      "Whether the records with one key are delivered one after the other, each when the one before it is finished."
      " Records with different keys are still delivered in parallel. The order holds within a partition."),

@@ -2,6 +2,9 @@
 
 `state/look_ahead` has the rules. Records are taken only during a fetch, which has checked that cursors may move. Their
 keys are read in time slices, which may go on after it.
+
+A fetch gets nothing while the look-ahead is on its way to records that would go first, by their priority or their
+tenant's turn. It waits only for the part of the log that was there when it came, so publishers cannot starve it.
 """
 
 from __future__ import annotations
@@ -17,19 +20,24 @@ from odradek.node.queues.leader.key_reader import KeyReader
 from odradek.node.queues.state import look_ahead
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.key_order import KeyOrder
-from odradek.node.queues.state.open_records import Span
+from odradek.node.queues.state.open_records import READY, Span
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
 from odradek.storage.log.retention import NEVER
 
 _ROUNDS_MAX: Final = 4
 """How often one fetch takes records, before it gives way to other requests."""
+_UNSTORED_MAX: Final = 1_000
+"""The look-ahead waits for a write after so many changes, because a write is built and applied without a pause."""
 
 
 class Ordering:
     """Keeps a loaded queue in order by key, until `stop`. It calls `serve_soon` when it has read keys after a fetch."""
 
     __slots__ = (
+        "_awaited_end",
+        "_awaits_write",
         "_failure",
+        "_joined_end",
         "_keys",
         "_order",
         "_queue",
@@ -54,6 +62,12 @@ class Ordering:
         """The reading of keys that goes on in the background."""
         self._failure: ShareError | None = None
         """Why the last reading has failed. The next fetch gets it."""
+        self._joined_end = 0
+        """The records below it have joined their lines, except late ones."""
+        self._awaited_end = NEVER
+        """While fetches wait for the look-ahead, the end of the log at the first of them."""
+        self._awaits_write = False
+        """Whether the last look ahead has ended at `_UNSTORED_MAX`."""
         queue.open.keep_order(self._order)
 
     def stop(self) -> None:
@@ -73,15 +87,31 @@ class Ordering:
         queue = self._queue
         queue.end_backoffs(log.wall_ms)
         next_ms = self._look_ahead(most, log)
-        had_enough = look_ahead.has_enough(queue.open, most)
-        spans = queue.acquire(member_id, most, log, risk_max)
-        if had_enough and not (spans or look_ahead.has_enough(queue.open, most)):  # they have expired
-            next_ms = 0
+        is_under_way = next_ms == 0 or self._reading is not None or self._awaits_write
+        if is_under_way and self._holds_back(most, log):
+            spans = []
+            queue.is_refusing = False
+        else:
+            self._awaited_end = NEVER
+            ready = queue.open.counts[READY]
+            spans = queue.acquire(member_id, most, log, risk_max)
+            if (
+                not spans and queue.open.counts[READY] < ready
+            ):  # they have expired, which makes room for others
+                next_ms = 0
         queue.next_ms = min(queue.next_ms, next_ms)
-        if self._order.needs_write:
+        if self._order.needs_write or self._awaits_write:
             queue.require_write()
             self._write_soon()
         return spans
+
+    def _holds_back(self, wanted: int, log: LogMoment) -> bool:
+        """Whether a fetch is to wait for the look-ahead, although records are ready."""
+        self._awaited_end = min(self._awaited_end, log.end_offset)
+        if self._joined_end >= self._awaited_end:
+            return False
+        sought = look_ahead.sought_lanes(self._queue, wanted, log, self._joined_end)
+        return look_ahead.would_overtake(self._queue.open, sought)
 
     @property
     def is_reading(self) -> bool:
@@ -90,16 +120,22 @@ class Ordering:
 
     def has_read_keys(self, log: LogMoment) -> bool:
         """Whether the last `acquire` knew the keys of all records that it could reach."""
-        return self._reading is None and look_ahead.next_to_join(self._queue, self._order, log) == []
+        if self._reading is not None or self._awaits_write:
+            return False
+        return look_ahead.has_all_joined(self._queue, self._order, log)
 
     def _look_ahead(self, wanted: int, log: LogMoment) -> int:
         """Work a little on making so many records deliverable. Returns when to go on, as `ShareQueue.next_ms` does."""
         queue = self._queue
         queue.next_ms = NEVER
+        self._awaits_write = False
         for _ in range(_ROUNDS_MAX):
+            if len(queue.open.changed) >= _UNSTORED_MAX:
+                self._awaits_write = True
+                return queue.next_ms
             if look_ahead.free_keys(queue.open, self._order) or look_ahead.take_late(queue, log):
                 continue
-            if not self._read_keys(log) or look_ahead.has_enough(queue.open, wanted):
+            if not (self._read_keys(log) and look_ahead.sought_lanes(queue, wanted, log, self._joined_end)):
                 return queue.next_ms
             if not look_ahead.take_next(queue, self._order, log):
                 return queue.next_ms
@@ -110,16 +146,17 @@ class Ordering:
         if self._reading is not None:
             return False
         self._raise_failure()
-        offsets = look_ahead.next_to_join(self._queue, self._order, log)
-        if offsets is None:
+        end = look_ahead.passed_end(self._queue, self._order, log)
+        if end is None:
             return False
-        if offsets:
+        if self._order.unread and (offsets := look_ahead.next_to_join(self._order, end)):
             reading = slices.spawn(self._join(offsets))
             if not reading.done():
                 self._reading = reading
                 reading.add_done_callback(self._on_read)
                 return False
             self._raise_failure()
+        self._joined_end = end
         return True
 
     def _on_read(self, reading: asyncio.Future[None]) -> None:
@@ -138,19 +175,25 @@ class Ordering:
         order = self._order
         keys = self._keys
         end = max(offsets) + 1
+        firsts: list[int] = []
         try:
             for offset in offsets:
                 if offset not in keys.offsets and offset in order.unread:
+                    if firsts:
+                        look_ahead.unblock(self._queue.open, firsts)
+                        firsts = []
                     if offset != offsets[0]:
                         yield from self._pause()
                     if not order.has_joined(offset):
                         yield from keys.read(offset, end)
                 if not order.may_join:
                     break
-                if offset in order.unread:  # it may have ended during a pause
-                    look_ahead.join(self._queue.open, order, offset, keys.keys.get(offset))
+                is_unread = offset in order.unread  # it may have ended during a pause
+                if is_unread and order.join(offset, keys.keys.get(offset)):
+                    firsts.append(offset)
         except ShareError as failure:
             self._failure = failure.with_traceback(None)
+        look_ahead.unblock(self._queue.open, firsts)
         keys.forget_batches()
 
     def _pause(self) -> Steps[None]:

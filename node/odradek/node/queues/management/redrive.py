@@ -179,7 +179,7 @@ class Redrive:
         """Return how many letters the next step may take."""
         queue = self._queue
         limit = self._request.limit
-        is_full = len(queue.open.spans) + len(queue.progress.letters) >= queue.settings.max_open
+        is_full = len(queue.open.spans) + len(queue.progress.letters) >= queue.settings.max_taken
         if is_full or self._share.queue is not queue or after(0) > self._deadline:
             return 0
         return min(limit - self._response.changed, _LETTERS_AT_ONCE) if limit > 0 else _LETTERS_AT_ONCE
@@ -238,7 +238,7 @@ async def remove_letter(
 async def _redrive_one(share: SharePartition, queue: ShareQueue, own: OwnLetter, *, copies: bool) -> None:
     if _is_lane_unknown(share, own.record_offset):
         raise ShareError(ErrorCode.LEADER_NOT_AVAILABLE, "the new leader is catching up")
-    if len(queue.open.spans) >= queue.settings.max_open:
+    if len(queue.open.spans) >= queue.settings.max_taken:
         message = "the queue is at odradek.share.max.open.records: repeat this when workers have caught up"
         raise ShareError(ErrorCode.POLICY_VIOLATION, message)
     if _reopen(share, queue, own.record_offset):

@@ -18,9 +18,13 @@ from hashlib import blake2b
 from itertools import filterfalse
 from typing import Final
 
+from odradek.node.queues.state.settings import WAITING_MAX
+
 KEY_BYTES_KEPT: Final = 64
 """A line keeps so much of its key, and a digest in place of the rest."""
 _DIGEST_BYTES: Final = 16
+_FULL_PART: Final = 0.9
+"""Busy workers keep lines that are full a little below their limit."""
 
 
 def short_key(key: bytes | None) -> bytes | None:
@@ -50,6 +54,8 @@ class KeyOrder:
         "_lines",
         "_writes_begun",
         "_writes_stored",
+        "delivered",
+        "is_full",
         "needs_write",
         "unread",
         "waiting",
@@ -58,8 +64,12 @@ class KeyOrder:
     def __init__(self) -> None:
         self.unread: set[int] = set()
         """The offsets that are to be passed to `join`."""
+        self.delivered: set[int] = set()
+        """Those of them that a member has had."""
         self.waiting = 0
         """How many records are in a line, and not its first."""
+        self.is_full = False
+        """Whether those have exceeded `WAITING_MAX`, and have stayed near it since."""
         self.needs_write = False
         """Whether records wait for a write of the queue that has not begun."""
         self._lines: dict[bytes, KeyLine] = {}
@@ -87,6 +97,14 @@ class KeyOrder:
         self.unread.update(filterfalse(self._is_waiting, offsets))
         return False
 
+    def note_delivered(self, first: int, end: int) -> None:
+        self.delivered.update(self.unread.intersection(range(first, end)))
+
+    @property
+    def has_room(self) -> bool:
+        """Whether the queue may look further ahead."""
+        return self.waiting <= WAITING_MAX
+
     def _is_waiting(self, offset: int) -> bool:
         line = self._line_of.get(offset)
         return line is not None and line.offsets[0] != offset
@@ -113,6 +131,8 @@ class KeyOrder:
         """Put an unread record into the line of its `short_key`, and return whether it may be delivered."""
         assert self.may_join, (self._writes_stored, self._joins_after_write)
         self.unread.remove(offset)
+        if offset in self.delivered:
+            self.delivered.remove(offset)
         if offset in self._line_of:
             return self._is_first(offset)
         if key is None:
@@ -125,12 +145,16 @@ class KeyOrder:
         else:
             insort(line.offsets, offset, lo=1)
             self.waiting += 1
+            if self.waiting > WAITING_MAX:
+                self.is_full = True
         self._line_of[offset] = line
         return len(line.offsets) == 1
 
     def on_finished(self, first: int, end: int) -> None:
         for offset in range(first, end):
-            self.unread.discard(offset)
+            if offset in self.unread:
+                self.unread.remove(offset)
+                self.delivered.discard(offset)
             if offset not in self._line_of:
                 self.await_write()
             elif self._line_of[offset] is None:
@@ -167,6 +191,8 @@ class KeyOrder:
             del self._lines[line.key]
             return None
         self.waiting -= 1
+        if self.waiting < _FULL_PART * WAITING_MAX:
+            self.is_full = False
         if line.offsets[0] == offset:
             del line.offsets[0]
             return line.offsets[0]

@@ -1,7 +1,9 @@
 """Decides which records an ordered queue takes, and in which order they join the lines of their keys. Pure.
 
 Each record is opened *blocked*: it is READY, but no member finds it. It is unblocked when it is the first of its line
-(`key_order`). The queue looks ahead until it has enough such records, or `max_open` open ones.
+(`key_order`). Among such records, a fetch follows priorities and tenants as in any queue. So the queue looks ahead
+until no lane is *sought*: none has further records that could get into the fetch. It ends earlier if more than
+`WAITING_MAX` records wait behind their keys, or `max_taken` are open.
 
 Records join in the order of their offsets, whatever their lanes. So one waits until the cursors of all lanes have
 passed it. There are two exceptions:
@@ -15,33 +17,74 @@ passed it. There are two exceptions:
 
 from __future__ import annotations
 
-from itertools import chain
+from bisect import bisect_left
+from itertools import groupby, product
 from typing import Final
 
 from odradek.node.queues.state.key_order import KEY_BYTES_KEPT, KeyOrder
-from odradek.node.queues.state.open_records import REDRIVEN, OpenRecords
+from odradek.node.queues.state.open_records import READY, REDRIVEN, OpenRecords
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
-from odradek.proto.queue_headers import DEFAULT_LANE
+from odradek.node.queues.state.room import room_in_lane
+from odradek.proto.queue_headers import DEFAULT_LANE, LANES_PER_PRIORITY
 from odradek.storage.queue.index import QueueIndex
 from odradek.storage.queue.run import ranges_of
 
-_WANTED: Final = 32
-"""The look-ahead takes records as a fetch of this size does."""
-_REDRIVEN_AT_ONCE_MAX: Final = 100
+_TAKEN_AT_ONCE: Final = 256
+"""The lanes share this, because a lane's records stay unread until all other lanes have passed them."""
+_REDRIVEN_PER_TAKE: Final = 32
+_REDRIVEN_TAKES_MAX: Final = 100
 _FREED_AT_ONCE_MAX: Final = 500
-_FULL_PART: Final = 0.9
-"""Busy workers keep a look-ahead that is full a little below its limit."""
+_MANY_READY: Final = 100
+"""With so many keys ready to go, a queue lacks workers, and no key is to blame."""
 
 
-def has_enough(records: OpenRecords, wanted: int) -> bool:
-    """Whether so many records may be delivered to any member. Some members refuse suspects."""
+# -- seeking
+
+
+def sought_lanes(queue: ShareQueue, wanted: int, log: LogMoment, joined_end: int) -> list[int]:
+    """Return the lanes whose records from `joined_end` on could get into a fetch of this size."""
+    index = log.queue_index
+    ends = {DEFAULT_LANE: log.end_offset} if index is None else index.lanes
+    if len(ends) == 1:
+        ((lane, end),) = ends.items()
+        if end <= joined_end:
+            return []
+        most = min(wanted, room_in_lane(queue.open, queue.settings, lane, index))
+        return [lane] if _count_ready(queue.open, lane, most) < most else []
+    sought = []
+    for _, of_priority in groupby(sorted(ends, reverse=True), _priority_of):
+        found = 0
+        for lane in of_priority:
+            most = min(wanted, room_in_lane(queue.open, queue.settings, lane, index))
+            ready = _count_ready(queue.open, lane, most)
+            if ready < most and ends[lane] > joined_end:
+                sought.append(lane)
+            found += ready
+        wanted -= found
+        if wanted <= 0:
+            break
+    return sought
+
+
+def would_overtake(records: OpenRecords, sought: list[int]) -> bool:
+    """Whether a fetch would now get records of another lane in place of those that are sought."""
+    pairs = product(sought, records.ready)
+    return any(lane != other and _priority_of(lane) >= _priority_of(other) for lane, other in pairs)
+
+
+def _priority_of(lane: int) -> int:
+    return lane // LANES_PER_PRIORITY
+
+
+def _count_ready(records: OpenRecords, lane: int, most: int) -> int:
+    """Count up to `most` records of a lane that may be delivered to any member. Some members refuse suspects."""
     count = 0
-    for span in chain.from_iterable(records.ready.values()):
+    for span in records.ready.get(lane, ()):
         if not span.suspicion:
             count += span.end - span.first
-        if count >= wanted:
-            return True
-    return False
+        if count >= most:
+            return most
+    return count
 
 
 # -- taking
@@ -57,62 +100,71 @@ def take_late(queue: ShareQueue, log: LogMoment) -> bool:
         return False
     for lane in filter(index.has_delays, index.lanes):
         passed = log._replace(end_offset=min(log.end_offset, queue.cursors[lane].offset))
-        if queue.take(lane, _WANTED, passed):
+        if queue.take(lane, _TAKEN_AT_ONCE, passed):
             return True
     return False
 
 
 def _admit_redriven(queue: ShareQueue, lane: int, log: LogMoment) -> bool:
-    admitted = 0
-    while admitted < _REDRIVEN_AT_ONCE_MAX and lane in queue.open.redriven and queue.take(lane, _WANTED, log):
-        admitted += 1
-    return admitted > 0
+    for takes in range(_REDRIVEN_TAKES_MAX):
+        if not (lane in queue.open.redriven and queue.take(lane, _REDRIVEN_PER_TAKE, log)):
+            return takes > 0
+    return True
 
 
 def take_next(queue: ShareQueue, order: KeyOrder, log: LogMoment) -> bool:
     """Move the cursor that is furthest behind. True if it has moved. May raise DiskError.
 
     The unread records wait for that cursor, and so must not use up its room."""
+    if not order.has_room:
+        return False
     if log.queue_index is None:
-        return queue.take(DEFAULT_LANE, _WANTED, log)
-    lane = _hindmost_lane(queue, log.queue_index)
-    return lane is not None and queue.take(lane, _WANTED, log, spare=len(order.unread))
+        return queue.take(DEFAULT_LANE, _TAKEN_AT_ONCE, log)
+    cursors = _unfinished_cursors(queue, log.queue_index)
+    if not cursors:
+        return False
+    _, hindmost = min(cursors)
+    return queue.take(hindmost, _TAKEN_AT_ONCE // len(cursors), log, spare=len(order.unread))
 
 
-def _hindmost_lane(queue: ShareQueue, index: QueueIndex) -> int | None:
-    """Return the lane with the lowest cursor among those that have further records."""
-    unfinished = [lane for lane, end in index.lanes.items() if queue.cursors[lane].offset < end]
-    return min(unfinished, key=lambda lane: queue.cursors[lane].offset, default=None)
+def _unfinished_cursors(queue: ShareQueue, index: QueueIndex) -> list[tuple[int, int]]:
+    """Return the offset of the cursor and the lane, for each lane that has further records."""
+    cursors = queue.cursors
+    return [(cursors[lane].offset, lane) for lane, end in index.lanes.items() if cursors[lane].offset < end]
 
 
 # -- joining and leaving
 
 
-def next_to_join(queue: ShareQueue, order: KeyOrder, log: LogMoment) -> list[int] | None:
-    """Return the unread offsets whose turn it is, in that order. None if the records have to wait."""
+def passed_end(queue: ShareQueue, order: KeyOrder, log: LogMoment) -> int | None:
+    """Return the offset that all cursors have passed. None if no record may join now."""
     index = log.queue_index
     end = log.end_offset if index is None else min(log.end_offset, index.end_offset)
-    if not order.may_join or end < queue.taken_end:  # a new leader's log and index catch up first
+    taken_end = queue.taken_end
+    if not order.may_join or end < taken_end:  # a new leader's log and index catch up first
         return None
-    if not order.unread:
-        return []
-    hindmost = None if index is None else _hindmost_lane(queue, index)
-    passed_end = end if hindmost is None else queue.cursors[hindmost].offset
-    delivered: list[int] = []
-    others: list[int] = []
-    for first, stop in ranges_of(sorted(order.unread)):
-        for span in queue.open.overlapping(first, stop):
-            start = max(first, span.first)
-            if span.deliveries:
-                delivered += range(start, min(stop, span.end, end))
-            else:
-                others += range(start, min(stop, span.end, passed_end))
-    return delivered + others
+    if index is None:
+        return taken_end
+    offset, _ = min(_unfinished_cursors(queue, index), default=(end, DEFAULT_LANE))
+    return offset
 
 
-def join(records: OpenRecords, order: KeyOrder, offset: int, key: bytes | None) -> None:
-    if order.join(offset, key):
-        _unblock(records, offset)
+def next_to_join(order: KeyOrder, end: int) -> list[int]:
+    """Return the unread offsets whose turn it is, in that order, given `passed_end`. Some may come twice."""
+    offsets = sorted(order.unread)
+    return sorted(order.delivered) + offsets[: bisect_left(offsets, end)]
+
+
+def has_all_joined(queue: ShareQueue, order: KeyOrder, log: LogMoment) -> bool:
+    """Whether the only unread records are those that wait for the cursor of another lane."""
+    end = passed_end(queue, order, log)
+    return end is not None and not order.delivered and min(order.unread, default=end) >= end
+
+
+def unblock(records: OpenRecords, firsts: list[int]) -> None:
+    """Let members find records that have become the first of their lines. They may be in any state, or finished."""
+    for first, end in ranges_of(sorted(firsts)):
+        _unblock(records, first, end)
 
 
 def free_keys(records: OpenRecords, order: KeyOrder) -> bool:
@@ -122,13 +174,12 @@ def free_keys(records: OpenRecords, order: KeyOrder) -> bool:
             return False
         successor = order.leave()
         if successor is not None:
-            _unblock(records, successor)
+            _unblock(records, successor, successor + 1)
     return True
 
 
-def _unblock(records: OpenRecords, offset: int) -> None:
-    """Let members find a record that has become the first of its line. It may be in any state, or finished."""
-    for span in records.isolate(offset, offset + 1):
+def _unblock(records: OpenRecords, first: int, end: int) -> None:
+    for span in records.isolate(first, end):
         if span.is_blocked:
             records.unblock(span)
 
@@ -140,14 +191,16 @@ def may_deliver(queue: ShareQueue, log: LogMoment, ready: int) -> bool:
     """Whether a fetch may get one of the queue's `ready` records before another record ends."""
     records = queue.open
     order = records.order
-    if order is None or records.ready or next_to_join(queue, order, log) != []:
+    if order is None:
         return ready > 0
-    has_room = _taken(records) - len(order.unread) < queue.settings.max_open
-    return has_room and ready > records.blocked - len(order.unread)
-
-
-def _taken(records: OpenRecords) -> int:
-    return sum(records.counts) - records.counts[REDRIVEN]
+    has_ready = any(room_in_lane(records, queue.settings, lane, log.queue_index) for lane in records.ready)
+    if has_ready or not has_all_joined(queue, order, log):
+        return ready > 0
+    taken = sum(records.counts) - records.counts[REDRIVEN] - len(order.unread)
+    if taken >= queue.settings.max_taken or not order.has_room:
+        return False
+    has_unseen = ready > records.counts[READY] - len(order.unread)
+    return has_unseen and bool(sought_lanes(queue, 1, log, joined_end=0))
 
 
 def count_blocked(queue: ShareQueue) -> int:
@@ -159,10 +212,10 @@ def count_blocked(queue: ShareQueue) -> int:
 def blocking_key(queue: ShareQueue) -> bytes | None:
     """Return the beginning of the key with the most records, if blocked records fill the look-ahead."""
     records = queue.open
-    taken = _taken(records)
-    if records.order is None or taken < _FULL_PART * queue.settings.max_open:
+    order = records.order
+    if order is None or not order.is_full or 2 * count_blocked(queue) < order.waiting:
         return None
-    line = records.order.longest_line()
-    if line is None or 2 * count_blocked(queue) < taken:
+    if records.counts[READY] - records.blocked >= _MANY_READY:
         return None
-    return line.key[:KEY_BYTES_KEPT]
+    line = order.longest_line()
+    return None if line is None else line.key[:KEY_BYTES_KEPT]

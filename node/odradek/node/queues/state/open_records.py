@@ -132,6 +132,8 @@ class OpenRecords:
         for span in self.spans:
             if order is not None and span.state != REDRIVEN:
                 order.unread.update(range(span.first, span.end))
+                if span.deliveries:
+                    order.note_delivered(span.first, span.end)
             span.is_blocked = order is not None and span.state == READY
             if order is None and span.state == READY:
                 self.ready.setdefault(span.lane, []).append(span)
@@ -177,6 +179,8 @@ class OpenRecords:
         span.is_lent = False
         if self.order is not None:
             span.is_blocked = state == READY and not self.order.admits(span.first, span.end)
+            if span.is_blocked and span.deliveries and self.order.unread:
+                self.order.note_delivered(span.first, span.end)
         self._index(span, span.end - span.first)
 
     def end_backoff(self, span: Span) -> None:

@@ -48,6 +48,7 @@ from odradek.node.queues.state.open_records import (
     Span,
 )
 from odradek.node.queues.state.progress import ShareProgress, cursors_of, store_skipped
+from odradek.node.queues.state.room import room_in_lane
 from odradek.node.queues.state.settings import COUNTED_DELIVERIES_MAX, ShareSettings
 from odradek.node.queues.state.suspects import FURTHER_RETRIAL, RETRIALS_MAX, risk_of
 from odradek.node.queues.state.unsure import UnsureRecords
@@ -316,6 +317,8 @@ class ShareQueue:
         """Lock up to `most` records of a lane, add their spans to `found`, and return how many they are."""
         if found and self._comes_alone(found[0]):
             return 0
+        if self.open.order is not None:
+            most = min(most, room_in_lane(self.open, self.settings, lane, log.queue_index))
         count = 0
         while count < most:
             span = self._next_ready(lane, most - count, log)
@@ -352,6 +355,8 @@ class ShareQueue:
             self.open.move(span, READY)
         if span.is_blocked:  # a claim, too
             self.open.unblock(span)
+            if self.open.order is not None and self.open.order.unread:
+                self.open.order.note_delivered(span.first, min(span.end, end))
         span = self.open.acquire(span, end)
         span.deliveries += 1
         span.member_id = member_id
@@ -429,10 +434,11 @@ class ShareQueue:
         """Move a lane's cursor, and open the records that it passes. Returns whether to look at the lane again.
 
         `spare` more records may be open than the settings allow."""
-        limit = self.settings.max_open
+        is_ordered = self.open.order is not None
+        limit = self.settings.max_taken if is_ordered else self.settings.max_open
         room = limit + spare - sum(self.open.counts) + self.open.counts[REDRIVEN]
         has_lanes = log.queue_index is not None and len(log.queue_index.lanes) > 1
-        if has_lanes and self.open.order is None:  # so that one tenant's failures leave room for the others
+        if has_lanes and not is_ordered:  # see `room`
             room = min(room, limit // 2 - self.open.in_lane[lane])
         if room <= 0:
             return False
@@ -441,7 +447,7 @@ class ShareQueue:
             self._admit_redriven(redriven[0], min(room, wanted))
             return True
         most = max(wanted, _TAKEN_AT_ONCE_MIN)
-        if not has_lanes and self.topic not in self.settings.bindings:
+        if not (has_lanes or is_ordered or self.topic in self.settings.bindings):
             # The records are consecutive, so many cost no more than few.
             most = max(most, min(_FETCHES_AHEAD * wanted, limit // _FETCHES_AHEAD))
         if log.queue_index is None:
@@ -497,6 +503,8 @@ class ShareQueue:
 
         Returns the offset after them. May raise DiskError."""
         reached = first
+        if self.open.order is not None:
+            end = min(end, first + room_in_lane(self.open, self.settings, like.lane, log.queue_index))
         log = log._replace(end_offset=end)
         self._fruitless_us = 0
         while reached < end and (span := self._next_ready(like.lane, end - reached, log)) is not None:

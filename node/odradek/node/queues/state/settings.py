@@ -29,6 +29,10 @@ _QUORUM_DELIVERY_LIMIT: Final = 20
 """RabbitMQ's default. Without a dead-letter exchange it would drop messages that nobody has acknowledged."""
 LOANS_MAX: Final = 120_000
 """How many messages of a queue may be lent at once."""
+WAITING_MAX: Final = 120_000
+"""An ordered queue looks no further ahead while more than so many records wait behind their keys."""
+_TAKEN_MAX: Final = 2 * LOANS_MAX
+"""No queue takes more records. Each may be stored as a range of its own, and all must fit one entry of a Raft log."""
 
 
 DEAD_LETTERS_SHARE_VERSION: Final = 2
@@ -83,6 +87,11 @@ class ShareSettings(NamedTuple):
     """After so many deliveries a record dies: at the next loan, or when a member releases it. 0 for never."""
     delays_block_keys: bool = False
     """Whether a delayed record is taken in its place, and backs off. Later records with its key then wait for it."""
+
+    @property
+    def max_taken(self) -> int:
+        """How many records may be open. An ordered queue has room for its look-ahead beside `max_open` busy ones."""
+        return min(self.max_open + WAITING_MAX, _TAKEN_MAX) if self.is_ordered else self.max_open
 
     def counts_like(self, other: ShareSettings) -> bool:
         """Whether both have the same length limit, and count the same records for it."""
@@ -155,7 +164,7 @@ def _for_loans(settings: ShareSettings, options: LendingOptions) -> ShareSetting
     return settings._replace(
         max_deliveries=COUNTED_DELIVERIES_MAX + 1,
         max_locks=LOANS_MAX,
-        max_open=LOANS_MAX if options.is_ordered else 2 * LOANS_MAX,  # one tenant gets half of the room
+        max_open=_TAKEN_MAX,  # one tenant gets half of the room
         is_ordered=options.is_ordered,
         is_lending=True,
         retention_ms=options.retention_ms,

@@ -10,6 +10,7 @@ from odradek.client import AccessDeniedError
 from odradek.client.cli import exits
 from odradek.client.cli.main import report
 from odradek.client.sync import Producer, QueueConsumer
+from odradek.node.queues.state import key_order
 
 STATES = ("ready", "in_progress", "backing_off", "delayed", "dead")
 
@@ -86,15 +87,15 @@ def test_create_sets_changes_and_removes_limits(odradek, described):
 
 
 @pytest.mark.ci
-def test_a_full_queue_and_a_blocking_key_are_shown(odradek, server, described):
-    look_ahead = "odradek.share.max.open.records=100"
-    odradek("queue", "create", "keyed", "--ordered", "--max-length", "110", "-c", look_ahead)
+def test_a_full_queue_and_a_blocking_key_are_shown(odradek, server, described, monkeypatch):
+    monkeypatch.setattr(key_order, "WAITING_MAX", 100)
+    odradek("queue", "create", "keyed", "--ordered", "--max-length", "110")
     with Producer(server) as producer:
         producer.send_many("keyed", [b"v"] * 110, keys=[b"busy\x1b"] * 110)
     with QueueConsumer(server, "keyed", credit=2) as worker:
         worker.receive()
         odradek("queue", "create", "keyed", "--max-length", "109")
-        queue = described("keyed", blocked=99, full=True)
+        queue = described("keyed", blocked=109, full=True)
         assert queue["ordered"] and queue["partitions"][0]["blocking_key"].startswith("busy")
         text = odradek("queue", "describe", "keyed").out
         assert "109 ready messages, then it refuses publishers" in text and "full:         yes" in text
@@ -102,6 +103,24 @@ def test_a_full_queue_and_a_blocking_key_are_shown(odradek, server, described):
         assert re.search(r"^keyed .* blocked,? ?full$", odradek("queue", "list").out, re.MULTILINE)
     odradek("queue", "create", "keyed", "--unordered", "--max-length", "none")
     assert described("keyed", ordered=False, full=False)["blocked"] == 0
+
+
+@pytest.mark.ci
+def test_a_queue_that_its_retries_have_stopped_is_shown(odradek, server, described):
+    limit = "odradek.share.max.open.records=100"
+    odradek("queue", "create", "retried", "-p", "1", "--backoff", "1h", "-c", limit)
+    with Producer(server) as producer:
+        producer.send_many("retried", [b"v"] * 101)
+    with QueueConsumer(server, "retried", credit=100) as worker:
+        for _ in range(100):
+            worker.release(worker.receive())
+    (partition,) = described("retried", backing_off=100)["partitions"]
+    setting, _, _ = limit.partition("=")
+    assert partition["stop"] == {"cause": "retries", "setting": setting, "limit": 100, "partial": False}
+    sentence = f"delivers no new messages, because too many wait for a retry ({limit})"
+    assert f"stopped:      retried/0 {sentence}" in odradek("queue", "describe", "retried").out
+    assert re.search(r"^retried .* stopped$", odradek("queue", "list").out, re.MULTILINE)
+    odradek("queue", "purge", "retried", "--yes")
 
 
 def test_an_ordered_queue_with_several_partitions_gets_a_warning(odradek):
