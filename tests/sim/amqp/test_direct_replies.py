@@ -145,13 +145,11 @@ def test_replies_for_a_node_that_does_not_answer_are_confirmed_at_once_and_dropp
     stage.until(lambda: not connection.held_bytes)
 
 
-def test_a_consumer_needs_create_and_a_reply_needs_write_on_the_prefix():
+def test_a_consumer_needs_no_permission_and_a_reply_needs_write_on_the_prefix():
     with secured_stage() as stage:
         teams = Teams(stage, "rpc")
         teams.root.declare("requests")
-        with pytest.raises(Closed, match="ACCESS_REFUSED"):
-            teams.user("eve", "WRITE requests").consume(REPLY_TO, no_ack=True)
-        requester = teams.user("ann", "CREATE amq.*", "WRITE requests")
+        requester = teams.user("ann", "WRITE requests")
         address = address_of(requester, teams.root)
         teams.grant("bob", f"WRITE {REPLY_TO}.*")
         teams.grant("eve", "WRITE amq.gen-*")

@@ -17,9 +17,7 @@ from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.amqp.replies.forwarding import Reply, size_of
 from odradek.node.api.amqp.frames import content_frames, method_frame
 from odradek.node.api.amqp.link import ClientLink
-from odradek.node.requests.api import Operation
 from odradek.node.runtime.memory_limit import MemoryClaim
-from odradek.proto.amqp.names import resource_name
 
 BACKLOG_BYTES_MAX: Final = 64 * 1024 * 1024
 
@@ -28,7 +26,7 @@ _warnings: Final = RateLimitedLog(log)
 
 
 class ReplyConsumer:
-    """One `basic.consume` of direct replies. `next_tag` returns the channel's next delivery tag. Raises AmqpError."""
+    """One `basic.consume` of direct replies. `next_tag` returns the channel's next delivery tag."""
 
     def __init__(
         self, link: ClientLink, channel: int, consumer_tag: str, next_tag: Callable[[], int]
@@ -36,7 +34,6 @@ class ReplyConsumer:
         topology = link.topology
         self.address = topology.new_name(link.service.replies.prefix)
         self.tag = consumer_tag
-        topology.require("queue.declare", Operation.CREATE, resource_name(topology.vhost, self.address))
         self._link = link
         self._channel = channel
         self._next_tag = next_tag

@@ -199,6 +199,13 @@ class ConsoleApp:
             raise HttpRefusalError(HTTPStatus.NOT_IMPLEMENTED, message)
         return rpc
 
+    def _challenges(self, request: Request) -> list[str]:
+        if "origin" in request.headers or request.headers.get("sec-fetch-site") == "same-origin":
+            return ['Session realm="odradek"']  # for Basic, a browser would open a dialog of its own over the page
+        if is_for_management(request.scope):
+            return challenges(self._node, management.REALM)
+        return challenges(self._node)
+
     def _refusal(self, request: Request, refusal: StatusError) -> Response:
         is_for_person = request.method == "GET" and "text/html" in request.headers.get("accept", "")
         if is_for_management(request.scope):
@@ -210,8 +217,6 @@ class ConsoleApp:
         else:
             response = protocol.error_response(refusal)
         if refusal.status is StatusCode.UNAUTHENTICATED:
-            # For Basic a browser would open a dialog of its own over the page.
-            is_browser = "origin" in request.headers or request.headers.get("sec-fetch-site") == "same-origin"
-            for challenge in ['Session realm="odradek"'] if is_browser else challenges(self._node):
+            for challenge in self._challenges(request):
                 response.headers.append("www-authenticate", challenge)
         return response

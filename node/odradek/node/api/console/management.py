@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import ExitStack
 from http import HTTPStatus
+from typing import Final
 
 from starlette.requests import Request
 from starlette.responses import Response
@@ -23,6 +24,9 @@ from odradek.node.api.management.routes import ApiRoute, find_route
 from odradek.node.node import Node
 from odradek.node.queues.errors import QueueError
 from odradek.proto.kafka.errors import ErrorCode
+
+REALM: Final = "RabbitMQ Management"
+"""Some of Nagios' checks send their password only to this realm."""
 
 
 async def serve(node: Node, logins: HttpLogins, request: Request, until_sent: ExitStack) -> Response:

@@ -15,7 +15,6 @@ from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.authentication.authenticator import Login, LoginError, TryLaterError
 
-_BASIC: Final = 'Basic realm="odradek", charset="UTF-8"'
 _BEARER: Final = 'Bearer realm="odradek"'
 
 
@@ -31,10 +30,11 @@ def authorization_of(request: Request) -> str | None:
     return ",".join(request.headers.getlist("authorization")) or None
 
 
-def challenges(node: Node) -> list[str]:
+def challenges(node: Node, basic_realm: str = "odradek") -> list[str]:
     """Return the values of `WWW-Authenticate` for a listener with logins."""
     mechanisms = node.authenticator.listeners[HTTP_LISTENER].names
-    return sorted({_BEARER if name == "OAUTHBEARER" else _BASIC for name in mechanisms})
+    basic = f'Basic realm="{basic_realm}", charset="UTF-8"'
+    return sorted({_BEARER if name == "OAUTHBEARER" else basic for name in mechanisms})
 
 
 async def identify(node: Node, request: Request, authorization: str | None) -> Login:

@@ -40,7 +40,8 @@ async def test_it_takes_the_logins_of_the_cluster_and_audits_changes(start, with
     for authorization in None, basic("root", "wrong"):
         answer = await api.send("GET", "/api/health/checks/alarms", authorization=authorization)
         assert (answer.status, answer.json["error"]) == (401, "not_authorized")
-        assert answer.headers["www-authenticate"].startswith("Basic")  # .NET sends a password only after this
+        # .NET sends a password only after this, and Nagios' checks only to this realm.
+        assert answer.headers["www-authenticate"].startswith('Basic realm="RabbitMQ Management"')
     for authorization in basic("alice"), f"Bearer {token('alice')}":
         assert (await api.send("GET", "/api/whoami", authorization=authorization)).json["name"] == "alice"
     assert (await api.send("DELETE", QUEUE, authorization=basic("alice"))).status == 401
