@@ -3,6 +3,8 @@
 `tests/unit/node/api/console/test_management.py` has the logins and `odradek.http.api`.
 """
 
+from urllib.parse import quote
+
 import pytest
 from tests.sim.amqp.staged import listening
 from tests.sim.amqp.staged_definitions import StagedDefinitions, outcomes
@@ -66,14 +68,35 @@ def test_the_metadata_of_a_virtual_host_needs_the_permissions_of_a_policy(stage,
 
 
 def test_lists_and_totals_have_only_what_the_client_may_describe(api):
-    for path in "queues", "queues/shop", "exchanges", "exchanges/shop", "bindings", "vhosts", "policies":
+    for path in "queues", "queues/shop", "overview":
+        assert api.ask(f"GET {path}", **ALICE).status == 401, path
+    assert api.ok("GET overview?columns=rabbitmq_version", **ALICE)
+    for path in "exchanges", "exchanges/shop", "bindings", "vhosts", "policies":
         assert api.ok(f"GET {path}", **ALICE) == [], path
     allow(api, "DESCRIBE TOPIC amqp-shop.open", "DESCRIBE TOPIC amqp-shop.x")
     for path in "queues", "exchanges", "bindings", "vhosts", "exchanges/shop/x/bindings/source":
         answer = api.ask(f"GET {path}", **ALICE)
         assert answer.json and b"secret" not in answer.body, path
     assert api.ok("GET queues?page=1", **ALICE)["total_count"] == 1
-    assert api.ok("GET overview", **ALICE)["object_totals"] == {"queues": 1, "exchanges": 1, "consumers": 0}
+    assert api.ok("GET overview", **ALICE)["object_totals"] == {"queues": 1, "exchanges": 1}
+
+
+def test_a_search_and_a_total_have_all_queues_or_no_number(api):
+    def status(pattern, more=""):
+        return api.ask(f"GET queues/shop?page=1&use_regex=true&name={quote(pattern)}{more}", **ALICE).status
+
+    allow(api, "DESCRIBE TOPIC amqp-shop.op*")
+    assert status("^open") == 401
+    assert status("^open", "&columns=name") == status("e", "&disable_stats=true") == 200
+    allow(api, "DESCRIBE GROUP amqp-shop.*")
+    for pattern in "^open$", "^op", "^op[a-z]+$", "^(open|opal)$":
+        assert status(pattern) == 200, pattern
+    for pattern in "^secret$", "^missing$", "open", "^o", "^op?", "^op[a-z]|^s":
+        assert status(pattern) == 401, pattern
+    assert "queue_totals" not in api.ok("GET overview", **ALICE)
+    allow(api, "DESCRIBE TOPIC amqp-shop.secret")
+    assert status("e") == 200
+    assert api.ok("GET overview", **ALICE)["queue_totals"]["messages"] == 0
 
 
 def test_counts_and_arguments_need_the_permissions_of_describe_queue(api):

@@ -133,6 +133,8 @@ def test_a_queue_whose_leader_is_down_has_no_numbers_instead_of_zero():
         there = api.ok("GET queues")[1]
         assert picked(there, "name", "state", "messages") == ["there", "down", None]
         assert refusal(api.ask("GET queues/%2F/there")) == (503, "service_unavailable")
+        assert refusal(api.ask("GET queues?page=1&name=there")) == (503, "service_unavailable")
+        assert "queue_totals" not in api.ok("GET overview")
         assert api.ok("GET queues/%2F/there?disable_stats=true")["durable"]
 
 

@@ -39,11 +39,14 @@ def is_live(image: MetadataImage, queue: AmqpQueueRecord) -> bool:
 
 def may_use_vhost(call: ManagementCall, vhost: str) -> Steps[bool]:
     """Whether the client has any permission in a virtual host."""
+    return may_use_prefix(call, resource_name(vhost, ""))
+
+
+def may_use_prefix(call: ManagementCall, prefix: str) -> Steps[bool]:
     access = call.node.access
     if not access.is_enabled:
         return True
     client = call.context
-    prefix = resource_name(vhost, "")
     return (yield from access.authorizer.may_use_any_topic(client.principal, client.client_host, prefix))
 
 

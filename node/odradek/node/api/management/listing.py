@@ -12,7 +12,7 @@ A list holds only references to records. The JSON of an item is made when the cl
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 from operator import attrgetter, itemgetter
@@ -71,7 +71,7 @@ async def listed(call: ManagementCall, items: list[T], kind: ItemKind[T]) -> Lon
     columns = _columns_of(call)
     total_count = len(items)
     call.claim.hold(call.claim.size + total_count * _ITEM_BYTES)
-    if page and call.query.get("name"):
+    if is_search(call):
         items = await run(_with_name(call, items, kind))
     items = await run(in_order(items, kind.place))
     describe = None
@@ -133,6 +133,11 @@ def _page_parts(numbers: Fields, items: Iterator[str]) -> Iterator[str]:
 # -- names
 
 
+def is_search(call: ManagementCall) -> bool:
+    """Whether a list is filtered by name."""
+    return "page" in call.query and bool(call.query.get("name"))
+
+
 def _with_name(call: ManagementCall, items: list[T], kind: ItemKind[T]) -> Steps[list[T]]:
     is_wanted = _name_test(call)
     found = []
@@ -184,6 +189,12 @@ def _value_at(path: list[str], fields: Fields) -> object:
             return None
         value = value.get(name)
     return value
+
+
+def asks_for(call: ManagementCall, fields: Collection[str]) -> bool:
+    """Whether the client wants one of these fields, or a part of one."""
+    columns = _columns_of(call)
+    return not columns or any(path[0] in fields for path in columns)
 
 
 def _columns_of(call: ManagementCall) -> list[list[str]]:

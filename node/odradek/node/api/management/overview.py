@@ -6,10 +6,10 @@ from typing import Final
 
 from odradek.common.slices import run
 from odradek.common.version import VERSION
-from odradek.node.api.management import counting, inventory
+from odradek.node.api.management import completeness, counting, inventory
 from odradek.node.api.management.answer import ShortAnswer
 from odradek.node.api.management.call import ManagementCall
-from odradek.node.api.management.listing import one_item
+from odradek.node.api.management.listing import Fields, asks_for, one_item
 
 RABBITMQ_VERSION: Final = "4.2.5"
 """The release whose API this one follows. Clients choose their requests by it, and some refuse an older one."""
@@ -24,11 +24,13 @@ def node_name(node_id: int) -> str:
 
 
 async def get_overview(call: ManagementCall) -> ShortAnswer:
-    """The totals are those of the objects that the client may describe."""
+    """The totals are those of the client's virtual hosts. A sum that would lack a queue is left out."""
+    if asks_for(call, ["queue_totals", "object_totals"]) and not call.flag("disable_stats"):
+        await completeness.require_some_vhost(call)
     queues = await run(inventory.queues(call, None))
     exchanges = await run(inventory.exchanges(call, None))
-    totals = await run(counting.total(await counting.count(call, queues)))
-    fields = {
+    census = await counting.count(call, queues)
+    fields: Fields = {
         "product_name": "Odradek",
         "product_version": VERSION,
         "rabbitmq_version": RABBITMQ_VERSION,
@@ -39,9 +41,12 @@ async def get_overview(call: ManagementCall) -> ShortAnswer:
         "disable_stats": False,
         "enable_queue_totals": False,
         "rates_mode": "none",
-        "object_totals": {"queues": len(queues), "exchanges": len(exchanges), "consumers": totals.consumers},
-        "queue_totals": counting.message_fields(totals),
+        "object_totals": {"queues": len(queues), "exchanges": len(exchanges)},
     }
+    if await completeness.has_all_queues(call, queues, census):
+        totals = await run(counting.total(census))
+        fields["object_totals"]["consumers"] = totals.consumers
+        fields["queue_totals"] = counting.message_fields(totals)
     return one_item(call, fields)
 
 

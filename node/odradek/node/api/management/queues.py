@@ -5,17 +5,26 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 from operator import attrgetter
+from typing import Final
 
 from odradek.common.slices import run
 from odradek.node.amqp.errors import named
 from odradek.node.amqp.json_forms import queue_from_json, queue_to_json
 from odradek.node.amqp.policies.matching import policy_of
-from odradek.node.api.management import counting, inventory
+from odradek.node.api.management import completeness, counting, inventory
 from odradek.node.api.management.answer import CREATED, DONE, LongAnswer, ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.counting import Census
-from odradek.node.api.management.errors import missing, not_permitted, unavailable
-from odradek.node.api.management.listing import Describe, Fields, ItemKind, listed, one_item
+from odradek.node.api.management.errors import ManagementError, missing, not_permitted, unavailable
+from odradek.node.api.management.listing import (
+    Describe,
+    Fields,
+    ItemKind,
+    asks_for,
+    is_search,
+    listed,
+    one_item,
+)
 from odradek.node.api.management.overview import node_name
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.options import options_of
@@ -24,15 +33,39 @@ from odradek.node.requests.api import Operation, Resource
 from odradek.proto.amqp.names import resource_name
 from odradek.proto.amqp.tables import read_table
 
+_COUNTED_FIELDS: Final = (
+    "messages",
+    "messages_ready",
+    "messages_unacknowledged",
+    "messages_delayed",
+    "message_stats",
+    "consumers",
+)
+
 
 async def list_queues(call: ManagementCall) -> LongAnswer:
+    """KEDA adds up the queues of a search, so that has all of them with their numbers, or fails."""
+    must_be_complete = is_search(call) and _wants_counts(call) and asks_for(call, _COUNTED_FIELDS)
+
     async def prepare(queues: Sequence[AmqpQueueRecord]) -> Describe[AmqpQueueRecord]:
         census = await counting.count(call, queues) if _wants_counts(call) else {}
+        if must_be_complete and (queue := await run(completeness.first_uncounted(call, queues, census))):
+            raise _uncounted(queue, census)
         return partial(_fields, call, census)
 
+    await completeness.require_some_vhost(call)
+    if must_be_complete:
+        await completeness.require_searched_names(call)
     call.node.queues.upkeep.declared.give_way()
     queues = await run(inventory.queues(call, call.listed_vhost))
     return await listed(call, queues, ItemKind(attrgetter("vhost", "name"), prepare))
+
+
+def _uncounted(queue: AmqpQueueRecord, census: Census) -> ManagementError:
+    what = named("queue", queue.name, queue.vhost)
+    if queue.key in census:
+        return unavailable(f"the leader or the coordinator of {what} does not answer")
+    return not_permitted(f"counting {what} needs Describe on its group and on each topic that it reads")
 
 
 async def get_queue(call: ManagementCall) -> ShortAnswer:
@@ -43,12 +76,9 @@ async def get_queue(call: ManagementCall) -> ShortAnswer:
     for resource, name in counting.resources_to_count(queue).items():
         call.require(Operation.DESCRIBE, name, resource)
     census = await counting.count(call, [queue])
-    what = named("queue", queue.name, queue.vhost)
-    if queue.key not in census:
-        raise not_permitted(f"counting {what} needs Describe on each topic of the queue '{queue.group}'")
-    if census[queue.key] is None:
+    if census.get(queue.key) is None:
         _existing(call, Operation.DESCRIBE)  # it may just have been deleted
-        raise unavailable(f"the leader or the coordinator of {what} does not answer")
+        raise _uncounted(queue, census)
     return one_item(call, _fields(call, census, queue))
 
 
