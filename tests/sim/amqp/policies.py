@@ -21,7 +21,7 @@ class StagedPolicies:
         self._user = user
 
     def put(self, name, pattern, definition, **fields):
-        return self.call("put", Policy(self._vhost, name, pattern, definition, **fields))
+        return self.call("put", Policy(self._vhost, name, pattern, definition, **fields)).is_new
 
     def delete(self, name):
         return self.call("delete", self._vhost, name)

@@ -4,11 +4,14 @@ import json
 from collections import Counter
 
 import pytest
+from tests.sim.amqp.policies import StagedPolicies
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.amqp.staged_definitions import StagedDefinitions, binding, exchange, outcomes, queue
 from tests.sim.settings.stage import Stage
 
+from odradek.node.amqp.errors import AmqpError
 from odradek.node.amqp.policies.client import ClientPolicies
+from odradek.node.amqp.policies.policy import Policy
 from odradek.node.config import ConfigError
 from odradek.node.definitions import at_start
 
@@ -154,3 +157,32 @@ def test_which_files_stop_a_start(tmp_path, is_in_use, file):
         start = at_start.StartDefinitions("", json.dumps(file).encode())
         with pytest.raises(ConfigError, match="are not loaded"):
             definitions.run(start.load(definitions.node))
+
+
+def test_a_harmful_tie_is_refused_but_stops_no_restart(tmp_path, caplog):
+    letters = {"name": "dlx", "pattern": "^later$", "definition": {"dead-letter-exchange": "dead"}}
+    ha = {"name": "ha", "pattern": "", "definition": {"ha-mode": "all"}}
+    with staged_with(tmp_path, {"policies": [letters]}) as stage:
+        definitions = StagedDefinitions(stage)
+        assert outcomes(definitions.load({"policies": [ha]})) == ["blocking"]
+        assert outcomes(definitions.load({"policies": [letters, ha]}, vhost="new")) == ["create", "blocking"]
+        with pytest.raises(AmqpError, match="give one of them a higher priority"):
+            StagedPolicies(stage).put("ha", "", ha["definition"])
+        ttl = Policy("/", "a-ttl", "", {"message-ttl": 5})
+        assert "Only 'dlx' applies" in StagedPolicies(stage).call("put", ttl).notes[0]
+        StagedPolicies(stage).delete("a-ttl")
+
+        (tmp_path / "definitions.json").write_text(json.dumps({"policies": [letters, ha]}))
+        stage.restart()
+        assert [one["name"] for one in StagedDefinitions(stage).export()["policies"]] == ["dlx"]
+        assert "is not loaded as a whole" in caplog.text
+
+        StagedPolicies(stage).call("store", Policy.from_json("/", "ha", ha))  # as release 0.5.0 did
+        stage.restart()
+        assert not StagedPolicies(stage).put("ha", "", ha["definition"])
+        definitions = StagedDefinitions(stage)
+        assert outcomes(definitions.load({"policies": [letters, ha]})) == ["blocking", "unchanged"]
+        assert outcomes(definitions.load({"policies": [letters | {"priority": 1}, ha]})) == [
+            "update",
+            "unchanged",
+        ]

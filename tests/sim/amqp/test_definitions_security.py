@@ -9,9 +9,13 @@ from tests.sim.amqp.staged_definitions import StagedDefinitions, binding, exchan
 from tests.sim.amqp.teams import Teams, secured_stage
 from tests.sim.settings.stage import Stage
 
+from odradek.common.slices import finish
 from odradek.node.definitions.at_start import StartDefinitions
 from odradek.node.definitions.plan import ObstacleCause
+from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authentication.scram import MECHANISMS
+from odradek.node.security.authorization import acls
+from odradek.node.security.authorization.acls import ANY, PREFIXED, AclBindingFilter
 
 _numbers = itertools.count()
 SHA_256 = MECHANISMS["SCRAM-SHA-256"]
@@ -88,9 +92,129 @@ def test_a_password_makes_a_user_and_is_never_replaced(teams, root):
 
     assert outcomes(root.load(file_with("first", teams.vhost))) == ["create", "create"]
     assert outcomes(root.load(file_with("first", teams.vhost))) == ["unchanged", "unchanged"]
-    assert outcomes(root.load(file_with("second", "other"))) == ["skipped", "skipped"]
+    assert outcomes(root.load(file_with("second", "other"))) == ["blocking", "skipped"]
+    assert outcomes(root.load(file_with("", "other"))) == ["blocking", "skipped"]
+    assert outcomes(root.load(file_with("second", "other"), is_at_start=True)) == ["skipped", "skipped"]
     assert SHA_256.matches("first", root.node.authenticator.users.find("new", SHA_256))
     assert outcomes(root.load(file_with("first", "other"), is_at_start=True)) == ["unchanged", "skipped"]
+
+
+def acls_of(definitions, user, vhost):
+    """Return the ACLs on topics, as in "READ shop.*"."""
+    found = finish(
+        acls.find(definitions.node.image, AclBindingFilter(ANY, ANY, None, f"User:{user}", None, ANY, ANY))
+    )
+    prefix = f"amqp-{vhost}."
+    return {
+        f"{Operation(one.operation).name} {one.name.removeprefix(prefix)}{'*' * (one.pattern_type == PREFIXED)}"
+        for one in found
+        if one.name.startswith(prefix) and one.resource_type == Resource.TOPIC
+    }
+
+
+def test_a_narrower_permission_replaces_the_acls_of_its_three_rights_and_no_others(teams, root):
+    v = teams.vhost
+    root.load(
+        {"queues": [queue("shop.q", vhost=v)], "permissions": [permission("ann", v), permission("bob", v)]}
+    )
+    teams.grant("ann", "DESCRIBE mail.*", "ALTER_CONFIGS shop.q", f"READ /amqp-{v}-other.*")
+    publisher = teams.client("ann")
+    assert publisher.publish("", "shop.q", b"m").result()
+    narrower = {"permissions": [permission("ann", v, "^$", read=r"^shop\.")]}
+    (item,) = root.load(narrower, is_dry_run=True).items
+    assert item.verdict.outcome == "update" and f"WRITE on topic 'amqp-{v}.*'" in item.verdict.note
+    assert outcomes(root.load(narrower)) == ["update"]
+    assert outcomes(root.load(narrower)) == ["unchanged"]
+    assert acls_of(root, "ann", v) == {"READ shop.*", "DESCRIBE mail.*", "ALTER_CONFIGS shop.q"}
+    assert has_acls(root, "ann", f"{v}-other") and "WRITE *" in acls_of(root, "bob", v)
+    publisher.publish("", "shop.q", b"refused")
+    assert publisher.closed.code == 403
+    assert teams.client("ann").get("shop.q").body == b"m"
+    assert outcomes(root.load({"permissions": [permission("bob", v, "")]})) == ["update"]
+    assert not has_acls(root, "bob", v)
+
+
+def test_losing_the_default_exchange_ends_replies_and_the_way_to_queues(teams, root):
+    v = teams.vhost
+    root.load({"permissions": [permission("bob", v, "", write=r"^(amq\.default$|shop\.)")]})
+    assert acls_of(root, "bob", v) == {"WRITE amq.default", "WRITE shop.*", "WRITE amq.rabbitmq.reply-to.*"}
+    root.load(
+        {
+            "exchanges": [exchange("shop.x", vhost=v)],
+            "permissions": [permission("bob", v, "", write=r"^shop\.")],
+        }
+    )
+    assert acls_of(root, "bob", v) == {"WRITE shop.x"}
+
+
+@pytest.mark.parametrize(
+    ("held", "read", "outcome"),
+    [
+        ("READ shop_*", "^shop_", "skipped"),
+        ("READ shop.*", r"^shop\..+$", "skipped"),
+        ("READ q1", r"^q\d$", "skipped"),
+        ("READ q*", r"^q\d$", "blocking"),
+        ("READ *", "^(?!secret)", "blocking"),
+        ("ALL shop.*", r"^shop\.", "blocking"),
+        ("READ /*", r"^shop\.", "blocking"),
+    ],
+)
+def test_acls_stay_if_the_pattern_allows_them_and_block_if_they_cannot_be_replaced(
+    teams, root, held, read, outcome
+):
+    teams.grant("hand", held)
+    report = root.load({"permissions": [permission("hand", teams.vhost, "", read=read)]})
+    teams.revoke("hand")
+    assert outcomes(report) == [outcome]
+    assert ("`odradek acl delete`" in report.items[0].verdict.note) == (outcome == "blocking")
+
+
+def test_an_entry_blocks_if_the_access_that_it_takes_away_would_stay(teams, root):
+    v = teams.vhost
+    root.load({"permissions": [permission("eve", v)]})
+    teams.grant("*", "WRITE open")
+    for file in (
+        {
+            "topic_permissions": [
+                {"user": "eve", "vhost": v, "exchange": "amq.topic", "write": "^a", "read": ".*"}
+            ]
+        },
+        {"permissions": [permission("eve", v, write="")]},
+        {"permissions": [permission("root", v, write="")]},
+        {"users": [{"name": "root", "password": "root", "tags": ["monitoring"]}]},
+        {"users": [{"name": "eve", "password_hash": ""}]},
+    ):
+        assert outcomes(root.load(file)) == ["blocking"], file
+        (item,) = root.load(file, is_at_start=True).items
+        assert item.verdict.is_unmet and not item.is_obstacle
+
+
+def test_a_user_that_exists_cannot_be_restricted_where_users_need_no_acls(teams, root, monkeypatch):
+    monkeypatch.setattr(root.node.access, "is_enabled", False)
+    entries = [
+        permission("eve", teams.vhost, write=""),
+        permission("bob", teams.vhost),
+        permission("no", "/", ""),
+    ]
+    assert outcomes(root.load({"permissions": entries})) == ["blocking", "skipped", "skipped"]
+
+
+def test_a_start_narrows_only_for_an_edit_and_never_widens(teams, root, caplog):
+    v = teams.vhost
+
+    def start(read):
+        file = {
+            "users": [{"name": "ann", "password_hash": "h"}],
+            "permissions": [permission("ann", v, "", read=read)],
+        }
+        root.run(StartDefinitions("", json.dumps(file).encode()).load(root.node))
+        return acls_of(root, "ann", v)
+
+    teams.grant("ann", "READ a.*", "READ b")
+    for _ in range(2):
+        assert start(r"^a\.") == {"READ a.*", "READ b"}
+    assert "is not loaded as a whole" in caplog.text
+    assert start(r"^(a\.1|c)") == {"READ a.1*"}
 
 
 def test_a_start_brings_back_no_user_and_no_acls_that_were_removed(stage, teams, root):

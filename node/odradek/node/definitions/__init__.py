@@ -9,6 +9,8 @@ Start at `importing`, which gRPC, HTTP and `at_start` all call. An import has th
    of `plan`.
 3. Unless an entry blocks, the verdicts' changes are made, section by section, by the calls that a client would use.
 
+`policy_ties` compares the policies of a file with each other, and with the cluster's.
+
 `once` keeps a start from undoing what an operator has changed or removed.
 
 `exporting` writes such a file, and `for_rabbitmq` adapts the queues and policies that RabbitMQ would refuse.

@@ -126,13 +126,16 @@ class StartDefinitions:
         )
 
     def _log(self, report: Report) -> None:
-        noted = [item for item in report.items if item.verdict.note]
+        unmet = [item for item in report.items if item.verdict.is_unmet]
+        for item in unmet[:_NOTES_LOGGED_MAX]:
+            log.error("%s", item)
+        noted = [item for item in report.items if item.verdict.note and not item.verdict.is_unmet]
         for item in noted[:_NOTES_LOGGED_MAX]:
             is_left_out = item.is_obstacle or item.verdict.outcome is EntryOutcome.SKIPPED
             log.log(logging.WARNING if is_left_out else logging.INFO, "%s", item)
         if len(noted) > _NOTES_LOGGED_MAX:
             log.warning("%d entries have notes: `odradek definitions import --dry-run` lists all", len(noted))
-        if report.obstacles:
+        if report.obstacles or unmet:
             text = "%s is not loaded as a whole: %s. Run `odradek definitions import`"
             log.error(text, self._source, report.summary())
         else:

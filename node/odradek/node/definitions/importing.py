@@ -136,7 +136,7 @@ class _ImportRun:
             Section.PARAMETERS: unserved.check_parameter,
             Section.TOPICS: native.check_topic,
             Section.NATIVE_QUEUES: native.check_queue,
-            Section.POLICIES: PolicyChecker(scope, levels).check,
+            Section.POLICIES: PolicyChecker(scope, levels, self._contents, vhosts).check,
             Section.EXCHANGES: topology.check_exchange,
             Section.QUEUES: topology.check_queue,
             Section.BINDINGS: topology.check_binding,

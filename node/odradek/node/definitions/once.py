@@ -7,16 +7,24 @@ them too.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from hashlib import sha256
 from typing import Final
 
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.controller.features import SCHEMAS_LEVEL
-from odradek.node.definitions.plan import EntryOutcome, EntryVerdict, FileEntry, ImportScope, Report
+from odradek.node.definitions.plan import (
+    EntryOutcome,
+    EntryVerdict,
+    FileEntry,
+    ImportScope,
+    Report,
+    ReportItem,
+)
 from odradek.node.definitions.sections import AWS_SECTIONS, Section
 from odradek.node.gateway.call import ClientCall, check
-from odradek.node.metadata.image import MIGRATION_NOTES, MetadataImage
+from odradek.node.metadata.image import MIGRATION_NOTES
 from odradek.node.node import Node
 from odradek.proto.amqp.names import DEFAULT_VHOST, resource_name
 from odradek.proto.definitions import LOADED_NOTE
@@ -49,9 +57,17 @@ def may_replace(scope: ImportScope, section: Section, entry: FileEntry) -> bool:
     return _noted_version(scope, section, entry) not in (None, _version(section, entry))
 
 
+def may_narrow(scope: ImportScope, entry: FileEntry) -> bool:
+    """Whether a permission takes ACLs away. At a start, it must have been edited since an earlier one saw it."""
+    if not scope.options.is_at_start:
+        return True
+    name, version = _patterns_note(entry)
+    return scope.image.config(*MIGRATION_NOTES).get(name) not in (None, version)
+
+
 async def note_loaded(node: Node, report: Report) -> None:
     """Store the notes for the entries of a start's report. Raises RequestError."""
-    notes = await slices.run(_changed_notes(node.image, report))
+    notes = await slices.run(_changed_notes(node, report))
     names = list(notes)
     for first in range(0, len(names), _NOTES_AT_ONCE):
         await node.data_format.require_level(SCHEMAS_LEVEL)
@@ -62,19 +78,31 @@ async def note_loaded(node: Node, report: Report) -> None:
         check(response.error_code, response.error_message)
 
 
-def _changed_notes(image: MetadataImage, report: Report) -> Steps[dict[str, str]]:
-    stored = image.config(*MIGRATION_NOTES)
+def _changed_notes(node: Node, report: Report) -> Steps[dict[str, str]]:
+    stored = node.image.config(*MIGRATION_NOTES)
     changed = {}
     for item in report.items:
-        if item.verdict.is_settled and item.kind in _NOTED_KINDS:
-            assert item.entry is not None, item
-            section = Section(item.kind)
-            name = _note_name(section, item.entry)
-            version = _version(section, item.entry)
-            if stored.get(name) != version:
-                changed[name] = version
+        notes = _notes_of(item, has_acls=node.access.is_enabled)
+        changed |= {name: version for name, version in notes if stored.get(name) != version}
         yield
     return changed
+
+
+def _notes_of(item: ReportItem, *, has_acls: bool) -> Iterator[tuple[str, str]]:
+    if item.entry is None or item.is_obstacle or item.kind not in _NOTED_KINDS:
+        return
+    section = Section(item.kind)
+    if item.verdict.is_settled:
+        yield _note_name(section, item.entry), _version(section, item.entry)
+    if section is Section.PERMISSIONS and has_acls:
+        yield _patterns_note(item.entry)
+
+
+def _patterns_note(entry: FileEntry) -> tuple[str, str]:
+    """Return the name of the note on a user's patterns in one virtual host, and their version."""
+    fields = entry.fields
+    prefix = resource_name(fields.get("vhost") or DEFAULT_VHOST, "")
+    return f"{LOADED_NOTE}patterns {prefix} {fields['user']}", _digest(entry)
 
 
 def _noted_version(scope: ImportScope, section: Section, entry: FileEntry) -> str | None:
@@ -95,6 +123,8 @@ def _note_name(section: Section, entry: FileEntry) -> str:
 
 
 def _version(section: Section, entry: FileEntry) -> str:
-    if section in _UNVERSIONED:
-        return "loaded"
+    return "loaded" if section in _UNVERSIONED else _digest(entry)
+
+
+def _digest(entry: FileEntry) -> str:
     return sha256(ascii(sorted(entry.fields.items())).encode()).hexdigest()[:16]

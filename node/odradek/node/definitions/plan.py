@@ -77,6 +77,8 @@ class EntryVerdict(NamedTuple):
     cause: ObstacleCause | None = None
     is_settled: bool = False
     """Whether later starts have nothing to do for this version of the entry: see `once`."""
+    is_unmet: bool = False
+    """Whether a start goes on although the entry would block an import. The node logs that as an error."""
 
     def with_note(self, further: str) -> EntryVerdict:
         return self._replace(note=f"{self.note}; {further}" if self.note else further)
@@ -141,6 +143,10 @@ class ImportScope(NamedTuple):
     def conflict(self, note: str) -> EntryVerdict:
         """Return the verdict on an entry that differs from what exists. That must not keep a node from restarting."""
         return skipped(note) if self.options.is_at_start else blocking(note)
+
+    def keeps_access(self, note: str) -> EntryVerdict:
+        """Return the verdict on an entry that takes away an access which the import cannot take away."""
+        return self.conflict(note)._replace(is_unmet=self.options.is_at_start)
 
 
 @dataclass(slots=True)

@@ -7,14 +7,28 @@ aliases lie outside the virtual host, so `amqp/permissions` checks them for each
 from __future__ import annotations
 
 import builtins
+from typing import Final, NamedTuple
 
 from odradek.common import slices
+from odradek.common.slices import Steps
+from odradek.node.amqp.errors import named, precondition_failed
 from odradek.node.amqp.policies.policy import Policy, check_policy
+from odradek.node.amqp.policies.ties import Tie, find_ties, targets_in
 from odradek.node.amqp.service import AmqpService
 from odradek.node.amqp.vhost_access import VhostAccess
 from odradek.node.metadata.amqp_policies import AmqpPolicyRecord
+from odradek.node.metadata.image import MetadataImage
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.messages.between_nodes import AmqpChange
+
+_TIES_NOTED_MAX: Final = 10
+
+
+class PolicyPut(NamedTuple):
+    """The outcome of setting a policy. The notes say which parts of it, or of other policies, have no effect."""
+
+    is_new: bool
+    notes: list[str]
 
 
 class ClientPolicies:
@@ -45,9 +59,21 @@ class ClientPolicies:
         """Refuse a client that may not change the policies of a virtual host."""
         await self._access.require_to_change("policy.set", vhost)
 
-    async def put(self, policy: Policy) -> bool:
-        """Create or replace a policy, whose author the client becomes. Returns whether it is new."""
-        check_policy(policy)
+    async def put(self, policy: Policy) -> PolicyPut:
+        """Create or replace a policy, unless that makes a harmful tie. One that is set again as it is makes none."""
+        notes = check_policy(policy)
+        await self.check_permission(policy.vhost)
+        image = self._ports.image()
+        current = image.amqp_policies.get((policy.vhost, policy.name))
+        ties = await slices.run_if_long(_ties_of(image, policy))
+        is_changed = current is None or Policy.from_record(current) != policy
+        if is_changed and ties and ties[0].is_harmful:
+            raise precondition_failed(f"{named('policy', policy.name, policy.vhost)} is not set: {ties[0]}")
+        await self.store(policy)
+        return PolicyPut(current is None, notes + [str(tie) for tie in ties[:_TIES_NOTED_MAX]])
+
+    async def store(self, policy: Policy) -> None:
+        """Create or replace a checked policy, whose author the client becomes."""
         await self.check_permission(policy.vhost)
         row = policy.to_record()
         grants = await slices.run(self._ports.access.write_grants(self._context))
@@ -55,9 +81,7 @@ class ClientPolicies:
         row.client_host = self._context.client_host
         row.author_allowed = grants.allowed
         row.author_denied = grants.denied
-        is_new = row.key not in self._ports.image().amqp_policies
         await self._access.change("policy.set", AmqpChange.POLICY, row, policy.to_json())
-        return is_new
 
     async def delete(self, vhost: str, name: str) -> bool:
         """Return whether the policy existed."""
@@ -67,3 +91,9 @@ class ClientPolicies:
         row = AmqpPolicyRecord(vhost=vhost, name=name, is_removed=True)
         await self._access.change("policy.delete", AmqpChange.POLICY, row, {"vhost": vhost, "name": name})
         return True
+
+
+def _ties_of(image: MetadataImage, policy: Policy) -> Steps[list[Tie]]:
+    others = [one for one in image.amqp_ranked_policies.get(policy.vhost, ()) if one.name != policy.name]
+    existing = yield from targets_in(image, policy.vhost)
+    return (yield from find_ties([*others, policy.to_record()], [policy.name], existing))

@@ -80,6 +80,16 @@ _OF_CLASSIC_STORAGE: Final = frozenset(
 _OF_QUORUM_STORAGE: Final = frozenset({"max-in-memory-length", "max-in-memory-bytes", "target-group-size"})
 WITHOUT_EFFECT: Final = _OF_CLASSIC_STORAGE | _OF_QUORUM_STORAGE | {"ha-sync-batch-size", "queue-version"}
 """These only choose how RabbitMQ stores or mirrors a queue."""
+KEEPING_MESSAGES: Final = frozenset(
+    {
+        "dead-letter-exchange",
+        "dead-letter-routing-key",
+        "dead-letter-strategy",
+        "overflow",
+        ALTERNATE_EXCHANGE,
+    }
+)
+"""Without one of these, a message may be dropped that would have been kept or refused."""
 ONLY_FOR_QUORUM: Final = _OF_QUORUM_STORAGE | {"delivery-limit", "dead-letter-strategy"}
 ONLY_FOR_CLASSIC: Final = _OF_CLASSIC_STORAGE
 """RabbitMQ does not apply any part of a policy to a queue whose type lacks one of its keys."""

@@ -30,8 +30,7 @@ def alternate_by_policy(image: MetadataImage, exchange: AmqpExchangeRecord) -> s
 
 def _of_exchange(image: MetadataImage, exchange: AmqpExchangeRecord) -> AmqpPolicyRecord | None:
     for policy in image.amqp_ranked_policies.get(exchange.vhost, ()):
-        is_for_exchanges = policy.apply_to in (ApplyTo.ALL, ApplyTo.EXCHANGES)
-        if is_for_exchanges and name_pattern(policy.pattern).is_in(exchange.name):
+        if is_for_exchanges(policy) and name_pattern(policy.pattern).is_in(exchange.name):
             return policy
     return None
 
@@ -42,13 +41,17 @@ def first_match(ranked: Iterable[AmqpPolicyRecord], queue: AmqpQueueRecord) -> S
         return None
     is_quorum = queue_options(queue.arguments).is_quorum
     for policy in ranked:
-        if _is_for_type(policy, is_quorum) and name_pattern(policy.pattern).is_in(queue.name):
+        if is_for_type(policy, is_quorum) and name_pattern(policy.pattern).is_in(queue.name):
             return policy
         yield
     return None
 
 
-def _is_for_type(policy: AmqpPolicyRecord, is_quorum: bool) -> bool:
+def is_for_exchanges(policy: AmqpPolicyRecord) -> bool:
+    return policy.apply_to in (ApplyTo.ALL, ApplyTo.EXCHANGES)
+
+
+def is_for_type(policy: AmqpPolicyRecord, is_quorum: bool) -> bool:
     own_type = ApplyTo.QUORUM_QUEUES if is_quorum else ApplyTo.CLASSIC_QUEUES
     if policy.apply_to not in (ApplyTo.ALL, ApplyTo.QUEUES, own_type):
         return False

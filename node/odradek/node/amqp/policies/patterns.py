@@ -7,6 +7,8 @@ one place in a name, it becomes a search of its own: `^(?!amq\\.).+` needs `^.+`
 from __future__ import annotations
 
 import re
+import string
+from collections.abc import Iterator
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
@@ -25,6 +27,12 @@ _FLAGS: Final = re.compile(r"\(\?[a-zA-Z-]+\)")
 _AHEAD: Final = ("(?=", "(?!")
 _BEHIND: Final = ("(?<=", "(?<!")
 _REPEATS: Final = ("*", "+", "?", "{")
+_COUNT: Final = re.compile(r"\{([0-9]{1,4})(?:,[0-9]*)?\}")
+_GROUP_START: Final = re.compile(r"\A\((?:\?[a-zA-Z-]*:|\?P?<\w+>)?")
+_EXAMPLES_MAX: Final = 16
+_EXAMPLE_DEPTH_MAX: Final = 8
+_EXAMPLE_REPEATS_MAX: Final = 40
+_EXAMPLE_CHARACTERS: Final = string.ascii_letters + string.digits + string.punctuation + " "
 _LOOKAROUND_PLACES: Final = (
     "a lookahead must follow ^ and plain characters, as in ^(?!amq\\.), and a lookbehind must come before the"
     " final $, as in (?<!\\.dlq)$"
@@ -66,6 +74,60 @@ class NamePattern:
 def name_pattern(text: str) -> NamePattern:
     """Compile the pattern of a policy or a listing. Raises ValueError."""
     return NamePattern(text)
+
+
+@lru_cache(POLICIES_MAX)
+def examples_of(text: str) -> list[str]:
+    """Return some short names that a valid pattern matches. An unusual one may have none."""
+    shortest = _spelled(_parts_of(text), depth=0)
+    names = [name + ending for name in shortest for ending in ("", "x")]
+    return [name for name in dict.fromkeys(names) if name and name_pattern(text).is_in(name)]
+
+
+def _spelled(parts: list[str], depth: int) -> list[str]:
+    """Write out the alternatives of a pattern, each with one character for a class, and without lookarounds."""
+    finished: list[str] = []
+    texts = [""]
+    last = [""]
+    for part in _joined_counts(parts):
+        if part == "|":
+            finished += texts
+            texts = [""]
+        elif count := _COUNT.fullmatch(part):
+            further = min(int(count[1]), _EXAMPLE_REPEATS_MAX) - 1
+            texts = [text + last[0][:_EXAMPLE_REPEATS_MAX] * further for text in texts]
+        else:
+            last = _spelled_part(part, depth)
+            texts = [text + one for text in texts for one in last][:_EXAMPLES_MAX]
+    return [*finished, *texts][:_EXAMPLES_MAX]
+
+
+def _joined_counts(parts: list[str]) -> Iterator[str]:
+    """Make one part of a count such as `{2,3}`."""
+    count = ""
+    for part in parts:
+        if part != "{" and not count:
+            yield part
+            continue
+        count += part
+        if part == "}":
+            yield count
+            count = ""
+
+
+def _spelled_part(part: str, depth: int) -> list[str]:
+    if part in ("^", "$", "*", "+", "?") or _is_lookaround(part) or _FLAGS.fullmatch(part):
+        return [""]
+    if part.startswith("("):
+        inner = _GROUP_START.sub("", part[:-1])
+        return _spelled(_parts_of(inner), depth + 1) if depth < _EXAMPLE_DEPTH_MAX else [""]
+    if len(part) == 1:
+        return [part]
+    try:
+        expression = compile_pattern(part, _RE2_BYTES_MAX)
+    except ValueError:
+        return [""]
+    return [next((one for one in _EXAMPLE_CHARACTERS if expression.fullmatch(one.encode())), "")]
 
 
 def _all_hold(searches: list[_Search], name: bytes) -> bool:

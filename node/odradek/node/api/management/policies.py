@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from operator import attrgetter
 
 from odradek.node.amqp.policies.policy import Policy
@@ -9,6 +10,8 @@ from odradek.node.api.management.answer import CREATED, DONE, LongAnswer, ShortA
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.errors import missing
 from odradek.node.api.management.listing import listed, one_item, plain_kind
+
+log = logging.getLogger(__name__)
 
 
 async def list_policies(call: ManagementCall) -> LongAnswer:
@@ -25,8 +28,10 @@ async def get_policy(call: ManagementCall) -> ShortAnswer:
 
 async def put_policy(call: ManagementCall) -> ShortAnswer:
     policy = Policy.from_json(call.vhost, call.parts["NAME"], call.json_body())
-    is_new = await call.policies().put(policy)
-    return CREATED if is_new else DONE
+    outcome = await call.policies().put(policy)
+    for note in outcome.notes:  # RabbitMQ's response has no body that could say so
+        log.info("%r", note)
+    return CREATED if outcome.is_new else DONE
 
 
 async def delete_policy(call: ManagementCall) -> ShortAnswer:

@@ -3,13 +3,18 @@
 A name in the file need not mean the same person as here. So a user is never created under a name that has other rights
 already, a password is never replaced, and a user who exists gets permissions only if the file has the right password,
 or no entry for that user.
+
+An entry that takes an access away is never passed over. A narrower permission replaces the user's ACLs in its virtual
+host. Whatever else would have to change, such as a password, makes the entry block.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -17,7 +22,7 @@ from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.amqp.json_forms import FormError, described, text_of
 from odradek.node.amqp.routing import PREDECLARED
-from odradek.node.definitions.once import left_so, was_removed
+from odradek.node.definitions.once import left_so, may_narrow, was_removed
 from odradek.node.definitions.plan import (
     UNCHANGED,
     EntryOutcome,
@@ -27,9 +32,17 @@ from odradek.node.definitions.plan import (
     repeated,
     skipped,
     to_create,
+    to_update,
 )
 from odradek.node.definitions.sections import Contents, Section
-from odradek.node.definitions.security.grants import KnownNames, Rights, grants_of
+from odradek.node.definitions.security.grants import Grants, KnownNames, Rights, grants_of
+from odradek.node.definitions.security.narrowing import (
+    VhostPermission,
+    applies_to,
+    in_words,
+    is_within,
+    on_groups,
+)
 from odradek.node.definitions.security.patterns import ALL_NAMES, UntranslatableError, matched_by
 from odradek.node.definitions.topology import TopologyChecker
 from odradek.node.gateway.admin.users import set_password
@@ -38,9 +51,9 @@ from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authentication.scram import MECHANISMS
 from odradek.node.security.authorization import acls
-from odradek.node.security.authorization.acls import ANY, PREFIXED, AclBinding, AclBindingFilter
+from odradek.node.security.authorization.acls import ANY, CLUSTER_NAME, LITERAL, AclBinding, AclBindingFilter
 from odradek.proto.amqp.names import PREFIXES, resource_name
-from odradek.proto.kafka.messages.acls import CreateAclsRequest
+from odradek.proto.kafka.messages.acls import CreateAclsRequest, DeleteAclsRequest
 
 _RESERVED_USERS: Final = {
     "guest": "everybody knows the password of guest, so RabbitMQ admits it only from its own machine",
@@ -49,8 +62,14 @@ _RESERVED_USERS: Final = {
 }
 _NO_LOGINS: Final = "this cluster has no logins, so any name and password will do"
 _BY_HAND: Final = "grant what it needs with `odradek acl add`"
+_DELETE_BY_HAND: Final = "delete with `odradek acl delete` what it must not have, or remove this entry"
+_UNTRANSLATABLE: Final = "ACLs have only names and prefixes, as in ^shop\\. or ^(a|b)$"
+_NO_TAGS: Final = "tags have no effect: to let it watch queues, allow Describe with `odradek acl add`"
+_EVERYONE: Final = "User:*"
 _EVERY_ACL: Final = AclBindingFilter(ANY, ANY, None, None, None, ANY, ANY)
 _PASSWORD_LENGTH_MAX: Final = 4096
+
+log = logging.getLogger(__name__)
 
 
 class SecurityChecker:
@@ -92,7 +111,7 @@ class SecurityChecker:
         password = _password_of(entry)
         await self._begin("AlterUserScramCredentials")
         if self._exists(name):
-            return await self._compare_user(name, password)
+            return await self._compare_user(entry, name, password)
         if was_removed(self._scope, Section.USERS, entry):
             return left_so("it was deleted after an earlier start")
         if reason := self._why_name_gives_more(name):
@@ -100,7 +119,7 @@ class SecurityChecker:
         if not password:
             return self._without_password(name)
         self._trusted.add(name)
-        note = "tags have no effect" if entry.fields.get("tags") else ""
+        note = _NO_TAGS if entry.fields.get("tags") else ""
         return to_create(partial(self._create_user, name, password), note)
 
     def _why_no_user(self, name: str) -> str | None:
@@ -117,13 +136,38 @@ class SecurityChecker:
         is_in_settings = any(name in one.passwords for one in authenticator.listeners.values())
         return is_in_settings or authenticator.users.exists(name)
 
-    async def _compare_user(self, name: str, password: str) -> EntryVerdict:
+    async def _compare_user(self, entry: FileEntry, name: str, password: str) -> EntryVerdict:
+        if password and not await self._has_password(name, password):
+            return self._scope.keeps_access(
+                "it exists with another password, which stays: change it with `odradek user set`, or remove this entry"
+            )
+        if _clears_password(entry):
+            return self._scope.keeps_access(
+                "the file empties its password, which stays: run `odradek user delete`, or remove this entry"
+            )
+        if password:
+            self._trusted.add(name)
+        if _denies_administration(entry) and self._is_administrator(name):
+            return self._scope.keeps_access(
+                "it lacks the tag administrator, and may still change users and ACLs: take it out of super.users and"
+                " delete its ACLs on the cluster, or give it the tag"
+            )._replace(is_settled=bool(password))
         if not password:
-            return skipped("it exists, and the file has no password that shows it to be the same user")
-        if not await self._has_password(name, password):
-            return skipped("it exists with another password, which stays: change it with `odradek user set`")
-        self._trusted.add(name)
+            return skipped(
+                "it exists, and the file has no password that shows it to be the same user. If its hash has changed,"
+                " run `odradek user set`"
+            )
         return UNCHANGED
+
+    def _is_administrator(self, name: str) -> bool:
+        return self._is_closed_by_default() and self._may(
+            name, Operation.ALTER, Resource.CLUSTER, CLUSTER_NAME
+        )
+
+    def _may(self, user: str, operation: Operation, resource: Resource, name: str) -> bool:
+        """Whether a user may do something from any host."""
+        client = replace(self._scope.context, principal=f"User:{user}", client_host="", is_node=False)
+        return self._node.access.allows(client, operation, resource, name)
 
     async def _has_password(self, name: str, password: str) -> bool:
         authenticator = self._node.authenticator
@@ -178,8 +222,27 @@ class SecurityChecker:
         user = text_of(entry.fields, "user")
         if _allows_all(entry, "write") and _allows_all(entry, "read"):
             return EntryVerdict(EntryOutcome.UNCHANGED, "it allows all routing keys")
-        self._narrowed.add((user, self._scope.vhost_of(entry)))
-        return skipped("ACLs cannot restrict routing keys: give the user an exchange of its own")
+        vhost = self._scope.vhost_of(entry)
+        self._narrowed.add((user, vhost))
+        advice = "ACLs cannot restrict routing keys: give the user an exchange of its own"
+        if self._why_no_user(user):
+            return skipped(advice)
+        await self._begin("CreateAcls")
+        key = resource_name(vhost, str(entry.fields.get("exchange") or ""))
+        for field, operation in ("write", Operation.WRITE), ("read", Operation.READ):
+            if (
+                self._is_in_use(user)
+                and not _allows_all(entry, field)
+                and self._may(user, operation, Resource.TOPIC, key)
+            ):
+                return self._scope.keeps_access(
+                    f"the user may {field} '{key}' with any routing key. {advice}, and {_DELETE_BY_HAND}"
+                )
+        return skipped(advice)
+
+    def _is_in_use(self, user: str) -> bool:
+        """Whether somebody has this name, also by a token or a certificate."""
+        return self._exists(user) or bool(self._held[f"User:{user}"])
 
     async def check_permission(self, entry: FileEntry) -> EntryVerdict:
         user = text_of(entry.fields, "user")
@@ -188,15 +251,27 @@ class SecurityChecker:
         first = self._first_permissions.setdefault((user, vhost), entry)
         if first is not entry:
             return repeated(first.place, is_same=first.fields == entry.fields)
-        if reason := self._why_no_user(user) or self._why_no_acls():
+        if reason := self._why_no_user(user):
             return skipped(reason)
-        if (user, vhost) in self._narrowed:
-            return skipped(f"a topic permission restricts the user, and ACLs cannot: {_BY_HAND}")
+        is_restricted = not all(_allows_all(entry, field) for field in Rights._fields)
+        if reason := self._why_no_acls():
+            return await self._without_acls(user, reason) if is_restricted else skipped(reason)
         await self._begin("CreateAcls")
-        try:
-            return self._translate(user, vhost, patterns)
-        except UntranslatableError:
-            return skipped(f"ACLs have only names and prefixes, as in ^shop\\. or ^(a|b)$: {_BY_HAND}")
+        is_super_user = f"User:{user}" in self._node.access.authorizer.super_users
+        if is_restricted and is_super_user and self._is_in_use(user):
+            return self._scope.keeps_access(
+                "the user may do everything: take it out of super.users, or remove this entry"
+            )
+        return self._compare_acls(entry, user, vhost, patterns)
+
+    async def _without_acls(self, user: str, reason: str) -> EntryVerdict:
+        """Return the verdict on a restriction in a cluster whose users need no ACLs."""
+        await self._begin("CreateAcls")
+        if self._exists(user):
+            return self._scope.keeps_access(
+                f"the user exists, and cannot be restricted: {reason}. Or remove this entry"
+            )
+        return skipped(reason)
 
     def _why_no_acls(self) -> str | None:
         if not self._node.access.is_enabled:
@@ -207,26 +282,103 @@ class SecurityChecker:
             )
         return None
 
-    def _translate(self, user: str, vhost: str, patterns: Mapping[str, str]) -> EntryVerdict:
-        matched = {field: matched_by(pattern) for field, pattern in patterns.items()}
+    def _compare_acls(
+        self, entry: FileEntry, user: str, vhost: str, patterns: Mapping[str, str]
+    ) -> EntryVerdict:
+        permission = VhostPermission(vhost, patterns, self._known_in(vhost))
+        grants = self._translate(user, vhost, patterns)
+        held = self._held[f"User:{user}"]
+        excess = self._excess(permission, held, grants.acls if grants else [])
+        if grants is None:
+            if excess:
+                return self._keeps(excess, _UNTRANSLATABLE)
+            return skipped(f"{_UNTRANSLATABLE}: {_BY_HAND}")
+        missing = [acl for acl in grants.acls if acl not in held]
+        refusal = self._refusal_of(entry, user, missing)
+        of_everyone = self._excess(permission, self._held[_EVERYONE], grants.acls)
+        if excess and of_everyone:
+            return self._keeps(of_everyone, "these are for all users")
+        if excess:
+            return self._narrow(entry, permission, excess, grants, refusal)
+        verdict = self._extend(grants, missing, refusal)
+        return verdict.with_note(f"all users have {in_words(of_everyone)}") if of_everyone else verdict
+
+    def _translate(self, user: str, vhost: str, patterns: Mapping[str, str]) -> Grants | None:
+        try:
+            matched = {field: matched_by(pattern) for field, pattern in patterns.items()}
+        except UntranslatableError:
+            return None
         rights = Rights(**{field: one.names for field, one in matched.items()})
         grants = grants_of(user, vhost, rights, self._known_in(vhost))
-        missing = [acl for acl in grants.acls if acl not in self._held[acl.principal]]
-        if grants.acls and not missing:
-            return UNCHANGED
-        if refusal := self._refusal_of(self._first_permissions[user, vhost], user, missing):
-            return refusal
         notes = [
             f"'{field}' counts only from the start of a name, and its dots only as dots"
             for field, one in matched.items()
             if not one.is_exact
         ]
-        notes += grants.notes
+        return Grants(grants.acls, notes + grants.notes)
+
+    def _extend(
+        self, grants: Grants, missing: list[AclBinding], refusal: EntryVerdict | None
+    ) -> EntryVerdict:
+        if grants.acls and not missing:
+            return UNCHANGED
+        if refusal:
+            return refusal
+        note = "; ".join(grants.notes)
         if not missing:
-            return skipped("; ".join(notes)) if notes else UNCHANGED
-        return to_create(partial(self._create_acls, missing), "; ".join(notes))
+            return skipped(note) if note else UNCHANGED
+        return to_create(partial(self._create_acls, missing), note)
+
+    def _excess(
+        self, permission: VhostPermission, held: set[AclBinding], granted: Sequence[AclBinding]
+    ) -> list[AclBinding]:
+        wider = filter(permission.is_exceeded_by, held.difference(granted))
+        return sorted(
+            acl for acl in wider if not is_within(acl, granted) and not self._is_on_foreign_name(acl)
+        )
+
+    def _is_on_foreign_name(self, acl: AclBinding) -> bool:
+        return acl.pattern_type == LITERAL and acl.name in self._foreign_names
+
+    def _foreign_name_under(self, rules: Sequence[AclBinding]) -> str | None:
+        return next(
+            (name for name in self._foreign_names if any(applies_to(acl, name) for acl in rules)), None
+        )
+
+    def _keeps(self, excess: Sequence[AclBinding], reason: str) -> EntryVerdict:
+        note = f"the user would keep {in_words(excess)}, because {reason}: {_DELETE_BY_HAND}"
+        return self._scope.keeps_access(note)._replace(is_settled=True)
+
+    def _narrow(
+        self,
+        entry: FileEntry,
+        permission: VhostPermission,
+        excess: list[AclBinding],
+        grants: Grants,
+        refusal: EntryVerdict | None,
+    ) -> EntryVerdict:
+        """Replace a user's ACLs. With a `refusal` of new ones, it gets only parts of those that it loses."""
+        if by_hand := [acl for acl in excess if not permission.could_have_made(acl)]:
+            return self._keeps(by_hand, "an import deletes only such ACLs as it makes")
+        held = self._held[excess[0].principal]
+        own = sorted(acl for acl in held.difference(grants.acls) if not self._is_on_foreign_name(acl))
+        lost = permission.outdated(own, grants.acls)
+        if name := self._foreign_name_under(lost):
+            return self._keeps(excess, f"its ACLs also cover '{name}', which is no AMQP queue")
+        if not may_narrow(self._scope, entry):
+            return left_so(f"the user also has {in_words(excess)}")._replace(is_unmet=True)
+        lost += [acl for acl in on_groups(lost) if acl in held]
+        missing = [acl for acl in grants.acls if acl not in held]
+        gained = [acl for acl in missing if not refusal or is_within(acl, lost)]
+        notes = [f"it deletes {in_words(lost)}", *grants.notes]
+        if refusal and gained != missing:
+            notes.append(f"it gives no further rights: {refusal.note}")
+        return to_update(partial(self._replace_acls, lost, gained), "; ".join(notes))
 
     def _refusal_of(self, entry: FileEntry, user: str, missing: list[AclBinding]) -> EntryVerdict | None:
+        """Return the verdict on an entry that must give its user no new ACLs."""
+        if (user, self._scope.vhost_of(entry)) in self._narrowed:
+            return skipped(f"a topic permission restricts the user, and ACLs cannot: {_BY_HAND}")
         if user in self._first_users and user not in self._trusted:
             return skipped(
                 "its user is skipped. If the user here is the same one, remove it from 'users' and import again"
@@ -239,10 +391,30 @@ class SecurityChecker:
             return left_so("the user has other ACLs")
         if was_removed(self._scope, Section.PERMISSIONS, entry):
             return left_so("the user's ACLs were removed after an earlier start")
-        for name in self._foreign_names:
-            if any(_applies_to(acl, name) for acl in missing):
-                return skipped(f"its ACLs would cover '{name}', which is no AMQP queue: {_BY_HAND}")
+        if name := self._foreign_name_under(missing):
+            return skipped(f"its ACLs would cover '{name}', which is no AMQP queue: {_BY_HAND}")
         return None
+
+    async def _replace_acls(self, lost: Sequence[AclBinding], gained: Sequence[AclBinding]) -> None:
+        """Add first, so that the user's programs never lack a right that stays."""
+        if gained:
+            await self._create_acls(gained)
+        filters = [
+            DeleteAclsRequest.DeleteAclsFilter(
+                resource_type_filter=acl.resource_type,
+                resource_name_filter=acl.name,
+                pattern_type_filter=acl.pattern_type,
+                principal_filter=acl.principal,
+                host_filter=acl.host,
+                operation=acl.operation,
+                permission_type=acl.permission_type,
+            )
+            for acl in lost
+        ]
+        response = await self._scope.new_call().send(DeleteAclsRequest(filters=filters))
+        for result in response.filter_results:
+            check(result.error_code, result.error_message)
+        log.warning("a definitions file has taken from %s: %s", lost[0].principal, in_words(lost))
 
     async def _create_acls(self, missing: Iterable[AclBinding]) -> None:
         creations = [
@@ -345,6 +517,17 @@ def _password_of(entry: FileEntry) -> str:
     return password
 
 
+def _clears_password(entry: FileEntry) -> bool:
+    """RabbitMQ keeps the password of an entry with neither field."""
+    given = [entry.fields[field] for field in ("password", "password_hash") if field in entry.fields]
+    return bool(given) and not any(given)
+
+
+def _denies_administration(entry: FileEntry) -> bool:
+    """Tags are a list, or a text with commas."""
+    return "tags" in entry.fields and "administrator" not in str(entry.fields["tags"])
+
+
 def _pattern_of(entry: FileEntry, field: str) -> str:
     pattern = entry.fields.get(field)
     if not isinstance(pattern, str):
@@ -357,7 +540,3 @@ def _allows_all(entry: FileEntry, field: str) -> bool:
         return ALL_NAMES in matched_by(_pattern_of(entry, field)).names
     except (FormError, UntranslatableError):
         return False
-
-
-def _applies_to(acl: AclBinding, name: str) -> bool:
-    return name.startswith(acl.name) if acl.pattern_type == PREFIXED else name == acl.name

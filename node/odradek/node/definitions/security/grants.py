@@ -19,12 +19,15 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final, NamedTuple
 
+from odradek.node.amqp.replies.addresses import REPLY_TO
 from odradek.node.definitions.security.patterns import ALL_NAMES, NameSet, common, covered
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authorization.acls import ALLOW, LITERAL, PREFIXED, WILDCARD, AclBinding
 from odradek.proto.amqp.names import resource_name
 
-_DEFAULT_EXCHANGE: Final = NameSet("amq.default", is_prefix=False)
+DEFAULT_EXCHANGE: Final = NameSet("amq.default", is_prefix=False)
+REPLY_ADDRESSES: Final = NameSet(f"{REPLY_TO}.", is_prefix=True)
+"""RabbitMQ lets a user who may write to the default exchange send direct replies."""
 _GENERATED: Final = NameSet("amq.gen-", is_prefix=True)
 _SAFE_PREFIX: Final = re.compile(r"(?!.*--)[a-zA-Z0-9.-]{0,150}")
 """Exactly the names with such a prefix have keys with it. `--` begins the hash of a key."""
@@ -94,9 +97,9 @@ def _has_generated(names: NameSet) -> bool:
 def _writable(rights: Rights, known: KnownNames, notes: list[str]) -> list[NameSet]:
     if not rights.write or ALL_NAMES in rights.write:
         return rights.write
-    if covered(_DEFAULT_EXCHANGE, rights.write):
+    if covered(DEFAULT_EXCHANGE, rights.write):
         notes.append("through the default exchange, the user reaches only the queues that 'write' matches")
-        return rights.write
+        return rights.write if covered(REPLY_ADDRESSES, rights.write) else [*rights.write, REPLY_ADDRESSES]
     if _may_route_to_own_queues(rights, known):
         return rights.write
     notes.append(

@@ -38,12 +38,12 @@ async def list_policies(call: GrpcCall, request: pb.ListPoliciesRequest) -> pb.L
 async def set_policy(call: GrpcCall, request: pb.SetPolicyRequest) -> pb.SetPolicyResponse:
     policy = _policy_of(request.policy)
     try:
-        notes = check_policy(policy)
+        check_policy(policy)
     except AmqpError as mistake:
         raise invalid(_reason_of(mistake)) from None
     with policy_statuses():
-        await _policies_of(call).put(policy)
-    return pb.SetPolicyResponse(notes=notes)
+        outcome = await _policies_of(call).put(policy)
+    return pb.SetPolicyResponse(notes=outcome.notes)
 
 
 async def delete_policy(call: GrpcCall, request: pb.DeletePolicyRequest) -> pb.DeletePolicyResponse:
