@@ -230,13 +230,10 @@ class SecurityChecker:
         await self._begin("CreateAcls")
         key = resource_name(vhost, str(entry.fields.get("exchange") or ""))
         for field, operation in ("write", Operation.WRITE), ("read", Operation.READ):
-            if (
-                self._is_in_use(user)
-                and not _allows_all(entry, field)
-                and self._may(user, operation, Resource.TOPIC, key)
-            ):
+            has_right = self._is_in_use(user) and self._may(user, operation, Resource.TOPIC, key)
+            if has_right and not _allows_all(entry, field):
                 return self._scope.keeps_access(
-                    f"the user may {field} '{key}' with any routing key. {advice}, and {_DELETE_BY_HAND}"
+                    f"the user may {field} '{key}' with any routing key. {advice}. Then {_DELETE_BY_HAND}"
                 )
         return skipped(advice)
 

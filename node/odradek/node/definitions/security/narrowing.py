@@ -40,7 +40,7 @@ _ON_GROUPS: Final[Mapping[int, int]] = {
 }
 """What `grants` allows on groups, beside an operation on topics."""
 _ANY_REST: Final = re.compile(r"(?<!\\)\.[*+]\$?\Z")
-_LOOKS_AT_REST: Final = re.compile(r"\$|\(\?<?[=!]|\\[bBzZ]")
+_LOOKS_AT_REST: Final = re.compile(r"\$|\(\?<?[=!]|\\[bBzZQ]")
 _SHOWN_MAX: Final = 12
 
 
