@@ -146,12 +146,7 @@ def _changes_of(
             _change(after, change, rules.definition(entry.resource_type, change.name))
     changes: dict[str, str | None] = {name: None for name in before if name not in after}
     changes.update({name: value for name, value in after.items() if before.get(name) != value})
-    if replace and not entry.is_of_node and (refusal := guards.config_replacement(image, resource, after)):
-        raise ItemError(*refusal)
-    if refusal := guards.config_change(image, resource, changes):
-        raise ItemError(*refusal)
-    is_end_of_deletion = replace and entry.is_of_node
-    if not is_end_of_deletion and (refusal := guards.config_removal(image, resource, after)):
+    if refusal := _refusal(image, entry, after, changes, replace=replace):
         raise ItemError(*refusal)
     touched = [change.name for change in entry.changes]
     message = rules.check(image, resource, after, touched if not replace else [*touched, *changes])
@@ -160,6 +155,22 @@ def _changes_of(
         is_own_error = entry.resource_type in (ResourceType.TOPIC, ResourceType.GROUP)
         raise ItemError(ErrorCode.INVALID_CONFIG if is_own_error else ErrorCode.INVALID_REQUEST, message)
     return changes
+
+
+def _refusal(
+    image: MetadataImage,
+    entry: ConfigAlteration,
+    after: Mapping[str, str],
+    changes: Mapping[str, str | None],
+    *,
+    replace: bool,
+) -> guards.Refusal | None:
+    resource = (entry.resource_type, entry.resource_name)
+    if replace and entry.is_of_node:  # as at the end of a queue's deletion
+        return guards.config_change(image, resource, changes)
+    if replace and (refusal := guards.config_replacement(image, resource, after)):
+        return refusal
+    return guards.config_change(image, resource, changes) or guards.config_removal(image, resource, after)
 
 
 def changed(
