@@ -28,7 +28,7 @@ def run_on(stage, coroutine, node=None):
 
 
 def staged_sqs_queue(stage, name, **attributes):
-    """Create a queue at node 1 of a `Stage`, which also leads it, and return its row."""
+    """Create a queue at node 1 of a `Stage`, and return its row."""
     node = stage.node.broker._node
     queue = run_on(stage, create_sqs_queue(node, name, **attributes))
     stage.topic_ids[queue.key] = node.image.topic(queue.key).topic_id
