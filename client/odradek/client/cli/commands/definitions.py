@@ -25,7 +25,7 @@ The file is an export of RabbitMQ, or is written like one, in JSON or YAML. It c
 topics, native queues, SQS queues and SNS topics.
 The command checks all entries first, and lists what it does with each.
 If an entry blocks, it changes nothing and exits with 1, or with 6 if you only lack permissions.
-An import can be repeated, and deletes nothing.""",
+An import can be repeated, and deletes nothing but the ACLs that a permission denies.""",
     "export": """\
 The export has the virtual hosts, policies, exchanges, queues, bindings, topics, native queues, SQS
 queues and SNS topics that you may see. It has no users and no messages. RabbitMQ can import it
