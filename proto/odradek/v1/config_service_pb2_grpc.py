@@ -67,7 +67,7 @@ class ConfigServiceServicer:
         """Creates what a definitions file declares: an export of RabbitMQ, which may also have topics and native queues. The
         node checks every entry first, with the permissions that its change needs. If an entry is blocking, the call
         succeeds and changes nothing. Fails with INVALID_ARGUMENT if the file cannot be read. The call can be repeated, and
-        deletes nothing. docs/use/definitions.md describes the file.
+        deletes nothing but the ACLs that a permission denies. docs/use/definitions.md describes the file.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -63,7 +63,7 @@ ROWS = [
         T | {"queue": "o", "dead_letter_topic": ""},
     ),
     ("BindQueue", f"{READ_Q}, ALTER_CONFIGS GROUP q", Q | {"add": ["#"]}),
-    ("DescribeQueue", "DESCRIBE GROUP q", Q),
+    ("DescribeQueue", "DESCRIBE GROUP q, DESCRIBE TOPIC q", Q),
     ("ListQueues", "", {}),
     ("ListExchanges", "", {}),
     ("ListSnsTopics", "", {}),

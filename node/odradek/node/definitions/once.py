@@ -80,7 +80,7 @@ async def note_loaded(node: Node, report: Report) -> None:
 
 def _changed_notes(node: Node, report: Report) -> Steps[dict[str, str]]:
     stored = node.image.config(*MIGRATION_NOTES)
-    changed = {}
+    changed: dict[str, str] = {}
     for item in report.items:
         notes = _notes_of(item, has_acls=node.access.is_enabled)
         changed |= {name: version for name, version in notes if stored.get(name) != version}

@@ -539,7 +539,9 @@ async def _described(
             continue
         queues.append(queue)
         silent = [one for one in queue.partitions if one.error is not None]
-        if silent:
+        if any(not one.topic for one in silent):
+            complain(printable(f"{name}: the numbers lack the topics that you may not describe"))
+        elif silent:
             where = f"{counted(len(silent), 'partition')}, such as {silent[0].topic}/{silent[0].partition}"
             complain(printable(f"{name}: the numbers lack {where} ({silent[0].error}): run `odradek doctor`"))
         elif not queue.partitions:

@@ -124,7 +124,7 @@ def _spelled_part(part: str, depth: int) -> list[str]:
     if len(part) == 1:
         return [part]
     try:
-        expression = compile_pattern(part, _RE2_BYTES_MAX)
+        expression = _compiled(part)
     except ValueError:
         return [""]
     return [next((one for one in _EXAMPLE_CHARACTERS if expression.fullmatch(one.encode())), "")]

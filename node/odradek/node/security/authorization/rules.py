@@ -227,13 +227,15 @@ def _reads_share_topics(check: Check) -> Steps[None]:
 def _visible_share_offsets(check: Check) -> Steps[None]:
     """Require Describe on each topic of DescribeShareGroupOffsets. A list of all topics leaves the others out.
 
-    The counts may have the key of a record, which needs Read."""
+    With counts, one topic without a name stands for those, so that nobody takes the sum for that of the queue. The
+    counts may have the key of a record, which needs Read."""
     listed = set(
         (yield from collect(one.group_id if one.topics is None else None for one in check.request.groups))
     )
 
     def amend(response: Any) -> Steps[None]:
         for group in response.groups:
+            topic_count = len(group.topics)
             if group.group_id in listed:
                 group.topics = yield from check.visible(group.topics, TOPIC, "topic_name")
             for topic in group.topics:
@@ -246,9 +248,21 @@ def _visible_share_offsets(check: Check) -> Steps[None]:
                 elif check.request.include_counts and not check.allows(Op.READ, TOPIC, topic.topic_name):
                     yield from _hide_blocking_keys(topic.partitions)
                 yield
+            if check.request.include_counts and len(group.topics) < topic_count:
+                group.topics.append(_hidden_share_topic(response))
             yield
 
     check.amendments.append(amend)
+
+
+def _hidden_share_topic(response: Any) -> Any:
+    partition = response.DescribeShareGroupOffsetsResponsePartition(
+        partition_index=-1,
+        start_offset=-1,
+        error_code=_HIDDEN,
+        error_message="the queue has a topic that this user may not describe",
+    )
+    return response.DescribeShareGroupOffsetsResponseTopic(partitions=[partition])
 
 
 def _hide_blocking_keys(partitions: list[Any]) -> Steps[None]:

@@ -97,6 +97,7 @@ async def test_listings_have_only_what_the_client_may_describe(node):
         ("GetCluster", {}, "topic_count: 1", "PLAINTEXT"),
         ("ListQueues", {}, '"q"', "secret"),
         ("DescribeQueue", Q, '"q"', "dlq.q"),
+        ("DescribeQueue", Q, "a topic that this user may not describe", 'topic: "q"'),
     ]:
         assert hidden in str(await call(node, {}, name, fields)), name
         shown = str(await call(node, user, name, fields))

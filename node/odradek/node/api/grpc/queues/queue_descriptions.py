@@ -88,7 +88,7 @@ async def describe(call: GrpcCall, name: str, queue: pb.Queue) -> None:
         queue.configs.pop(DELETING, None)
         if settings.length_limit is not None:
             _add_limit(queue, settings.length_limit)
-    for topic in sorted({*bindings, *(one.topic_name for one in topics)}):
+    for topic in sorted({*bindings, *(one.topic_name for one in topics if one.topic_name)}):
         queue.topics.add(topic=topic, bindings=bindings.get(topic))
     await run(_add_partitions(queue, topics, call.node.wall_ms()))
     members = [one for one in group.members if not has_ended_with_node(call.node.image, one.member_id)]
