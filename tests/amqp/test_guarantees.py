@@ -193,6 +193,18 @@ def test_a_dead_letter_that_a_client_publishes_again_is_in_no_cycle(client):
     assert [(one["queue"], one["count"]) for one in deaths] == [("work", 2), ("wait", 1)]
 
 
+def test_a_dead_letter_waits_until_its_full_queue_has_room(client):
+    client.call(
+        1, "Queue.Declare", queue="dead", arguments={"x-max-length": 1, "x-overflow": "reject-publish"}
+    )
+    letters = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+    client.call(1, "Queue.Declare", queue="work", arguments=letters | {"x-max-length": 0})
+    publish_confirmed(client, "work", [b"1", b"2"])
+    for body in b"1", b"2":
+        wait_until(lambda: ready(client, "dead") == 1)
+        assert get(client, "dead").body == body
+
+
 def test_a_client_that_connects_again_gets_its_auto_delete_queue_anew(amqp_node):
     for _ in range(10):
         with connect(HOST, amqp_node.amqp_port, virtual_host="again") as client:

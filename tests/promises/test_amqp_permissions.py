@@ -119,7 +119,8 @@ def test_a_backup_keeps_what_a_declarer_could_write_and_who_has_bound_an_alias(o
     with BrokerThread(settings=SECURED, grpc=True) as broker:
         odradek(broker.grpc_servers, f"backup restore {tmp_path}/saved")
         with amqp.channel_of(broker, **ROOT) as root:
-            amqp.publish(root, "amq.fanout", "bob.jobs", b"retry")
+            root.publish(1, "amq.fanout", "bob.jobs", b"retry")
+            root.expect(1, "Basic.Nack")  # an owner's alias would close the channel
             assert wait_until(lambda: amqp.get(root, "bob.jobs")).body == b"retry"
 
 
