@@ -40,6 +40,7 @@ from odradek.client.errors import (
 )
 from odradek.client.filling.restore_id import RESTORE_ID, Follower, followed_topic, is_migrating
 from odradek.client.queue_descriptions import Queue
+from odradek.client.queue_listing import listed_queues
 from odradek.client.records import Position
 from odradek.common.slices import Steps, collect, run
 from odradek.proto.progress_notes import REPORT, ProgressReport
@@ -312,7 +313,10 @@ async def _lags(admin: Admin, samples: Iterable[GroupSample]) -> tuple[LagFact, 
 
 
 async def _queues(admin: Admin) -> tuple[Queue, ...]:
-    return tuple(await _for_each(await all_of(admin.list_queues()), admin.describe_queue))
+    listed = await all_of(listed_queues(admin))
+    queues = [queue for _, queue in listed if queue is not None]
+    queues += await _for_each([name for name, queue in listed if queue is None], admin.describe_queue)
+    return tuple(sorted(queues, key=lambda queue: queue.name))
 
 
 async def _for_each(

@@ -34,6 +34,7 @@ from odradek.node.queues.leader.watch import WatchSessions
 from odradek.node.queues.limits.gate import LimitGate
 from odradek.node.queues.limits.refused_letters import RefusedLetters
 from odradek.node.queues.loans.service import Loans
+from odradek.node.queues.management.kept_glances import KeptGlances
 from odradek.node.queues.members.roster import Rosters
 from odradek.node.queues.moves.service import MoveTasks
 from odradek.node.queues.publishing.local import LocalAppender
@@ -79,6 +80,7 @@ class QueueService:
         self.shares = shares
         self.catalog = QueueCatalog(ports, controller.node_id, data_format)
         self.feeders = QueueFeeders()
+        self.kept_glances = KeptGlances()
         self.upkeep = Upkeep(ports, shares, self.catalog, log_schedule)
         producer_name = f"amqp-{controller.node_id}-{shares.ports.random.getrandbits(64):x}"
         self.limits = LimitGate(shares, self.catalog, produce)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -510,9 +510,11 @@ async def _tell_of_partitions(admin: Admin, name: str, options: argparse.Namespa
 
 
 async def _described(
-    admin: Admin, names: Sequence[str], *, are_listed: bool = False
+    admin: Admin, names: Sequence[str], listed: Mapping[str, Queue | None] | None = None
 ) -> tuple[list[Queue], list[int]]:
-    """Describe queues, and report each failure. Returns those that were found, and the exit codes."""
+    """Describe queues, and report each failure. Returns those that were found, and the exit codes.
+
+    If the names are from a listing, `listed` has the descriptions that came with it."""
     import asyncio
 
     from odradek.client.errors import UnknownGroupError
@@ -520,6 +522,8 @@ async def _described(
     places = asyncio.Semaphore(_DESCRIBED_AT_ONCE)
 
     async def describe(name: str) -> Queue | Exception:
+        if listed and (known := listed[name]) is not None:
+            return known
         async with places:
             try:
                 return await admin.describe_queue(name)
@@ -532,7 +536,7 @@ async def _described(
         is_gone = isinstance(queue, UnknownGroupError) or not (
             isinstance(queue, Exception) or queue.partitions
         )
-        if are_listed and is_gone and name.startswith(DECLARED_PREFIXES):
+        if listed and is_gone and name.startswith(DECLARED_PREFIXES):
             continue
         if isinstance(queue, Exception):
             codes.append(report(queue, printable(name)))
@@ -552,19 +556,20 @@ async def _described(
 
 async def _list(options: argparse.Namespace) -> int:
     from odradek.client.cli.output.queue_views import queue_data, queues_table
+    from odradek.client.queue_listing import listed_queues
 
-    names: list[str] = []
+    listed: dict[str, Queue | None] = {}
     failed = []
     async with open_admin(options) as admin:
         try:
-            async for name in admin.list_queues():
-                names.append(name)  # noqa: PERF401  names that arrived before an error are still shown
+            async for name, queue in listed_queues(admin):
+                listed[name] = queue  # noqa: PERF403  queues that arrived before an error are still shown
         except Exception as error:
-            if not names:
+            if not listed:
                 raise
             report(error)
             failed.append(exits.PARTLY)
-        queues, codes = await _described(admin, names, are_listed=True)
+        queues, codes = await _described(admin, list(listed), listed)
     show(options, list(map(queue_data, queues)), [queues_table(queues)])
     return exits.worst(failed + codes)
 

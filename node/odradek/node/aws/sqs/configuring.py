@@ -57,7 +57,7 @@ async def _counts(call: AwsCall, queue: AmqpQueueRecord) -> dict[str, str]:
     counts = await call.queues.catalog.count(queue)
     return {
         _VISIBLE: str(counts.ready),
-        _IN_FLIGHT: str(counts.acquired + counts.archiving),
+        _IN_FLIGHT: str(counts.acquired),
         _DELAYED: str(counts.delayed),
     }
 

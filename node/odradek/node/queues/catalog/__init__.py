@@ -16,4 +16,6 @@ A *native* queue is a share group that reads queue topics.
 * `bindings` changes which messages it gets, `deletion` deletes it, and `lookup` finds its topics and settings.
 * `ordered_topics` finds the topics that must not get further partitions.
 * `mistaken_names` warns of a topic whose publishers probably mean a queue.
+
+For both kinds, `leader_counts` asks the leaders for the counts that gRPC and the metrics show.
 """

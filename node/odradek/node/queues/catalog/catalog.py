@@ -24,7 +24,8 @@ from odradek.node.queues.catalog.lookup import offsets_by_topic, queue_exists
 from odradek.node.queues.catalog.native import NativeCatalog
 from odradek.node.queues.catalog.spec import WAITING_STATES
 from odradek.node.queues.errors import ErrorKind, QueueError, named, not_found, refused, unavailable
-from odradek.node.queues.options import lending_options, queue_options
+from odradek.node.queues.options import queue_options
+from odradek.node.queues.shown_counts import ShownCounts, shown_counts
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -196,24 +197,17 @@ class QueueCatalog:
 
     async def count(
         self, queue: AmqpQueueRecord, *, is_use: bool = False, has_left: bool = False
-    ) -> ShareCounts:
-        """Count the messages of a queue, after its leader has expired those that are due.
-
-        `acquired` includes loans. In an AMQP queue `ready` includes `backing_off`, because RabbitMQ's clients expect a
-        requeued message there. In any other, such messages count as `delayed`."""
+    ) -> ShownCounts:
+        """Count the messages of a queue, after its leader has expired those that are due."""
         total = ShareCounts()
         for one in await self._manage(queue, action=ShareAction.DESCRIBE, is_use=is_use, has_left=has_left):
             total.ready += one.counts.ready
             total.acquired += one.counts.acquired
+            total.backing_off += one.counts.backing_off
             total.delayed += one.counts.delayed
-            if queue.target_group or lending_options(queue) is not None:
-                total.delayed += one.counts.backing_off
-            else:
-                total.ready += one.counts.backing_off
-                total.backing_off += one.counts.backing_off
             total.archiving += one.counts.archiving
             total.problem = total.problem or one.counts.problem
-        return total
+        return shown_counts(queue, total)
 
     async def count_refused(self, queue: AmqpQueueRecord, count: int) -> None:
         """Tell the leader of a queue's first partition that the queue has missed so many copies."""

@@ -22,10 +22,10 @@ from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.catalog.bulk_counts import ANSWER_S, LISTING_S, BulkCount, count_in_bulk
 from odradek.node.queues.catalog.publish_rates import PublishRates
 from odradek.node.queues.errors import QueueError
+from odradek.node.queues.shown_counts import ShownCounts
 from odradek.node.requests.one_partition import LATEST
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.between_nodes import ShareCounts
 
 FRESH_QUEUES_MAX: Final = 100
 """A listing of up to so many queues is always counted anew."""
@@ -61,7 +61,7 @@ class Census:
         self,
         ports: CallPorts,
         node_id: int,
-        count_messages: Callable[[AmqpQueueRecord], Awaitable[ShareCounts]],
+        count_messages: Callable[[AmqpQueueRecord], Awaitable[ShownCounts]],
         list_consumers: Callable[[AmqpQueueRecord], Awaitable[list[str]]],
         list_topics: Callable[[str], Awaitable[list[str]]],
     ) -> None:

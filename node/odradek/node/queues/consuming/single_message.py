@@ -49,7 +49,7 @@ async def get_one(service: QueueService, queue: AmqpQueueRecord, topics: list[st
     while True:
         if must_count:
             counts = await service.catalog.count(queue, is_use=True)
-            if counts.ready == counts.backing_off:
+            if not counts.by_state.ready:
                 return False
             take.counted = counts.ready
         subscription = service.subscription(service.catalog.as_declared_now(queue), topics)

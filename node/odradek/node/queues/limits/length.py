@@ -96,8 +96,7 @@ class QueueLength:
     @property
     def most(self) -> Amount:
         """This partition's part of the limit."""
-        topics = filter(None, map(self._share.ports.image().topic, self.limit.topics))
-        return self.limit.part(sum(len(topic.partitions) for topic in topics) or 1)
+        return self.limit.part_in(self._share.ports.image())
 
     @property
     def is_full(self) -> bool:

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
+from odradek.node.metadata.image import MetadataImage
 from odradek.node.queues.options import Overflow, QueueArguments
 
 NO_LIMIT: Final = 1 << 63
@@ -77,6 +78,11 @@ class LengthLimit(NamedTuple):
     def part(self, partitions: int) -> Amount:
         """Return the limit of one of so many partitions, rounded up."""
         return Amount(*(one if one == NO_LIMIT else -(-one // partitions) for one in self.most))
+
+    def part_in(self, image: MetadataImage) -> Amount:
+        """Return the limit of one partition of its topics."""
+        topics = filter(None, map(image.topic, self.topics))
+        return self.part(sum(len(topic.partitions) for topic in topics) or 1)
 
     def refused(self, most: Amount, ready: Amount, credit: int, sizes: Sequence[int]) -> list[int]:
         """Return the places of the messages that a partition refuses, of new ones with these sizes.

@@ -3,9 +3,11 @@
 Start at `actions`, which hands each request to one of these:
 
 * `counting` counts the messages by state, and `peeking` shows the first ones.
-* `bulk_counting` counts many declared queues for a listing, without loading them.
 * `purging` finishes all messages of some states, and `cancelling` one that waits.
 * `redrive` makes dead messages ready again.
+
+`glancing` and `bulk_counting` count many queues for a listing, without loading them. `kept_glances` spares
+the idle ones a second count.
 
 `looking` has the reads that they share. `counted_fetch` joins a fetch and a count, for AMQP's `basic.get`.
 

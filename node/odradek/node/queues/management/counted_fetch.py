@@ -15,9 +15,10 @@ from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.management.actions import manage
+from odradek.node.queues.shown_counts import shown_counts
 from odradek.node.queues.state import look_ahead
 from odradek.node.queues.state.acknowledgements import ShareError
-from odradek.node.queues.state.open_records import BACKING_OFF, READY, REDRIVEN
+from odradek.node.queues.state.counts import count_open
 from odradek.node.queues.state.sweeps import selection_of
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
@@ -146,9 +147,8 @@ def _waiting_in(share: SharePartition) -> Steps[int]:
     queue = share.queue
     assert queue is not None
     view = share.view()
-    returned = queue.open.counts[READY] + queue.open.counts[REDRIVEN]
-    if share.settings.passes_failing:  # clients expect a requeued message in the count
-        returned += queue.open.counts[BACKING_OFF]
+    counts = count_open(queue, 0)  # the fetch has just ended the back-offs that are over
+    returned = shown_counts(share.ports.image().amqp_queue_of(share.group_id), counts).ready
     progress = queue.progress
     index = view.queue_index
     if index is None:

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Iterable
 from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.aging import expire_old
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.reader import BatchReader
@@ -34,7 +35,7 @@ def current_view(share: SharePartition, queue: ShareQueue) -> Steps[LogMoment]:
         yield from expire_old(share, queue)
     while share.queue is queue:
         view = share.view()
-        has_more_due = _end_backoffs(queue, view.wall_ms)
+        has_more_due = end_due_backoffs(queue, view.wall_ms)
         if not (share.follow_log_start(view) or has_more_due):
             end = share.partition.replica.high_watermark
             if view.queue_index is not None:
@@ -44,7 +45,7 @@ def current_view(share: SharePartition, queue: ShareQueue) -> Steps[LogMoment]:
     raise ShareError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
 
-def _end_backoffs(queue: ShareQueue, now_ms: int) -> bool:
+def end_due_backoffs(queue: ShareQueue, now_ms: int) -> bool:
     """End some back-offs whose time has come, and return whether more are left."""
     if queue.settings.passes_failing:  # only a fetch ends those
         return False
@@ -58,6 +59,10 @@ def count_untaken(
     """Count the records that no cursor has passed. Without a queue index, each counts as a ready message."""
     if view.queue_index is not None:
         return (yield from share.sweeper.count(queue, view, share.report_loss, with_age=with_age))
+    return backlog_without_index(queue, view)
+
+
+def backlog_without_index(queue: ShareQueue, view: LogMoment) -> Backlog:
     count = max(view.end_offset - queue.progress.first_offset, 0)
     first_offset = queue.progress.first_offset if count else -1
     return Backlog(
@@ -74,10 +79,12 @@ def ready_by_lane(queue: ShareQueue) -> list[list[Span]]:
     return lists
 
 
-async def read_records(share: SharePartition, spans: Iterable[Span], most: int) -> AsyncIterator[SeenRecord]:
+async def read_records(
+    partition: LocalPartition, queue: ShareQueue, spans: Iterable[Span], most: int
+) -> AsyncIterator[SeenRecord]:
     """Yield up to `most` deliverable records of these spans. Damage ends a span."""
-    reader = BatchReader(share.partition, share.settings.reads_committed)
-    offsets = share.partition.replica.offsets
+    reader = BatchReader(partition, queue.settings.reads_committed)
+    offsets = partition.replica.offsets
     spare = SPARE_OFFSETS
     for span in spans:
         for offset in range(max(span.first, offsets.log_start), min(span.end, offsets.high_watermark)):

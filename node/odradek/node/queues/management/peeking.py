@@ -63,7 +63,7 @@ class Peek:
                         return
                     self._add(own.letter).letter_topic_id = place.topic_id
         stuck = stuck_spans(self._share, self._queue, self._limit)
-        async for seen in read_records(self._share, stuck, self._limit):
+        async for seen in read_records(self._share.partition, self._queue, stuck, self._limit):
             if self._is_full:
                 return
             self._add(as_letter(seen.record, seen.span))
@@ -71,7 +71,9 @@ class Peek:
     async def _add_live(self, state: int) -> None:
         view = await slices.run(current_view(self._share, self._queue))
         spans = await slices.run(_first_spans(self._queue, view, state, self._limit + SPARE_OFFSETS))
-        async for span, record, arrival_ms in read_records(self._share, spans, self._limit):
+        async for span, record, arrival_ms in read_records(
+            self._share.partition, self._queue, spans, self._limit
+        ):
             if self._is_full:
                 return
             entry = self._add(record)

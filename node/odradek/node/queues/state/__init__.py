@@ -52,6 +52,7 @@ Around these:
 * `purges` and `unbinding` carry out an operator's changes, and `dead_records` and `letter_places` keep dead letters.
 * `loans` lends records, and `ledger` counts the ready ones for a length limit.
 * `stored` makes a queue from its stored state, and `restoring` fits the state from a backup to its logs.
+* `counts` says how many messages are in each state, for all protocols.
 * `accepted` recognises an accept that is repeated.
 * `suspects` finds a message that kills its worker, and `failing` one that its consumers keep returning.
 * `unsure` has the records that a consumer may have had, and `horizon` limits them after a crash.

@@ -14,7 +14,6 @@ Blames and rounds are not stored. A new leader begins again with short back-offs
 
 from __future__ import annotations
 
-from itertools import takewhile
 from random import Random
 from typing import Final
 
@@ -62,8 +61,3 @@ class FailingMessages:
             self.round_end = end_offset
         if span.due_ms <= min(self.round_ms, now_ms):
             self._open.end_backoff(span)
-
-    def count_due(self, now_ms: int) -> int:
-        """Return how many messages wait only for their round."""
-        due = takewhile(lambda span: span.due_ms <= now_ms, self._open.backing_off)
-        return sum(span.end - span.first for span in due)

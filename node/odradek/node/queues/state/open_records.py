@@ -11,7 +11,6 @@ from bisect import bisect_left, bisect_right, insort
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
-from itertools import takewhile
 from operator import attrgetter
 from typing import Final
 
@@ -203,13 +202,6 @@ class OpenRecords:
         span.is_lent = True
         self._index(span, span.end - span.first)
         self.changed.append((span.first, span.end))
-
-    def lent_at(self, now_ms: int) -> int:
-        """Return how many records are lent, without those whose time is over."""
-        if not self.lent:
-            return 0
-        due = takewhile(lambda span: span.due_ms <= now_ms, self.backing_off)
-        return self.lent - sum(span.end - span.first for span in due if span.is_lent)
 
     def archive(self, span: Span, reason: str) -> None:
         """Make a span the last of those that wait for their dead letters.

@@ -886,9 +886,17 @@ class CompactQueueResponse(Message, key=10023, versions="0", flexible="0+"):
 
 
 class CountQueuesRequest(Message, key=10024, versions="0", flexible="0+"):
-    """Asks a broker for the numbers of messages in declared queues that it leads. It needs data format 19."""
+    """Asks a broker for the numbers of messages in queues that it leads. It needs data format 19."""
+
+    class StoredPartition(Struct):
+        group_id: str = string("0+")
+        state: SharePartitionUpdate = struct(SharePartitionUpdate, "0+")
+        """What the group's coordinator has now."""
 
     topic_ids: list[bytes] = array(uuid, "0+")
+    """Declared queues, for `counts`."""
+    partitions: list[StoredPartition] = array("StoredPartition", "0+", tag=0)
+    """In their place, share partitions of any kind, for `glances`."""
 
 
 class CountQueuesResponse(Message, key=10024, versions="0", flexible="0+"):
@@ -900,9 +908,16 @@ class CountQueuesResponse(Message, key=10024, versions="0", flexible="0+"):
         published: int = int64("0+")
         """How many messages the queue has ever had."""
 
+    class Glance(Struct):
+        is_known: bool = boolean("0+", default=True)
+        """If not, a `ManageSharePartitionRequest` must count the partition."""
+        counts: ShareCounts = struct(ShareCounts, "0+")
+
     error_code: int = int16("0+")
     counts: list[QueueCount] = array("QueueCount", "0+")
     """In the order of the request. The list ends early if the broker has run out of time."""
+    glances: list[Glance] = array("Glance", "0+", tag=0)
+    """The same for `partitions`, but with at least one entry. A node of 0.5.0 sends none."""
 
 
 class ReadShareGroupsRequest(Message, key=10028, versions="0", flexible="0+"):

@@ -96,6 +96,8 @@ async def test_listings_have_only_what_the_client_may_describe(node):
         ("GetTransaction", {"transactional_id": "y"}, '"y"', "secret"),
         ("GetCluster", {}, "topic_count: 1", "PLAINTEXT"),
         ("ListQueues", {}, '"q"', "secret"),
+        ("ListQueues", {"include_details": True}, 'name: "q"', "secret"),
+        ("ListQueues", {"include_details": True}, 'name: "q"', "dlq.q"),
         ("DescribeQueue", Q, '"q"', "dlq.q"),
         ("DescribeQueue", Q, "a topic that this user may not describe", 'topic: "q"'),
     ]:

@@ -38,7 +38,7 @@ async def test_only_a_queue_without_dead_letters_discards_what_dies(node, dead_l
     await worker.settle(REJECT, 2, reason="no such user")
     await worker.settle(RELEASE, 3, 4)
     await worker.close()
-    await asyncio.sleep(2)
+    await asyncio.sleep(2.5)  # between two rounds of the upkeep, whose expiry a count does not wait for
     by_reason = {"rejected": 1, "delivery_limit": 2, "expired": 3}
     assert await queue.discards() == ({} if dead_letter_topic else by_reason)
 

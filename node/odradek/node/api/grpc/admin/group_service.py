@@ -43,7 +43,9 @@ _BY_MEMBERS: Final = (
 """The errors that a commit without a member id gets from a group that has members."""
 
 
-async def list_groups(call: GrpcCall, request: pb.ListGroupsRequest) -> pb.ListGroupsResponse:
+async def list_groups(
+    call: GrpcCall, request: pb.ListGroupsRequest, *, with_assignors: bool = True
+) -> pb.ListGroupsResponse:
     """Ask every node for a page of its groups, and return the first page of the merged result.
 
     A coordinator that moves during the call may answer at its old node, at its new node, at both or at neither. So the
@@ -52,11 +54,11 @@ async def list_groups(call: GrpcCall, request: pb.ListGroupsRequest) -> pb.ListG
     filters: list[int | str] = [*sorted(set(request.states)), *asked.types_filter]
     paging = Paging("groups", filters, request.page_size, request.page_token)
     if call.is_forwarded:  # the calling node merges the pages itself, and needs `coordinators` for that
-        return await _groups_at(call, call.node.node_id, asked, paging)
+        return await _groups_at(call, call.node.node_id, asked, paging, with_assignors)
     leaders = [proxy_of(call.node.image, one) for one in call.node.coordinators.leaders()]
     alive = [broker.broker_id for broker in call.node.image.live_brokers]
     nodes = sorted({one for one in (call.node.node_id, *alive, *leaders) if one is not None})
-    parts = await asyncio.gather(*(_groups_at(call, node, asked, paging) for node in nodes))
+    parts = await asyncio.gather(*(_groups_at(call, node, asked, paging, with_assignors) for node in nodes))
     answer = await _merged_page(parts, paging)
     moving = _count_moving(leaders, dict(zip(nodes, parts, strict=True)))
     if moving:
@@ -96,7 +98,7 @@ def _count_moving(leaders: Sequence[int | None], parts: Mapping[int, pb.ListGrou
 
 
 async def _groups_at(
-    call: GrpcCall, node: int, asked: ListGroupsRequest, paging: Paging
+    call: GrpcCall, node: int, asked: ListGroupsRequest, paging: Paging, with_assignors: bool
 ) -> pb.ListGroupsResponse:
     """Return a page of the groups that one node coordinates."""
     answer = pb.ListGroupsResponse()
@@ -105,7 +107,7 @@ async def _groups_at(
         page, answer.next_page_token = await run(
             paging.take(drained(listed.groups), lambda one: (one.group_id,))
         )
-        assignors = await _assignors(call, node, page)
+        assignors = await _assignors(call, node, page) if with_assignors else {}
         for group in page:
             answer.groups.add(
                 group_id=group.group_id,

@@ -136,7 +136,7 @@ def properties_json(headers: Sequence[Header]) -> str:
 
 
 def _arguments(encoded: bytes) -> str:
-    return _json(_values(read_table(encoded)))
+    return _json(_values(read_table(encoded))) if encoded else "{}"
 
 
 def _values(table: Table) -> dict[str, Any]:

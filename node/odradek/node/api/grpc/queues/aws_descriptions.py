@@ -48,7 +48,7 @@ def refuse_letters_of_sqs(call: GrpcCall, key: str) -> None:
 # -- queues
 
 
-async def describe_sqs(call: GrpcCall, queue: pb.Queue) -> None:
+def describe_sqs(call: GrpcCall, queue: pb.Queue) -> Steps[None]:
     """Fill `queue.sqs` for a queue of SQS. As in SQS, all but its name needs Describe on its topic."""
     row = sqs_queue_of(call, queue.name)
     if row is None:
@@ -58,8 +58,7 @@ async def describe_sqs(call: GrpcCall, queue: pb.Queue) -> None:
     queue.ordered = queue.sqs.fifo
     if is_allowed(call, Operation.DESCRIBE, row.key):
         _add_attributes(row, queue.sqs)
-        await run(_add_feeders(call, row, queue.sqs))
-        await _add_move_task(call, row, queue.sqs)
+        yield from _add_feeders(call, row, queue.sqs)
 
 
 def _add_attributes(row: AmqpQueueRecord, sqs: pb.SqsQueue) -> None:
@@ -90,7 +89,12 @@ def _add_feeders(call: GrpcCall, row: AmqpQueueRecord, sqs: pb.SqsQueue) -> Step
         yield
 
 
-async def _add_move_task(call: GrpcCall, row: AmqpQueueRecord, sqs: pb.SqsQueue) -> None:
+async def add_move_task(call: GrpcCall, queue: pb.Queue) -> None:
+    """Complete `describe_sqs` with a task that is moving the queue's messages. Only its leader knows how far."""
+    row = sqs_queue_of(call, queue.name)
+    if row is None or not is_allowed(call, Operation.DESCRIBE, row.key):
+        return
+    sqs = queue.sqs
     tasks = await call.node.queues.moves.tasks_of(row)
     if tasks and tasks[0].is_active:
         task = tasks[0]

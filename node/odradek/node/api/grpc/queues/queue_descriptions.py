@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, cast
+import asyncio
+from collections.abc import Iterable, Sequence
+from operator import attrgetter
+from typing import Any, Final, NamedTuple, cast
 
 from odradek.common.slices import Steps, in_order, run
 from odradek.node.api.grpc.arguments import required, short_id
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.queues.amqp_descriptions import describe_amqp
-from odradek.node.api.grpc.queues.aws_descriptions import describe_sqs, sqs_queue_of
+from odradek.node.api.grpc.queues.aws_descriptions import add_move_task, describe_sqs, sqs_queue_of
 from odradek.node.api.grpc.refusal import StatusError, check, error_message, refused
 from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.metadata.image import ResourceType
@@ -22,7 +25,7 @@ from odradek.proto.discards import totals_by_label
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import ShareCounts, ShareStop
-from odradek.proto.kafka.messages.share import ShareGroupDescribeRequest
+from odradek.proto.kafka.messages.share import DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest
 from odradek.proto.queue_configs import DECLARED_PREFIXES, DELETING, is_ordered
 from odradek.v1 import queue_service_pb2 as pb
 
@@ -43,6 +46,15 @@ _SUMMED: Final = {
 }
 """The field of `ShareCounts` for each sum in QueueCounts."""
 _LATEST: Final = ("last_failure_ms", "last_expiry_ms", "last_loss_ms")
+_DETAILS_BYTES_MAX: Final = 3 * 1024 * 1024
+
+
+class _Reported(NamedTuple):
+    """A queue's members as ShareGroupDescribe has them, and its topics as DescribeShareGroupOffsets has them."""
+
+    name: str
+    members: list[Any]
+    topics: list[Any]
 
 
 def authorized_queue(call: GrpcCall, method: str, operation: Operation, name: str) -> str:
@@ -77,6 +89,61 @@ async def describe(call: GrpcCall, name: str, queue: pb.Queue) -> None:
     check(group.error_code, group.error_message, queue=name)
     topics = await offsets_by_topic(call, name, as_node=False, include_counts=True)
     await call.node.router.catch_up()  # another node may just have created the queue or changed its settings
+    await run(_fill(call, _Reported(name, group.members, topics), queue))
+    await add_move_task(call, queue)
+
+
+async def describe_listed(call: GrpcCall, names: Sequence[str], answer: pb.ListQueuesResponse) -> None:
+    """Fill `answer.details`. A queue for which DescribeQueue would fail is left out."""
+    by_shard = await run(_by_shard(call, names))
+    of_shards = await asyncio.gather(*(_ask_shard(call, asked) for asked in by_shard.values()))
+    reports = {one.name: one for of_shard in of_shards for one in of_shard}
+    await call.node.router.catch_up()
+    await run(_fill_each(call, filter(None, map(reports.get, names)), answer))
+    with_tasks = [one for one in answer.details if one.name in call.node.image.move_tasks]
+    await asyncio.gather(*(add_move_task(call, one) for one in with_tasks))
+
+
+def _by_shard(call: GrpcCall, names: Sequence[str]) -> Steps[dict[int, list[str]]]:
+    by_shard: dict[int, list[str]] = {}
+    for name in names:
+        if call.node.access.allows(call.context, Operation.DESCRIBE, Resource.GROUP, name):
+            by_shard.setdefault(call.node.coordinators.shard(name).index, []).append(name)
+        yield
+    return by_shard
+
+
+async def _ask_shard(call: GrpcCall, names: list[str]) -> list[_Reported]:
+    """Ask about the queues of one coordinator shard with the client's permissions, as `describe` does."""
+    request = DescribeShareGroupOffsetsRequest(include_counts=True)
+    request.groups = [
+        request.DescribeShareGroupOffsetsRequestGroup(group_id=one, topics=None) for one in names
+    ]
+    described, offsets = await asyncio.gather(
+        call.send(ShareGroupDescribeRequest(group_ids=names)), call.send(request)
+    )
+    members = {one.group_id: one.members for one in described.groups if not one.error_code}
+    return [
+        _Reported(one.group_id, members[one.group_id], sorted(one.topics, key=attrgetter("topic_name")))
+        for one in offsets.groups
+        if one.group_id in members and not one.error_code
+    ]
+
+
+def _fill_each(call: GrpcCall, reports: Iterable[_Reported], answer: pb.ListQueuesResponse) -> Steps[None]:
+    room = _DETAILS_BYTES_MAX
+    for reported in reports:
+        queue = answer.details.add()
+        yield from _fill(call, reported, queue)
+        room -= queue.ByteSize()
+        if room < 0:
+            del answer.details[-1]
+            return
+        yield
+
+
+def _fill(call: GrpcCall, reported: _Reported, queue: pb.Queue) -> Steps[None]:
+    name, all_members, topics = reported
     queue.name, bindings = name, {}
     queue.ordered = is_ordered(call.node.image.config(ResourceType.GROUP, name))
     if call.node.access.allows(call.context, Operation.DESCRIBE_CONFIGS, Resource.GROUP, name):
@@ -90,11 +157,11 @@ async def describe(call: GrpcCall, name: str, queue: pb.Queue) -> None:
             _add_limit(queue, settings.length_limit)
     for topic in sorted({*bindings, *(one.topic_name for one in topics if one.topic_name)}):
         queue.topics.add(topic=topic, bindings=bindings.get(topic))
-    await run(_add_partitions(queue, topics, call.node.wall_ms()))
-    members = [one for one in group.members if not has_ended_with_node(call.node.image, one.member_id)]
-    await run(_add_workers(queue, members))
-    await run(describe_amqp(call, queue))
-    await describe_sqs(call, queue)
+    yield from _add_partitions(queue, topics, call.node.wall_ms())
+    members = [one for one in all_members if not has_ended_with_node(call.node.image, one.member_id)]
+    yield from _add_workers(queue, members)
+    yield from describe_amqp(call, queue)
+    yield from describe_sqs(call, queue)
 
 
 def _add_limit(queue: pb.Queue, limit: LengthLimit) -> None:

@@ -15,7 +15,12 @@ from odradek.node.api.grpc.admin.group_service import list_groups
 from odradek.node.api.grpc.arguments import one_of, optional
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.queues import amqp_descriptions, amqp_policies, aws_descriptions, queue_stream
-from odradek.node.api.grpc.queues.queue_descriptions import authorized_queue, describe, no_queue
+from odradek.node.api.grpc.queues.queue_descriptions import (
+    authorized_queue,
+    describe,
+    describe_listed,
+    no_queue,
+)
 from odradek.node.api.grpc.refusal import StatusError, check, invalid, refused
 from odradek.node.controller.features import ARRIVAL_LEVEL
 from odradek.node.controller.operations import ControllerError
@@ -129,9 +134,13 @@ async def list_queues(call: GrpcCall, request: pb.ListQueuesRequest) -> pb.ListQ
     asked = group_pb.ListGroupsRequest(
         page_size=request.page_size, page_token=request.page_token, types=[group_pb.GROUP_TYPE_SHARE]
     )
-    listed = await list_groups(call, asked)
+    listed = await list_groups(call, asked, with_assignors=False)
     names = [group.group_id for group in listed.groups]
-    return pb.ListQueuesResponse(queues=names, next_page_token=listed.next_page_token, errors=listed.errors)
+    answer = pb.ListQueuesResponse(queues=names, next_page_token=listed.next_page_token, errors=listed.errors)
+    if request.include_details:
+        await queue_stream.await_accepts(call, *names)
+        await describe_listed(call, names, answer)
+    return answer
 
 
 async def peek_queue(call: GrpcCall, request: pb.PeekQueueRequest) -> pb.PeekQueueResponse:

@@ -63,11 +63,12 @@ async def serve(call: GrpcCall, stream: Stream) -> None:
         worker.is_login_over = call.is_login_over  # another task closes the worker afterwards
 
 
-async def await_accepts(call: GrpcCall, queue: str) -> None:
+async def await_accepts(call: GrpcCall, *queues: str) -> None:
     """Wait briefly for the accepts that linger at this node. A program may look at its queue right after a handler."""
     until_s = after(_ACCEPTS_WAIT_S)
+    names = set(queues)
     for one in call.node.consume:
-        if isinstance(one, StreamWorker) and one.settings.queue == queue and one.settings.pipelining.linger_s:
+        if isinstance(one, StreamWorker) and one.settings.queue in names and one.settings.pipelining.linger_s:
             await one.settler.flush(until_s - after(0))
 
 

@@ -1,4 +1,4 @@
-"""Handles CountQueues and ReadShareGroups, with which a node counts many queues at once (`queues/catalog/census`)."""
+"""Handles CountQueues and ReadShareGroups, with which a node counts many queues at once."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from odradek.node.groups.share.reading import read_share_groups
 from odradek.node.node import Node
 from odradek.node.queues.catalog.census import FRESH_QUEUES_MAX
 from odradek.node.queues.management.bulk_counting import count_led
+from odradek.node.queues.management.glancing import glance_at_each
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -24,9 +25,11 @@ def count_queues(node: Node, context: RequestContext, request: CountQueuesReques
         unknown = CountQueuesResponse.QueueCount(is_known=False)
         return CountQueuesResponse(counts=[unknown] * len(request.topic_ids))
     upkeep = node.queues.upkeep.declared
-    is_large = len(request.topic_ids) > FRESH_QUEUES_MAX
+    is_large = len(request.topic_ids) + len(request.partitions) > FRESH_QUEUES_MAX
     if is_large:
         upkeep.give_way()
+    if request.partitions:
+        return glance_at_each(node.shares, node.queues.kept_glances, request.partitions)
     return count_led(node.shares, node.log_dirs, request, may_load=not (is_large and upkeep.is_far_behind))
 
 

@@ -6,8 +6,8 @@ Source: Kafka 4.4's `GroupCoordinatorService` and `GroupMetadataManager`, for th
 from __future__ import annotations
 
 import asyncio
-from collections import deque
 from collections.abc import Iterable
+from functools import partial
 from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, in_order, run
@@ -21,6 +21,7 @@ from odradek.node.groups.share.state import ShareReset, ShareStates, TopicStates
 from odradek.node.metadata import guards
 from odradek.node.metadata.image import MetadataImage, ResourceType, TopicImage
 from odradek.node.node import Node
+from odradek.node.queues.catalog.leader_counts import LEADERS_TIMEOUT_S, AskedPartition, count_at_leaders
 from odradek.node.queues.limits.consent import remove_topics
 from odradek.node.queues.limits.limited_topics import listed_topics
 from odradek.node.queues.management.resets import unload_at_leaders
@@ -34,6 +35,8 @@ from odradek.proto.kafka.messages.between_nodes import (
     RestoreShareGroupRequest,
     RestoreShareGroupResponse,
     ShareAction,
+    ShareCounts,
+    SharePartitionUpdate,
 )
 from odradek.proto.kafka.messages.share import (
     AlterShareGroupOffsetsRequest,
@@ -51,12 +54,8 @@ _Partition = DescribeShareGroupOffsetsResponse.DescribeShareGroupOffsetsResponse
 _DeletedTopic = DeleteShareGroupOffsetsResponse.DeleteShareGroupOffsetsResponseTopic
 _Place = tuple[str, str, bytes, int]
 """A group id, the name and the id of a topic, and a partition."""
+_Stored = dict[_Place, tuple[_Partition, SharePartitionUpdate]]
 
-_REQUESTS_PER_LEADER: Final = 8
-_LEADER_TIMEOUT_S: Final = 2.0
-_LEADERS_TIMEOUT_S: Final = 10.0
-"""How long all leaders together are asked. It is less than a proxy waits for the coordinator."""
-_UNREACHED: Final = (ErrorCode.LEADER_NOT_AVAILABLE, ErrorCode.REQUEST_TIMED_OUT)
 _UNKNOWN: Final = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 _GUARDED: Final = (ErrorCode.INVALID_REQUEST, ErrorCode.POLICY_VIOLATION)
 
@@ -69,6 +68,8 @@ async def describe(
     In a queue topic the stored one does not advance, so it is -1 without the leader's answer. That is no error: Java's
     admin client omits a partition that has one, and `--to-current` then resets it to its end. A request for counts
     keeps the stored one, which tells it a silent leader from a partition without state. `only_stored` asks no leader.
+
+    A request for several groups is a listing, for which the leaders count in bulk.
     """
     if message := await _why_off(node):
         return await run(error_response_steps(request, ErrorCode.UNSUPPORTED_VERSION, message))
@@ -76,8 +77,8 @@ async def describe(
     distinct = dict.fromkeys(shards)
     errors = dict(zip(distinct, await asyncio.gather(*map(Shard.confirm, distinct)), strict=True))
     response, image = DescribeShareGroupOffsetsResponse(), node.image
-    stored: dict[_Place, _Partition] = {}
-    by_leader: dict[int, deque[tuple[_Place, _Partition]]] = {}
+    stored: _Stored = {}
+    by_leader: dict[int, list[AskedPartition]] = {}
 
     def read() -> Steps[None]:
         for asked, shard in zip(request.groups, shards, strict=True):
@@ -90,27 +91,21 @@ async def describe(
                     topic.ends_at_deletion = ends[topic.topic_id].offsets if topic.topic_id in ends else []
                     yield
             yield
-        for place, partition in () if request.only_stored else stored.items():
+        for place, (partition, state) in () if request.only_stored else stored.items():
             if node.log_config(place[1]).queue_enable and not request.include_counts:
                 partition.start_offset = -1
             if (known := image.partition(place[1], place[3])) is not None and known.leader >= 0:
-                by_leader.setdefault(known.leader, deque()).append((place, partition))
+                on_count = partial(_fill_in, partition, with_counts=request.include_counts)
+                by_leader.setdefault(known.leader, []).append(AskedPartition(*place[:2], state, on_count))
             yield
 
     await run(read())
-    deadline = after(_LEADERS_TIMEOUT_S)
-    await asyncio.gather(
-        *(
-            _ask_leader(node, waiting, deadline, request.include_counts)
-            for waiting in by_leader.values()
-            for _ in range(min(len(waiting), _REQUESTS_PER_LEADER))
-        )
-    )
+    await count_at_leaders(node.router, image, node.node_id, by_leader, is_listing=len(request.groups) > 1)
     return response
 
 
 def _stored_topics(
-    asked: Any, states: TopicStates, image: MetadataImage, stored: dict[_Place, _Partition]
+    asked: Any, states: TopicStates, image: MetadataImage, stored: _Stored
 ) -> Steps[list[_Topic]]:
     """Describe a group's partitions from its state, and note in `stored` those that have a start offset."""
     wanted: Iterable[tuple[str, list[int] | None]]
@@ -135,7 +130,10 @@ def _stored_topics(
                     max(state.leader_epoch, 0),
                 )
             if partition.start_offset >= 0:
-                partition = stored.setdefault((asked.group_id, name, topic_id, index), partition)
+                counted = state or SharePartitionUpdate(topic_id=topic_id, partition=index, start_offset=0)
+                partition, _ = stored.setdefault(
+                    (asked.group_id, name, topic_id, index), (partition, counted)
+                )
             if indexes is not None or state is not None or index in added:
                 described.partitions.append(partition)
             yield
@@ -143,21 +141,10 @@ def _stored_topics(
     return topics
 
 
-async def _ask_leader(
-    node: Node, waiting: deque[tuple[_Place, _Partition]], deadline: float, with_counts: bool
-) -> None:
-    """Fill in the partitions of one leader, until it fails to answer."""
-    while waiting and after(0) < deadline:
-        (group_id, topic, topic_id, index), partition = waiting.popleft()
-        request = ManageSharePartitionRequest(
-            group_id=group_id, topic=topic, topic_id=topic_id, partition=index, action=ShareAction.DESCRIBE
-        )
-        answer = await node.router.send(node.router.own, request, after(_LEADER_TIMEOUT_S))
-        if answer.error_code in _UNREACHED:
-            waiting.clear()
-        elif not answer.error_code:
-            partition.start_offset, partition.lag = answer.counts.start_offset, answer.counts.lag
-            partition.counts = encode_to_bytes(answer.counts, 0) if with_counts else b""
+def _fill_in(partition: _Partition, counts: ShareCounts, *, with_counts: bool) -> None:
+    partition.start_offset = counts.start_offset
+    partition.lag = counts.lag
+    partition.counts = encode_to_bytes(counts, 0) if with_counts else b""
 
 
 async def alter(
@@ -310,7 +297,7 @@ async def _keep_needed_topics(
 
 async def _count_messages(node: Node, group_id: str, topic: TopicImage) -> int:
     """Return how many unfinished and dead messages a queue has in a topic. Raises GroupError."""
-    deadline = after(_LEADERS_TIMEOUT_S)
+    deadline = after(LEADERS_TIMEOUT_S)
     count = 0
     for index in range(len(topic.partitions)):
         request = ManageSharePartitionRequest(

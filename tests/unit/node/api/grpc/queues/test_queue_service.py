@@ -8,7 +8,7 @@ from tests.support.in_process.queue_worker import ACCEPT, REJECT, RELEASE, Queue
 from tests.support.in_process.stream_node import on_node
 
 from odradek.node.api.grpc.admin import config_service, group_service, topic_service
-from odradek.node.api.grpc.queues import queue_service
+from odradek.node.api.grpc.queues import queue_descriptions, queue_service
 from odradek.node.api.grpc.refusal import StatusError, with_statuses
 from odradek.node.metadata import guards
 from odradek.node.metadata.image import ResourceType
@@ -452,6 +452,23 @@ async def test_the_list_has_only_queues(node):
         node.call(), pb.ListQueuesRequest(page_token=first.next_page_token)
     )
     assert (first.queues, second.queues, second.next_page_token) == (["a", "b"], ["c"], "")
+
+
+@on_node
+async def test_the_details_of_a_list_are_the_descriptions_that_fit(node):
+    queues = [await Queue(node.services, f"q{number}").create(partition_count=2) for number in range(4)]
+    await queues[0].publish(b"a", b"b", partition=1)
+    worker = await queues[0].worker()
+    await worker.settle(REJECT, (await worker.message(1)).id)
+    await asyncio.sleep(1)
+    request = pb.ListQueuesRequest(include_details=True)
+    listed = await queue_service.list_queues(node.call(), request)
+    assert list(listed.details) == [await described(one) for one in queues]
+    assert listed.details[0].workers and listed.details[0].counts.dead == 1
+
+    with patch.object(queue_descriptions, "_DETAILS_BYTES_MAX", listed.details[0].ByteSize()):
+        short = await queue_service.list_queues(node.call(), request)
+    assert (len(short.queues), len(short.details)) == (4, 1)
 
 
 WRONG_REQUESTS = [

@@ -2,10 +2,10 @@ import pytest
 from tests.support.security.kafka_permissions import AUTHORIZER, grant
 from tests.unit.node.api.kafka.handlers.responses import error, pick
 
-from odradek.node.api.kafka.handlers import share_offsets
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.share.state import ShareStates
 from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord
+from odradek.node.queues.catalog import leader_counts
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.messages.between_nodes import ShareCounts
 
@@ -214,7 +214,7 @@ async def test_the_lag_comes_from_the_leaders_also_in_added_partitions_and_is_un
     more = [{"name": "t", "count": 2, "assignments": [{"broker_ids": [1]}]}]
     assert error((await kafka.ask("CREATE_PARTITIONS", topics=more, timeout_ms=9000)).results) == ["NONE"]
     asked = {"groups": [{"group_id": "q", "topics": None}], "include_counts": True}
-    monkeypatch.setattr(share_offsets, "_LEADER_TIMEOUT_S", 0.3)
+    monkeypatch.setattr(leader_counts, "_LEADER_TIMEOUT_S", 0.3)
     here, away = (await kafka.ask("DESCRIBE_SHARE_GROUP_OFFSETS", **asked)).groups[0].topics
     assert pick(here.partitions, "partition_index start_offset lag") == [(0, 1, 2), (1, 0, 0)]
     assert decode(ShareCounts, 0, here.partitions[0].counts).ready == 2
@@ -225,7 +225,7 @@ async def test_a_queue_topic_has_no_start_offset_without_its_leader(kafka, monke
     await kafka.register(2, fenced=False)
     await kafka.create("t", (1,), (2,), configs={"odradek.queue.enable": "true"})
     await alter(kafka, {("t", 0): 0, ("t", 1): 7})
-    monkeypatch.setattr(share_offsets, "_LEADER_TIMEOUT_S", 0.3)
+    monkeypatch.setattr(leader_counts, "_LEADER_TIMEOUT_S", 0.3)
     (group,) = (
         await kafka.ask("DESCRIBE_SHARE_GROUP_OFFSETS", groups=[{"group_id": "q", "topics": None}])
     ).groups

@@ -84,14 +84,15 @@ export const call = (method, request, options) => post(`odradek.v1.${method}`, r
 
 /**
  * Returns `field` of all pages of a list. `options.show` gets the items so far after each page.
- * The result has `errors` too: one for each coordinator whose items are missing.
+ * `options.onPage` gets each response. The result has `errors` too: one for each coordinator whose items are missing.
  */
-export async function list(method, field, request, { signal, show } = {}) {
+export async function list(method, field, request, { signal, show, onPage } = {}) {
   let items = [];
   let pageToken = "";
   const errors = new Set();
   do {
     const page = await call(method, { ...request, pageSize: PAGE_SIZE, pageToken }, { signal });
+    onPage?.(page);
     for (const error of page.errors ?? []) errors.add(error.message);
     items = Object.assign(items.concat(page[field]), { errors: [...errors] });
     pageToken = page.nextPageToken;

@@ -16,7 +16,7 @@ import { AwsEndpoint } from "./sns.js";
 
 export const describe = async (queue, options) => (await call("QueueService/DescribeQueue", { queue }, options)).queue;
 const details = (names, { signal }) => callEach(names, (name) => describe(name, { signal }));
-/** Finding the queues of a topic takes a call for each queue of the cluster. */
+/** Finding the queues of a topic describes all queues of the cluster. */
 const FIND_EVERY_MS = 30_000;
 
 export const isBlocked = (partition) => partition.blockingKey !== undefined;
@@ -96,8 +96,10 @@ export function Queues() {
 
 export function QueuesOfTopic({ topic }) {
   const load = async ({ signal }) => {
-    const names = await list("QueueService/ListQueues", "queues", {}, { signal });
-    const queues = await details(names, { signal });
+    const listed = new Map();
+    const onPage = (page) => page.details?.forEach((queue) => listed.set(queue.name, queue));
+    const names = await list("QueueService/ListQueues", "queues", { includeDetails: true }, { signal, onPage });
+    const queues = await callEach(names, (name) => listed.get(name) ?? describe(name, { signal }));
     const found = names.filter((_, at) => queues[at]?.topics.some((one) => one.topic === topic));
     const errors = queues.includes(undefined) ? ["some queues could not be described"] : names.errors;
     return Object.assign(found, { errors });

@@ -1,0 +1,135 @@
+"""Asks leaders for the `ShareCounts` of share partitions, on behalf of the groups' coordinator.
+
+For a listing, a leader gets hundreds of stored states in one request, and counts them at a glance
+(`management/glancing`). Each partition that is left gets a request of its own, which loads it. So do all partitions of
+a leader from before 0.6.0.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Mapping
+from typing import Final, NamedTuple
+
+from odradek.common import slices
+from odradek.common.slices import Steps
+from odradek.node.controller.features import DATA_VERSION, RULES_LEVEL
+from odradek.node.metadata.image import MetadataImage
+from odradek.node.queues.state.counts import SPANS_AT_ONCE_MAX
+from odradek.node.requests.router import Router, after
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import (
+    CountQueuesRequest,
+    CountQueuesResponse,
+    ManageSharePartitionRequest,
+    ShareAction,
+    ShareCounts,
+    SharePartitionUpdate,
+)
+
+PARTITIONS_PER_REQUEST: Final = 250
+_RANGES_PER_REQUEST: Final = 2_000
+_REQUESTS_PER_LEADER: Final = 8
+_LEADER_TIMEOUT_S: Final = 2.0
+LEADERS_TIMEOUT_S: Final = 10.0
+"""How long all leaders together are asked. It is less than a proxy waits for the coordinator."""
+_UNREACHED: Final = (
+    ErrorCode.LEADER_NOT_AVAILABLE,
+    ErrorCode.BROKER_NOT_AVAILABLE,
+    ErrorCode.REQUEST_TIMED_OUT,
+)
+
+
+class AskedPartition(NamedTuple):
+    """A share partition with its stored state. `on_count` is called only if its leader has counted it."""
+
+    group_id: str
+    topic: str
+    state: SharePartitionUpdate
+    on_count: Callable[[ShareCounts], None]
+
+
+async def count_at_leaders(
+    router: Router,
+    image: MetadataImage,
+    node_id: int,
+    by_leader: Mapping[int, list[AskedPartition]],
+    *,
+    is_listing: bool,
+) -> None:
+    """Ask all leaders at once, and each until it fails to answer."""
+    deadline = after(LEADERS_TIMEOUT_S)
+    all_know_request = image.features.get(DATA_VERSION, 0) >= RULES_LEVEL
+
+    async def ask(leader: int, partitions: list[AskedPartition]) -> None:
+        waiting = deque(partitions)
+        if is_listing and (all_know_request or leader == node_id):
+            waiting = await _ask_in_bulk(router, leader, waiting, deadline)
+        askers = range(min(len(waiting), _REQUESTS_PER_LEADER))
+        await asyncio.gather(*(_ask_one_by_one(router, waiting, deadline) for _ in askers))
+
+    await asyncio.gather(*(ask(*one) for one in by_leader.items()))
+
+
+async def _ask_in_bulk(
+    router: Router, leader: int, waiting: deque[AskedPartition], deadline: float
+) -> deque[AskedPartition]:
+    """Return the partitions that are left to ask about. Those of a silent leader are not."""
+    left: deque[AskedPartition] = deque()
+    while after(0) < deadline and (asked := await slices.run(_take_some(waiting, left))):
+        stored = [CountQueuesRequest.StoredPartition(group_id=one.group_id, state=one.state) for one in asked]
+        request = CountQueuesRequest(partitions=stored)
+        response: CountQueuesResponse = await router.send(
+            router.own, request, after(_LEADER_TIMEOUT_S), to=leader
+        )
+        if response.error_code in _UNREACHED:
+            return deque()
+        waiting.extendleft(reversed(asked[len(response.glances) :]))
+        if not response.glances:
+            break
+        await slices.run(_take_glances(asked, response.glances, left))
+    return left + waiting
+
+
+def _take_some(waiting: deque[AskedPartition], left: deque[AskedPartition]) -> Steps[list[AskedPartition]]:
+    """Take the partitions of one request. One with a large state goes to `left`."""
+    taken: list[AskedPartition] = []
+    ranges = 0
+    while waiting and len(taken) < PARTITIONS_PER_REQUEST and ranges < _RANGES_PER_REQUEST:
+        partition = waiting.popleft()
+        if len(partition.state.ranges) > SPANS_AT_ONCE_MAX:
+            left.append(partition)
+        else:
+            taken.append(partition)
+            ranges += len(partition.state.ranges)
+        yield
+    return taken
+
+
+def _take_glances(
+    asked: list[AskedPartition], glances: list[CountQueuesResponse.Glance], left: deque[AskedPartition]
+) -> Steps[None]:
+    for partition, glance in zip(asked, glances, strict=False):
+        if glance.is_known:
+            partition.on_count(glance.counts)
+        else:
+            left.append(partition)
+        yield
+
+
+async def _ask_one_by_one(router: Router, waiting: deque[AskedPartition], deadline: float) -> None:
+    while waiting and after(0) < deadline:
+        partition = waiting.popleft()
+        request = ManageSharePartitionRequest(
+            group_id=partition.group_id,
+            topic=partition.topic,
+            topic_id=partition.state.topic_id,
+            partition=partition.state.partition,
+            action=ShareAction.DESCRIBE,
+        )
+        answer = await router.send(router.own, request, after(_LEADER_TIMEOUT_S))
+        if answer.error_code in _UNREACHED:
+            waiting.clear()
+        elif not answer.error_code:
+            partition.on_count(answer.counts)

@@ -1,0 +1,296 @@
+"""Counts many share partitions on their leader, for `odradek queue list` and the metrics (`catalog/leader_counts`).
+
+A *glance* gives the same `ShareCounts` as `counting`, but it expires nothing, stores nothing, and loads no share
+partition. It looks at the queue in memory, or at a copy of the state that the coordinator has sent. An idle
+partition is looked at only once (`kept_glances`).
+
+Wherever `counting` would first change the queue, or knows more, a glance gives up and leaves the partition to it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from functools import partial
+from typing import Final, NamedTuple
+
+from odradek.common import slices
+from odradek.common.slices import Steps
+from odradek.node.metadata.image import MetadataImage, ResourceType, TopicImage
+from odradek.node.metadata.node_bound import has_ended_with_node
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.queues.leader.loading import fit_to_log, restore_queue
+from odradek.node.queues.leader.partition import SharePartition
+from odradek.node.queues.leader.ports import SharePorts
+from odradek.node.queues.leader.service import ShareService
+from odradek.node.queues.limits.rule import Amount
+from odradek.node.queues.management.counting import add_age, first_open_ready, held_bytes
+from odradek.node.queues.management.kept_glances import GlanceBasis, KeptGlances
+from odradek.node.queues.management.looking import backlog_without_index, end_due_backoffs
+from odradek.node.queues.state.acknowledgements import ShareError
+from odradek.node.queues.state.counts import SPANS_AT_ONCE_MAX, add_report, add_untaken, count_open, least
+from odradek.node.queues.state.open_records import ACQUIRED
+from odradek.node.queues.state.progress import DeadLetterPlace
+from odradek.node.queues.state.queue import LogMoment, ShareQueue
+from odradek.node.queues.state.settings import share_settings
+from odradek.node.queues.state.sweeps import selection_of
+from odradek.proto.kafka.messages.between_nodes import (
+    CountQueuesRequest,
+    CountQueuesResponse,
+    ShareCounts,
+    SharePartitionUpdate,
+)
+from odradek.proto.queue_configs import is_queue
+from odradek.storage.disk.port import DiskError
+from odradek.storage.log.retention import NEVER
+from odradek.storage.partition.timestamps import first_arrival_after
+from odradek.storage.queue.lanes import Backlog, QueueSelection
+
+WORK_S: Final = 0.7
+"""After so long the response leaves with the counts so far, so that a busy broker is not taken for a silent one."""
+_UNKNOWN: Final = CountQueuesResponse.Glance(is_known=False)
+
+
+class _Counted(NamedTuple):
+    """The counts of a queue, which lack only the age of its open records and the bytes that it holds."""
+
+    counts: ShareCounts
+    queue: ShareQueue
+    view: LogMoment
+    first_ready: int
+    backlog: Backlog
+    until_ms: int
+    """Before this wall time, only a change of the queue or of its log changes them."""
+
+
+async def glance_at_each(
+    shares: ShareService, kept: KeptGlances, partitions: list[CountQueuesRequest.StoredPartition]
+) -> CountQueuesResponse:
+    """Serve CountQueues for share partitions. One that alone takes too long is left to `counting`."""
+    glances = []
+    with suppress(TimeoutError):
+        async with asyncio.timeout(WORK_S):
+            for one in partitions:
+                counts = await glance(shares, kept, one.group_id, one.state)
+                glances.append(_UNKNOWN if counts is None else CountQueuesResponse.Glance(counts=counts))
+                await asyncio.sleep(0)  # a short glance has made no pause
+    return CountQueuesResponse(glances=glances or [_UNKNOWN])
+
+
+async def glance(
+    shares: ShareService, kept: KeptGlances, group_id: str, state: SharePartitionUpdate
+) -> ShareCounts | None:
+    """Return the counts of the share partition that has this stored state, or None if `counting` is needed."""
+    topic = shares.ports.image().topics_by_id.get(state.topic_id)
+    if topic is None:
+        return None
+    partition = await slices.run_if_long(countable_partition(shares.ports, topic, state.partition))
+    if partition is None or partition.replica.leader_epoch < state.leader_epoch:
+        return None
+    try:
+        return await _glance_in(shares, kept, group_id, state, partition)
+    except DiskError as failure:
+        partition.log.log_dir.on_error(failure)
+    except ShareError:
+        pass  # `counting` reports it
+    return None
+
+
+async def _glance_in(
+    shares: ShareService,
+    kept: KeptGlances,
+    group_id: str,
+    state: SharePartitionUpdate,
+    partition: LocalPartition,
+) -> ShareCounts | None:
+    """Raises ShareError and DiskError."""
+    ports = shares.ports
+    share = shares.loaded(group_id, (state.topic_id, state.partition))
+    if share is not None and (share.queue is None or share.ownership.owner != state.owner):
+        return None  # it is being loaded, or was reset
+    log = partition.log
+    now_ms = ports.wall_ms()
+    basis = _basis_of(ports, partition, share, state)
+    counts = None if basis is None else kept.get(group_id, basis, now_ms)
+    letters: list[DeadLetterPlace] = []
+    if counts is None:
+        counted = await slices.run(_count(ports, group_id, state, partition, share))
+        if counted is None:
+            return None
+        counts = counted.counts
+        letters = counted.queue.progress.letters
+        await add_age(counts, partition, counted.queue, counted.view, counted.first_ready, counted.backlog)
+        # Dead letters are in other logs.
+        if basis is not None and not letters and basis == _basis_of(ports, partition, share, state):
+            kept.add(group_id, basis, range(counted.view.wall_ms, counted.until_ms), counts)
+    has_retention = log.config.retention_ms >= 0 or log.config.size_waits_for_queues
+    if (
+        has_retention
+        and (counts.lag or counts.dead)
+        and is_queue(ports.image().config(ResourceType.GROUP, group_id))
+    ):
+        counts.held_bytes = await slices.run(held_bytes(log, letters, counts, now_ms))
+    return counts
+
+
+def _basis_of(
+    ports: SharePorts, partition: LocalPartition, share: SharePartition | None, state: SharePartitionUpdate
+) -> GlanceBasis | None:
+    """Return None if the queue is loaded, and may differ from its stored state."""
+    if share is not None:
+        queue = share.queue
+        if queue is None or queue.open.spans or queue.is_changed or share.length is not None:
+            return None
+        if share.ownership.version != state.version:
+            return None
+    offsets = partition.log.offsets
+    applied_index = ports.image().applied_index
+    return GlanceBasis(applied_index, state, offsets.log_start, offsets.last_stable, offsets.high_watermark)
+
+
+def _count(
+    ports: SharePorts,
+    group_id: str,
+    state: SharePartitionUpdate,
+    partition: LocalPartition,
+    share: SharePartition | None,
+) -> Steps[_Counted | None]:
+    """Count the queue of a `share`, or else a copy. Raises ShareError and DiskError."""
+    queue = (yield from copy_of(ports, group_id, partition, state)) if share is None else share.queue
+    if queue is None or (share is None and queue.is_changed):  # as when its consumers are gone
+        return None
+    if (yield from _may_have_lost_letters(ports, queue)):
+        return None
+    if share is not None and share.length is not None:
+        yield from share.length.checked()
+    log = partition.log
+    end = partition.replica.high_watermark
+    index = log.queue
+    if index is not None and index.end_offset < end and (yield from index.catch_up()):
+        return None
+    view = LogMoment(log.offsets.log_start, end, index, ports.wall_ms(), 0)
+    if _has_open_work(queue, view):
+        return None
+    end_due_backoffs(queue, view.wall_ms)
+    decided = min(end, log.offsets.last_stable) if queue.settings.reads_committed else end
+    next_offset = max(decided, queue.progress.first_offset)
+    counts = count_open(queue, view.wall_ms)
+    first_ready = first_open_ready(queue)
+    backlog = yield from _count_untaken(partition, queue, view)
+    if backlog is None:
+        return None
+    add_untaken(counts, backlog, next_offset)
+    add_report(counts, queue, index)
+    aged_ms = yield from _aged_ms(partition, queue, counts, view.wall_ms)
+    is_full = _is_full(ports.image(), queue, share, counts.ready)
+    if is_full is None or aged_ms <= view.wall_ms or (share is not None and share.queue is not queue):
+        return None
+    counts.is_full = is_full
+    until_ms = min(aged_ms, _next_change_ms(counts, view))
+    return _Counted(counts, queue, view, first_ready, backlog, until_ms)
+
+
+def _next_change_ms(counts: ShareCounts, view: LogMoment) -> int:
+    """Return a time before which no unfinished message becomes due or expires."""
+    runs = () if view.queue_index is None or not counts.lag else view.queue_index.runs
+    expiries = [run.first_expiry_ms for run in runs if run.end > counts.start_offset]
+    return least(NEVER, counts.next_due_ms, *expiries)
+
+
+def _has_open_work(queue: ShareQueue, view: LogMoment) -> bool:
+    """Whether open records are many, wait for their dead letters, or may be lost, void or overdue."""
+    records = queue.open
+    spans = records.spans
+    if queue.taken_end > view.end_offset:
+        return True
+    if not spans:
+        return False
+    if len(spans) > SPANS_AT_ONCE_MAX or records.archiving or spans[0].first < view.start_offset:
+        return True
+    index = view.queue_index
+    if index is None or records.counts[ACQUIRED] == sum(records.counts):
+        return False
+    return not index.are_all_ready(spans[0].first, spans[-1].end, view.wall_ms)
+
+
+def _may_have_lost_letters(ports: SharePorts, queue: ShareQueue) -> Steps[bool]:
+    """Whether no replica on this broker shows that the dead-letter topic still has all of the queue's letters."""
+    for place in queue.progress.letters:
+        topic = ports.image().topics_by_id.get(place.topic_id)
+        if topic is None:
+            return True
+        replica = ports.replicas.get(topic.name, place.partition)
+        if replica is None and topic.partitions[place.partition].leader == ports.replicas.node_id:
+            replica = yield from countable_partition(ports, topic, place.partition)
+        if replica is None or replica.log.is_offline or replica.log.offsets.log_start > place.first:
+            return True
+    return False
+
+
+def _count_untaken(partition: LocalPartition, queue: ShareQueue, view: LogMoment) -> Steps[Backlog | None]:
+    """Return None if some are overdue or have left the log, or if bindings lack their index. Raises DiskError."""
+    progress = queue.progress
+    if view.queue_index is None:
+        has_problem = progress.first_offset < view.start_offset or queue.topic in queue.settings.bindings
+        return None if has_problem else backlog_without_index(queue, view)
+    expected = view.end_offset - progress.accounted - progress.lost_untaken
+    selection = selection_in_log(queue, partition)
+    backlog = yield from view.queue_index.backlog(selection, view.end_offset, view.wall_ms)
+    return None if backlog.overdue or backlog.untaken < expected else backlog
+
+
+def _is_full(
+    image: MetadataImage, queue: ShareQueue, share: SharePartition | None, ready: int
+) -> bool | None:
+    """Return None for a copy if that depends on the sizes of its messages, or if it has some to drop."""
+    if share is not None:
+        return share.length is not None and share.length.is_full
+    limit = queue.settings.length_limit
+    if limit is None or queue.topic not in limit.topics:
+        return False
+    most = limit.part_in(image)
+    if (ready and limit.counts_sizes) or (limit.drops_head and ready > most.messages):
+        return None
+    return Amount(ready).reaches(most)
+
+
+def _aged_ms(partition: LocalPartition, queue: ShareQueue, counts: ShareCounts, now_ms: int) -> Steps[int]:
+    """Return when the oldest message outlives the queue's `retention_ms`. That is 0 if it has."""
+    retention_ms = queue.settings.retention_ms
+    if not (retention_ms and counts.lag):
+        return NEVER
+    young = yield from first_arrival_after(partition.log, counts.start_offset, now_ms - retention_ms)
+    return 0 if young.offset > counts.start_offset else young.arrival_ms + retention_ms
+
+
+# -- shared with `bulk_counting`
+
+
+def countable_partition(ports: SharePorts, topic: TopicImage, index: int) -> Steps[LocalPartition | None]:
+    """Load the log of a partition, and return it if this broker leads it and knows its end."""
+    yield from ports.replicas.prepare(topic.name, index)
+    partition = ports.replicas.find(topic.name, index)
+    if not isinstance(partition, LocalPartition) or partition.topic_id != topic.topic_id:
+        return None
+    if partition.log.is_offline or partition.log.config.restore_id or partition.replica.is_catching_up:
+        return None
+    return partition
+
+
+def copy_of(
+    ports: SharePorts, group_id: str, partition: LocalPartition, state: SharePartitionUpdate
+) -> Steps[ShareQueue]:
+    """Return a queue as a load would find it. Raises ShareError."""
+    settings = share_settings(ports.config(), ports.image(), group_id)
+    queue = yield from restore_queue(ports, group_id, partition, settings, state)
+    fit_to_log(queue, partition)
+    if queue.open.acquired:
+        queue.release_gone(partial(has_ended_with_node, ports.image()), ports.wall_ms())
+    return queue
+
+
+def selection_in_log(queue: ShareQueue, partition: LocalPartition) -> QueueSelection:
+    """Return what a queue has yet to take of the records that its log still has."""
+    selection = selection_of(queue)
+    log_start = partition.log.offsets.log_start
+    return selection if log_start <= selection.first_offset else selection._replace(first_offset=log_start)

@@ -1,0 +1,293 @@
+"""The counts of listings equal the full count, after random work on queues of all kinds, and load no queue."""
+
+from collections import Counter
+from random import Random
+
+import pytest
+from tests.sim.amqp.staged import StagedClient, listening
+from tests.sim.queues.lending import LendingQueue
+from tests.sim.queues.ordered import Consumer, OrderedQueue
+from tests.sim.settings.stage import Stage
+
+from odradek.node.api.kafka.handlers import queue_counts
+from odradek.node.groups.share.state import ShareStates
+from odradek.node.queues.catalog import leader_counts
+from odradek.node.queues.management import bulk_counting, glancing
+from odradek.node.queues.management.actions import manage
+from odradek.node.queues.shown_counts import shown_counts
+from odradek.node.queues.state.acknowledgements import ACCEPT, REJECT, RELEASE
+from odradek.node.requests.router import Router
+from odradek.proto.kafka.codec import decode
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import (
+    CountQueuesRequest,
+    CountQueuesResponse,
+    ManageSharePartitionRequest,
+    ShareAction,
+    ShareCounts,
+)
+from odradek.proto.queue_configs import ORDERED
+from odradek.proto.queue_headers import DELAY_MS, TTL_MS
+
+WAIT_S = 7.3
+"""Delays, back-offs and TTLs are shorter than this, and longer than the other steps of a round together."""
+LATER_MS = 5_000
+AMQP_ARGUMENTS = {
+    "plain": {},
+    "limited": {"x-max-length": 2},
+    "sized": {"x-max-length-bytes": 8, "x-overflow": "reject-publish"},
+    "mortal": {"x-queue-type": "quorum", "x-delivery-limit": 0},
+    "expiring": {"x-message-ttl": LATER_MS, "x-max-priority": 2},
+}
+
+
+def run(node, coroutine, stage):
+    task = node.machine.loop.create_task(coroutine)
+    stage.until(task.done)
+    return task.result()
+
+
+class AmqpWork:
+    def __init__(self, world, name):
+        self.world, self.name, self.group = world, name, f"amqp.{name}"
+        world.client.declare(name, AMQP_ARGUMENTS[name])
+
+    def step(self, random):
+        client = self.world.client
+        for _ in range(random.randrange(4)):
+            client.publish("", self.name, b"task")
+        for _ in range(random.randrange(3)):
+            if (message := client.get(self.name)) is not None:
+                random.choice([client.ack, client.reject, client.nack, id])(message)
+
+
+class SqsWork:
+    def __init__(self, world, **options):
+        self.queue = LendingQueue(world.stage, attributes={"MessageRetentionPeriod": "60"}, **options)
+        self.group = self.queue.row.group
+
+    def step(self, random):
+        self.queue.send(random.choice(["a", "a b", "a a c"]), delay_ms=random.choice([0, 0, LATER_MS]))
+        loans = self.queue.take(random.randrange(1, 3), hide_s=LATER_MS / 1000)
+        if loans and random.random() < 0.5:
+            self.queue.finish(loans[0])
+
+
+class NativeWork:
+    def __init__(self, world, *, is_ordered):
+        configs = {"odradek.share.backoff.ms": LATER_MS, "odradek.share.max.deliveries": 2}
+        self.queue = OrderedQueue(world.stage, configs | {ORDERED: str(is_ordered).lower()})
+        self.stage, self.group = world.stage, self.queue.name
+
+    def step(self, random):
+        header = random.choice([None, None, None, DELAY_MS, TTL_MS])
+        self.queue.publish("aab", headers=[(header, b"%d" % LATER_MS)] if header else [])
+        consumer = Consumer(self.queue)
+        for offset in consumer.fetch(random.randrange(1, 3)):
+            consumer.settle([offset], random.choice([ACCEPT, REJECT, RELEASE]))
+        if random.random() < 0.25:
+            topic = random.choice([self.group, f"dlq.{self.group}"])
+            self.stage.ask("DELETE_RECORDS", topics=[{"name": topic, "partitions": [{"offset": -1}]}])
+
+
+class World:
+    """One node with a queue of each kind. `known` counts the glances that have not given up."""
+
+    def __init__(self, stage):
+        self.stage = stage
+        self.connect()
+        self.queues = [AmqpWork(self, name) for name in AMQP_ARGUMENTS]
+        self.queues += [SqsWork(self, is_ordered=one) for one in (False, True)]
+        self.queues += [NativeWork(self, is_ordered=one) for one in (False, True)]
+        self.known = Counter()
+
+    @property
+    def node(self):
+        return self.stage.node.broker.node
+
+    def connect(self):
+        self.client = StagedClient(self.stage, pause_s=0.01)
+
+    def restart(self, *, is_crash):
+        if is_crash:
+            self.stage.node.kill()
+            self.stage.start(self.stage.node)
+        else:
+            self.stage.restart()
+        self.connect()
+
+    async def unload_idle(self):
+        for group in list(self.node.shares.groups.values()):
+            for share in list(group.partitions.values()):
+                await share.stored().wait()
+                if share._may_unload():
+                    share.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+
+    async def compare(self, group):
+        node = self.node
+        for share in node.shares.groups[group].partitions.values() if group in node.shares.groups else ():
+            if share.ordering is not None:  # the full count begins with a write, which frees keys
+                await share.stored().wait()
+        (partitions,) = node.coordinators.shard(group).machine(ShareStates).groups[group].values()
+        state = partitions[0]
+        is_loaded = group in node.shares.groups
+        glanced = await glancing.glance(node.shares, node.queues.kept_glances, group, state)
+        row = node.image.amqp_queue_of(group)
+        numbers = row and (await node.queues.catalog.census([row]))[group]
+        asked = ManageSharePartitionRequest(
+            group_id=group, topic_id=state.topic_id, action=ShareAction.DESCRIBE
+        )
+        counts = (await manage(node.shares, asked)).counts
+        assert glanced in (None, counts), group
+        self.known[is_loaded] += glanced is not None
+        # The three numbers lack what only a load does: SQS's retention, and drops after the return of locked messages.
+        if row and row.sqs is None and (is_loaded or group != "amqp.limited"):
+            assert numbers[:3] == shown_counts(row, counts)[:3], group
+
+    async def compare_all(self, *, unloads):
+        if unloads:
+            await self.unload_idle()
+        for queue in self.queues:
+            await self.compare(queue.group)
+
+
+@pytest.mark.parametrize(
+    "seed", [pytest.param(one, marks=pytest.mark.long if one else pytest.mark.ci) for one in range(30)]
+)
+def test_a_glance_and_the_shortcut_for_plain_logs_equal_the_full_count(seed, monkeypatch):
+    shortcuts = []
+    count_stored = bulk_counting.count_stored
+
+    def noting(state, *others):
+        counts = count_stored(state, *others)
+        if counts is not None and state.ranges:
+            shortcuts.append(counts)
+        return counts
+
+    monkeypatch.setattr(bulk_counting, "count_stored", noting)
+    random = Random(seed)
+    with listening(Stage()) as stage:
+        world = World(stage)
+        for number in range(10):
+            for queue in random.sample(world.queues, 6):
+                queue.step(random)
+            if number % 5 == 4:
+                world.restart(is_crash=random.random() < 0.5)
+            for wait_s in (0, 0, random.choice([WAIT_S, 3 * WAIT_S])):
+                stage.wait(wait_s)
+                run(stage.node, world.compare_all(unloads=random.random() < 0.4), stage)
+        assert shortcuts and min(world.known[True], world.known[False]) >= 5, world.known
+
+
+@pytest.fixture
+def requests(monkeypatch):
+    """How many requests the nodes have sent, by their class."""
+    sent = Counter()
+    attempt = Router.attempt
+
+    def counting(router, context, request, *others, **options):
+        sent[type(request)] += 1
+        return attempt(router, context, request, *others, **options)
+
+    monkeypatch.setattr(Router, "attempt", counting)
+    return sent
+
+
+def ready_of(stage, groups):
+    """Ask as a listing does. None stands for counts that are not known."""
+    asked = [{"group_id": one, "topics": None} for one in groups]
+    coordinator_id = stage.node.broker.node.coordinators.leader_of(groups[0])
+    coordinator = next(one for one in stage.cluster.brokers if one.node_id == coordinator_id)
+    answer = stage.ask("DESCRIBE_SHARE_GROUP_OFFSETS", to=coordinator, groups=asked, include_counts=True)
+    encoded = [one.topics[0].partitions[0].counts for one in answer.groups]
+    return [decode(ShareCounts, 0, one).ready if one else None for one in encoded]
+
+
+def test_a_listing_loads_no_idle_queue_of_any_kind(requests):
+    with listening(Stage()) as stage:
+        client = StagedClient(stage, pause_s=0.01)
+        client.declare("limited", {"x-max-length": 5})
+        client.publish("", "limited", b"task")
+        fifo = LendingQueue(stage, is_ordered=True)
+        fifo.send("a b")
+        native = OrderedQueue(stage)
+        native.publish("abcd")
+        consumer = Consumer(native)
+        consumer.settle(consumer.fetch(1), REJECT)
+        stage.wait(1)
+        stage.restart()
+        requests.clear()
+        assert ready_of(stage, ["amqp.limited", fifo.row.group, native.name]) == [1, 2, 3]
+        assert (requests[CountQueuesRequest], requests[ManageSharePartitionRequest]) == (1, 0)
+        assert not stage.node.broker.node.shares.groups
+
+
+def test_an_idle_queue_is_counted_again_only_after_a_change(monkeypatch):
+    counted = []
+    count = glancing._count
+
+    def noting(ports, group_id, *others):
+        counted.append(group_id)
+        return count(ports, group_id, *others)
+
+    monkeypatch.setattr(glancing, "_count", noting)
+    with Stage() as stage:
+        aging = LendingQueue(stage, attributes={"MessageRetentionPeriod": "60"})
+        delayed, expiring, growing, purged = (OrderedQueue(stage) for _ in range(4))
+        groups = [aging.row.group, delayed.name, expiring.name, growing.name, purged.name]
+        aging.send("a")
+        delayed.publish("a", headers=[(DELAY_MS, b"20000")])
+        expiring.publish("a", headers=[(TTL_MS, b"20000")])
+        purged.publish("a")
+        stage.wait(5)
+        assert ready_of(stage, groups) == [1, 0, 1, 0, 1]
+        counted.clear()
+        assert ready_of(stage, groups) == [1, 0, 1, 0, 1]
+        assert not counted
+        growing.publish("a")
+        purged.manage("PURGE", "READY", "DELAYED")
+        stage.wait(16)
+        assert ready_of(stage, groups) == [1, 1, 0, 1, 0]
+        stage.wait(45)
+        assert ready_of(stage, groups) == [0, 1, 0, 1, 0]
+
+
+@pytest.mark.ci
+def test_old_slow_and_silent_leaders(requests, monkeypatch):
+    monkeypatch.setattr(leader_counts, "PARTITIONS_PER_REQUEST", 2)
+    with listening(Stage(brokers=3, has_controller=False)) as stage:
+        coordinator_id = stage.node.broker.node.coordinators.leader_of("any")
+        near = next(one for one in stage.cluster.brokers if one.node_id == coordinator_id)
+        far = next(one for one in stage.cluster.brokers if one is not near)
+        for node, names in (near, "a"), (far, "bcd"):
+            client = StagedClient(stage, node, pause_s=0.05)
+            for name in names:
+                client.declare(name)
+                client.publish("", name, b"task")
+        stage.wait(5)
+
+        def listing():
+            requests.clear()
+            ready = ready_of(stage, [f"amqp.{name}" for name in "abcd"])
+            return ready, requests[CountQueuesRequest], requests[ManageSharePartitionRequest]
+
+        async def as_release_0_5(*_):
+            return CountQueuesResponse()
+
+        async def stuck_at_b(shares, kept, group_id, state, glance=glancing.glance):
+            if group_id == "amqp.b":
+                await far.machine.loop.create_future()
+            return await glance(shares, kept, group_id, state)
+
+        assert listing() == ([1, 1, 1, 1], 3, 0)
+        with monkeypatch.context() as patch:
+            patch.setattr(queue_counts, "glance_at_each", as_release_0_5)
+            assert listing() == ([1, 1, 1, 1], 2, 4)
+        with monkeypatch.context() as patch:
+            patch.setattr(leader_counts, "RULES_LEVEL", 1000)  # a peer may not know the request
+            assert listing() == ([1, 1, 1, 1], 1, 3)
+        with monkeypatch.context() as patch:
+            patch.setattr(glancing, "glance", stuck_at_b)
+            assert listing() == ([1, 1, 1, 1], 3, 1)
+        far.freeze()
+        assert listing() == ([1, None, None, None], 2, 0)
