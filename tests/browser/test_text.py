@@ -3,6 +3,7 @@
 import pytest
 from playwright.sync_api import expect
 from tests.browser.pages import MARKUP, assert_only_text, open_dialog, run_command, screenshot, submit
+from tests.support.waiting import wait_until
 
 from odradek.client import TopicPartition
 from odradek.client.descriptions import QuotaEntity
@@ -99,6 +100,7 @@ def test_the_key_that_blocks_an_ordered_queue_stays_text(page, nodes, admin, pro
     producer.flush()
     with QueueConsumer(nodes.grpc, "keyed", credit=2) as worker:
         worker.receive()
+        wait_until(lambda: admin.describe_queue("keyed").partitions[0].blocking_key)
         page.goto("#/queues/keyed/settings")
         expect(page.locator(".notice")).to_contain_text("with the key <b class=injected>\\u202e")
         expect(page.locator(".facts")).to_contain_text("120,001 ready messages")

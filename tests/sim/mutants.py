@@ -224,7 +224,10 @@ MUTANTS = [
         scenario=f"{_ORDER}::test_a_key_is_free_only_when_the_end_of_its_record_is_stored",
     ),
     Mutant(order.ordered_keys_forgotten_on_load, 10, conditions=_ORDERED),
-    Mutant(order.ordered_records_join_before_all_lanes_have_passed_them, 10, conditions=_ORDERED),
+    Mutant(
+        order.ordered_records_join_before_all_lanes_have_passed_them,
+        scenario="tests/sim/queues/test_order_model.py::test_a_fetch_follows_keys_priorities_and_tenants[0]",
+    ),
     Mutant(
         order.ordered_records_join_while_an_unread_end_is_not_stored,
         scenario=f"{_ORDER}::test_a_record_that_ends_before_its_key_is_read_holds_up_the_others_until_that_is_stored",

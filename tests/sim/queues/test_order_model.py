@@ -106,7 +106,7 @@ class World:
         *(pytest.param(n, marks=pytest.mark.long) for n in range(2, 12)),
     ],
 )
-def test_a_fetch_gets_the_first_messages_of_keys_by_priority_and_by_turns(stage, monkeypatch, seed):
+def test_a_fetch_follows_keys_priorities_and_tenants(stage, monkeypatch, seed):
     monkeypatch.setattr(look_ahead, "_TAKEN_AT_ONCE", 32)
     monkeypatch.setattr(ordering, "_UNSTORED_MAX", 8)
     world = World(stage, seed)
