@@ -171,7 +171,7 @@ READING_TABLE = (
     _shows("ListGroupOffsets", lambda it: {"group_id": it.group}, NOTHING),
     _shows("ListGroupLags", _all),
     _shows("DescribeQueue", lambda it: {"queue": it.group}),
-    _shows("ListQueues", _all),
+    _shows("ListQueues", lambda it: {"include_details": True}),
     _shows("ListExchanges", _all, OF_AMQP),
     _shows("ListSnsTopics", _all, NOTHING),
     # HTTP

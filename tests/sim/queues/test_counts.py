@@ -32,6 +32,8 @@ from odradek.proto.queue_headers import DELAY_MS, TTL_MS
 WAIT_S = 7.3
 """Delays, back-offs and TTLs are shorter than this, and longer than the other steps of a round together."""
 LATER_MS = 5_000
+LATE_UPKEEP = {"log.retention.check.interval.ms": 600_000}
+"""With it, a count is the first to find that a native queue's messages have expired or left the log."""
 AMQP_ARGUMENTS = {
     "plain": {},
     "limited": {"x-max-length": 2},
@@ -166,7 +168,7 @@ def test_a_glance_and_the_shortcut_for_plain_logs_equal_the_full_count(seed, mon
 
     monkeypatch.setattr(bulk_counting, "count_stored", noting)
     random = Random(seed)
-    with listening(Stage()) as stage:
+    with listening(Stage(LATE_UPKEEP)) as stage:
         world = World(stage)
         for number in range(10):
             for queue in random.sample(world.queues, 6):
@@ -193,14 +195,18 @@ def requests(monkeypatch):
     return sent
 
 
-def ready_of(stage, groups):
+def counts_of(stage, groups):
     """Ask as a listing does. None stands for counts that are not known."""
     asked = [{"group_id": one, "topics": None} for one in groups]
     coordinator_id = stage.node.broker.node.coordinators.leader_of(groups[0])
     coordinator = next(one for one in stage.cluster.brokers if one.node_id == coordinator_id)
     answer = stage.ask("DESCRIBE_SHARE_GROUP_OFFSETS", to=coordinator, groups=asked, include_counts=True)
     encoded = [one.topics[0].partitions[0].counts for one in answer.groups]
-    return [decode(ShareCounts, 0, one).ready if one else None for one in encoded]
+    return [decode(ShareCounts, 0, one) if one else None for one in encoded]
+
+
+def ready_of(stage, groups):
+    return [one and one.ready for one in counts_of(stage, groups)]
 
 
 def test_a_listing_loads_no_idle_queue_of_any_kind(requests):
@@ -231,25 +237,31 @@ def test_an_idle_queue_is_counted_again_only_after_a_change(monkeypatch):
         return count(ports, group_id, *others)
 
     monkeypatch.setattr(glancing, "_count", noting)
-    with Stage() as stage:
+    with Stage(LATE_UPKEEP) as stage:
         aging = LendingQueue(stage, attributes={"MessageRetentionPeriod": "60"})
         delayed, expiring, growing, purged = (OrderedQueue(stage) for _ in range(4))
         groups = [aging.row.group, delayed.name, expiring.name, growing.name, purged.name]
         aging.send("a")
-        delayed.publish("a", headers=[(DELAY_MS, b"20000")])
+        delayed.publish("a", headers=[(DELAY_MS, b"10000")])
         expiring.publish("a", headers=[(TTL_MS, b"20000")])
+        growing.publish("a")
         purged.publish("a")
         stage.wait(5)
-        assert ready_of(stage, groups) == [1, 0, 1, 0, 1]
+        assert ready_of(stage, groups) == [1, 0, 1, 1, 1]
         counted.clear()
-        assert ready_of(stage, groups) == [1, 0, 1, 0, 1]
+        assert ready_of(stage, groups) == [1, 0, 1, 1, 1]
         assert not counted
         growing.publish("a")
         purged.manage("PURGE", "READY", "DELAYED")
-        stage.wait(16)
-        assert ready_of(stage, groups) == [1, 1, 0, 1, 0]
+        stage.wait(6)
+        assert ready_of(stage, groups) == [1, 1, 1, 2, 0]
+        assert counted == [delayed.name, growing.name, purged.name]
+        stage.wait(10)
+        assert [one.expired for one in counts_of(stage, groups)] == [0, 0, 1, 0, 0]
         stage.wait(45)
-        assert ready_of(stage, groups) == [0, 1, 0, 1, 0]
+        assert ready_of(stage, groups) == [0, 1, 0, 2, 0]
+        stage.ask("DELETE_RECORDS", topics=[{"name": growing.name, "partitions": [{"offset": 1}]}])
+        assert [one.lost for one in counts_of(stage, groups)] == [0, 0, 0, 1, 0]
 
 
 @pytest.mark.ci
