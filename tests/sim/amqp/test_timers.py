@@ -9,6 +9,8 @@ from tests.sim.amqp.policies import StagedPolicies
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
+from odradek.node.amqp import messages
+
 KEEP_LETTERS = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
 TO_WORK = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work"}
 
@@ -70,10 +72,10 @@ def test_a_task_that_becomes_due_comes_before_those_that_were_published_after_it
     assert client.get("q", no_ack=True).body == b"due"
 
 
-def test_no_ttl_expires_a_held_task(stage, client):
+def test_no_ttl_discards_a_held_task(stage, client):
     client.declare("work")
-    client.declare("argument", TO_WORK | {"x-message-ttl": 500})
-    client.declare("policy", TO_WORK)
+    client.declare("argument", {"x-message-ttl": 500})
+    client.declare("policy")
     client.declare("expires", TO_WORK)
     StagedPolicies(stage).put("ttl", "^policy$", {"message-ttl": 4000})
     for queue in "argument", "policy":
@@ -83,17 +85,34 @@ def test_no_ttl_expires_a_held_task(stage, client):
     assert take_ready(client, "expires") == []
     stage.wait(10)
     assert [take_ready(client, queue) for queue in ("argument", "policy", "expires")] == [["held"]] * 3
-    assert take_ready(client, "work") == ["overdue"] * 2
 
 
 def test_a_task_passes_a_delay_queue_in_the_time_of_its_ttl(stage, client):
     client.declare("work")
-    client.declare("by-argument", TO_WORK | {"x-message-ttl": 2000})
+    client.declare("by-argument", TO_WORK | {"x-message-ttl": 500})
     client.declare("by-message", TO_WORK)
+    client.declare("by-policy", TO_WORK)
+    StagedPolicies(stage).put("ttl", "^by-policy$", {"message-ttl": 2000})
     send_task(stage, client, "by-argument", "a", countdown_s=2)
-    send_task(stage, client, "by-message", "b", countdown_s=2, expiration="2000")
+    send_task(stage, client, "by-message", "b", countdown_s=2, expiration="600")
+    send_task(stage, client, "by-policy", "c", countdown_s=2)
     stage.wait(3.5)
-    assert take_ready(client, "work") == ["a", "b"]
+    assert take_ready(client, "work") == ["a", "b", "c"]
+
+
+def test_a_task_with_a_long_countdown_outlasts_a_short_ttl_and_still_leaves_a_delay_queue(
+    stage, client, monkeypatch
+):
+    monkeypatch.setattr(messages, "_SHORT_COUNTDOWN_MS", 1_000)
+    client.declare("work")
+    for queue in "read", "unread":
+        client.declare(queue, TO_WORK | {"x-message-ttl": 500})
+        send_task(stage, client, queue, queue, countdown_s=4)
+    assert take_ready(client, "read") == []
+    stage.wait(7)
+    assert take_ready(client, "read") == ["read"]
+    stage.wait(3)
+    assert take_ready(client, "work") == ["unread"]
 
 
 def test_letters_that_must_arrive_wait_for_a_route_and_keep_their_queue_from_expiring(stage, client):

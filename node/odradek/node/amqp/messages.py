@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from odradek.node.amqp.arguments import TIME_MS_MAX
 from odradek.node.amqp.errors import precondition_failed
 from odradek.node.queues.limits.rule import declared_limit
-from odradek.node.queues.options import QueueArguments, queue_options
+from odradek.node.queues.options import QueueArguments
 from odradek.node.queues.publishing.batch import CopyTarget
 from odradek.proto import queue_headers
 from odradek.proto.amqp.properties import (
@@ -41,8 +41,8 @@ _TTL_0_MS: Final = 100
 """A TTL of 0 means "only for a consumer that waits". The message must be stored before that can get it."""
 _CELERY_DELAYS: Final = b"celery_delayed_"
 """With quorum queues, Celery delays a task itself, by the TTLs of the queues behind exchanges of this name."""
-_CLOCK_SKEW_MS: Final = 1_000
-"""How far the clock that has set a task's `eta` may be ahead of the node's."""
+_SHORT_COUNTDOWN_MS: Final = 15 * 60_000
+"""It covers Celery's retries, which by default wait 10 minutes at most."""
 _HEADERS_BYTES_MAX: Final = 120_000
 """The properties must fit one frame, so a record of a Kafka client loses its largest headers beyond this."""
 _CACHED_BYTES_MAX: Final = 256
@@ -87,27 +87,27 @@ class Destination:
     """The value of `PUBLISHER_HEADER`, if the record needs it."""
     ordered_partitions: int = 0
     """For the alias of an ordered queue, how many partitions its topic has. A message may then choose its key."""
-    arguments: bytes = b""
-    """Those of the queue's declaration, without its policy."""
 
     def may_hold(self, task: MessageContent, left_ms: int) -> bool:
         """Whether a task of Celery that is due in `left_ms` may wait in the queue.
 
-        One that drops its head would drop due tasks in favour of later messages, whereas workers keep them."""
+        One that drops its head would drop due tasks in favour of later messages, whereas workers keep them. And only
+        a task that is not held leaves a delay queue on time. For a long countdown, see `_ttl_headers`."""
         limit = declared_limit(self.queue.topic, self.options)
-        drops_head = limit is not None and limit.drops_head
-        return not drops_head and not self._is_delay_queue_for(task, left_ms)
-
-    def _is_delay_queue_for(self, task: MessageContent, left_ms: int) -> bool:
-        """Whether the application may have chosen a TTL to delay the task, whose dead letter then goes to a worker.
-
-        Such a queue has no consumer, so a held task would never leave it."""
-        if self.options.dead_letter_exchange is None:
+        if limit is not None and limit.drops_head:
             return False
-        ttls_ms = [queue_options(self.arguments).ttl_ms]
+        return left_ms > _SHORT_COUNTDOWN_MS or self.delaying_ttl_ms(task) is None
+
+    def delaying_ttl_ms(self, task: MessageContent) -> int | None:
+        """Return the TTL after which a task becomes a dead letter, if there is one.
+
+        The queue may then be a *delay queue*, which has no consumer: the TTL is the task's only way to a worker."""
+        if self.options.dead_letter_exchange is None:
+            return None
+        ttls_ms = [self.options.ttl_ms]
         if value_of(task.headers.get("expires")) is None:  # else Celery has made the task's TTL of that
             ttls_ms.append(task.ttl_ms)
-        return any(ttl_ms is not None and left_ms <= ttl_ms + _CLOCK_SKEW_MS for ttl_ms in ttls_ms)
+        return min((ttl_ms for ttl_ms in ttls_ms if ttl_ms is not None), default=None)
 
 
 def read_content(encoded: bytes) -> MessageContent:
@@ -177,7 +177,7 @@ def entry_of(message: AmqpMessage, to: Destination, now_ms: int) -> Entry:
         if delay_ms > 0:
             headers.append((queue_headers.DELAY_MS, b"%d" % delay_ms))
         if content.ttl_ms is not None or options.ttl_ms is not None:
-            headers += _ttl_headers(content, options, is_held=0 < held_ms == delay_ms)
+            headers += _ttl_headers(content, to, held_ms, delay_ms)
         if options.max_priority:
             priority = min(content.properties.get("priority", b"\0")[0], options.max_priority)
             level, lane = divmod(priority * 255 // options.max_priority, LANES_PER_PRIORITY)
@@ -201,11 +201,16 @@ def entry_of(message: AmqpMessage, to: Destination, now_ms: int) -> Entry:
     return now_ms, ordered_key_of(message) if to.ordered_partitions else routing_key, body, headers
 
 
-def _ttl_headers(content: MessageContent, options: QueueArguments, *, is_held: bool) -> list[Header]:
-    """A held task gets no TTL. With RabbitMQ it would wait in a worker, which itself checks Celery's `expires`."""
-    if is_held:
+def _ttl_headers(content: MessageContent, to: Destination, held_ms: int, delay_ms: int) -> list[Header]:
+    """A held task gets no TTL. With RabbitMQ it would wait in a worker, which itself checks Celery's `expires`.
+
+    But it must not stay in a delay queue for good. There it gets one so long that workers would have run it."""
+    if not 0 < held_ms == delay_ms:
+        ttl_ms = min(one for one in (content.ttl_ms, to.options.ttl_ms) if one is not None)
+    elif (delaying_ms := to.delaying_ttl_ms(content)) is not None:
+        ttl_ms = max(delaying_ms, held_ms)
+    else:
         return []
-    ttl_ms = min(one for one in (content.ttl_ms, options.ttl_ms) if one is not None)
     return [(queue_headers.TTL_MS, b"%d" % (ttl_ms or _TTL_0_MS))]
 
 

@@ -88,7 +88,6 @@ def _destination(
     return Destination(
         queue=partition,
         options=options_of(queue),
-        arguments=queue.arguments,
         config=config,
         is_delayed=reached.is_delayed,
         publisher=noted.encode(errors="replace"),
