@@ -167,8 +167,9 @@ def test_a_queue_that_is_reset_into_gaps_gets_only_the_records_that_are_left(sta
     assert kept(stage) == [b"delayed", b"waiting"]
     start_at(stage, 0)
     stage.wait(6)
-    counts = managed(stage, "DESCRIBE").counts
-    assert (counts.ready, counts.lost) == (2, 0)
+    for _ in range(2):  # the first count accounts for the gaps, which no cursor has passed
+        counts = managed(stage, "DESCRIBE").counts
+        assert (counts.ready, counts.lost) == (2, 0)
     assert Worker(stage, "t", is_used=False).fetch() == [1, 14]
 
 

@@ -80,7 +80,6 @@ class Sweeper:
         assert index is not None
         end = view.end_offset
         first = progress.first_offset
-        assert progress.passed <= queue.taken_end, progress
         expected = end - progress.passed
         corrections = self._corrections
         decided = self.decided_end(queue, view)

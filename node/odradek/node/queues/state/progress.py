@@ -96,7 +96,7 @@ class ShareProgress(Message, versions="0", flexible="0+"):
 
     @property
     def passed(self) -> int:
-        """The number of offsets that are not untaken."""
+        """The number of offsets that are not untaken. It includes gaps of compaction that no cursor has reached."""
         return self.accounted + self.lost_untaken
 
 

@@ -62,10 +62,10 @@ def truncate(queue: ShareQueue, end_offset: int) -> None:
     progress = queue.progress
     if queue.taken_end > end_offset:
         progress.first_offset = min(progress.first_offset, end_offset)
+        progress.accounted = min(progress.accounted, end_offset - progress.lost_untaken)
         for lane, cursor in queue.cursors.items():
             queue.cursors[lane] = cursor._replace(offset=min(cursor.offset, end_offset))
         queue.has_progressed = True
-    progress.accounted = min(progress.accounted, queue.taken_end - progress.lost_untaken)
     progress.waiting_offset = min(progress.waiting_offset, end_offset)
     queue.skipped.truncate(end_offset)
     queue.discard_between(end_offset, NEVER, DiscardReason.TRIMMED)
