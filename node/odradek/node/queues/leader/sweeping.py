@@ -92,6 +92,7 @@ class Sweeper:
             self._corrections += 1
             if lost := log_start.account_for_missing(queue, expected - backlog.untaken, view.start_offset):
                 report_loss(lost)
+        assert progress.passed + backlog.untaken >= end, (progress, backlog, end)
         yield from sweeps.apply_count(queue, index, backlog, decided)
         return backlog
 

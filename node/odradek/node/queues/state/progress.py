@@ -48,7 +48,8 @@ def recent_deaths(place: DeadLetterPlace, retention_ms: int, now_ms: int) -> lis
 class ShareProgress(Message, versions="0", flexible="0+"):
     """How far a share group has come in a partition's log.
 
-    Each offset of the log is `accounted`, `lost_untaken` or still untaken, so the three add up to the log's end."""
+    Each offset of the log is `accounted`, `lost_untaken` or still untaken, so the three add up to the log's end. The
+    sum is higher if this log has offsets that were missing from the index of an earlier leader."""
 
     first_offset: int = int64("0+")
     """Every record below it is taken. Without a queue index it is the only cursor."""
