@@ -276,6 +276,17 @@ def test_dead_letters_exceed_a_limit_before_they_stop_their_queue(stage, client,
     assert taken(client, "other")[:6] == [0, 1, 2, 3, 4, 5]
 
 
+def test_a_dead_letter_that_can_never_fit_holds_up_no_later_one(stage, client):
+    client.declare("other", {"x-max-length-bytes": 10} | REJECT)
+    client.declare("q", {"x-message-ttl": 50} | letters_to("other"))
+    consumer = StagedClient(stage)
+    consumer.consume("other")
+    confirmed(stage, client, [0], size=11)
+    confirmed(stage, client, [1])
+    stage.wait(3)
+    assert received(stage, consumer) == [0, 1]
+
+
 @pytest.mark.long
 def test_a_queue_keeps_delivering_behind_more_dead_letters_than_it_can_hold_open(stage, client):
     client.declare("other", {"x-max-length": 1} | REJECT)

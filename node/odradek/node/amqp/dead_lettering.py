@@ -219,9 +219,15 @@ class _LetterBatch:
         (copy,) = copies
         if passed and not copy.to.is_alias:
             copy = _with_header(copy, (_PASSED_HEADER, b" ".join(passed)))
-        if self._round.if_full is IfFull.EXCEED:
+        if self._exceeds_limit(letter, to):
             copy = _with_header(copy, EXCEEDING_HEADER)
         self._by_partition[copy.to.topic, copy.to.partition].append(_Letter(state, key, copy))
+
+    def _exceeds_limit(self, letter: AmqpMessage, to: Destination) -> bool:
+        """Whether a full queue must take a letter. One that is larger than its limit would wait for ever."""
+        if self._round.if_full is IfFull.WAIT:
+            return 0 < (to.options.max_length_bytes or 0) < len(letter.body)
+        return self._round.if_full is IfFull.EXCEED
 
     def _fail(self, state: LetterState, queue_key: str, problem: str) -> None:
         state.problem = self._round.failed[queue_key] = problem
