@@ -4,10 +4,12 @@ from itertools import count
 
 import pytest
 from tests.sim.amqp.client import Closed
+from tests.sim.amqp.letters import AT_LEAST_ONCE
 from tests.sim.amqp.staged import StagedClient
 from tests.sim.amqp.teams import Teams, secured_stage
 
 from odradek.node.amqp.messages import PUBLISHER_HEADER
+from odradek.node.queues.letters import exchange_letters
 from odradek.proto.amqp.properties import PROPERTIES_HEADER, ROUTING_KEY_HEADER
 from odradek.proto.queue_headers import TTL_MS
 
@@ -334,6 +336,25 @@ def test_a_letter_waits_if_its_only_queue_is_a_subscribers_alias_that_refuses_it
     assert teams.waiting_letters("wait")[0] == 2
     teams.root.bind("audit", "retry")
     assert teams.take("audit", after_s=5) == [b"m", LARGE]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("strategy", "waiting", "discards"), [({}, 2, {"unroutable": 2}), (AT_LEAST_ONCE, 4, {})]
+)
+def test_a_subscribers_refusing_alias_cannot_stop_a_queue(teams, monkeypatch, strategy, waiting, discards):
+    monkeypatch.setattr(exchange_letters, "_WAITING_DIVISOR", 100_000 // 2)
+    teams.root.declare_exchange("retry", "fanout")
+    teams.root.declare("wait", TO_RETRY | strategy)
+    eve = teams.user("eve", "READ retry", "ALL alias", f"WRITE /{teams.vhost}")
+    eve.declare("alias", teams.topic())
+    eve.bind("alias", "retry")
+    bob = teams.user("bob", "WRITE wait")
+    for _ in range(4):
+        bob.publish("", "wait", b"m")
+        teams.stage.wait(1)
+    counts = teams.stage.admin("describe_queue", f"amqp-{teams.vhost}.wait").counts
+    assert (counts.dead_pending, counts.discards) == (waiting, discards)
 
 
 @pytest.mark.ci

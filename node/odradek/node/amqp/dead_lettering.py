@@ -7,7 +7,9 @@ A letter skips the queues that would close a cycle. If that leaves none, the let
 `x-dead-letter-strategy=at-least-once` waits for another route. No other letter ends without being in a queue.
 
 A letter waits for each queue that refuses it, and for a full one as `IfFull` says. But the settings and permissions of
-an optional queue may never let it in. Such a queue misses the letter once another queue has it, and counts that.
+an optional queue may never let it in. Such a queue misses the letter once another queue has it, and counts that. If
+the letter has no other queue, it waits only until the source is crowded, and then counts as unrouted: a subscriber
+must not stop a queue whose letters would be dropped without its binding.
 
 Source: RabbitMQ's "Dead Letter Exchanges", and RabbitMQ 4.2, observed.
 """
@@ -236,12 +238,15 @@ class _LetterBatch:
     async def write(self) -> None:
         if self._by_partition:
             await self._write_to_partitions()
+        may_wait = self._must_arrive or self._round.if_full is not IfFull.EXCEED
         for state, queue_key, reason in self._refusals:
             if state.written_to:
                 state.written_to.add(queue_key)
                 self._writer.count_refusal(queue_key, reason)
-            elif not state.problem:
-                state.problem = reason
+            elif may_wait or state.problem:
+                state.problem = state.problem or reason
+            else:
+                self._writer.count_refusal(queue_key, reason)
 
     async def _write_to_partitions(self) -> None:
         """Write to all partitions at once. A slow write is left running, so that no letter is written twice."""
