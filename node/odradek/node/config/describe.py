@@ -19,6 +19,7 @@ from odradek.node.config.group_configs import ASSIGNOR_NAME, CoordinatorSettings
 from odradek.node.config.node_config import ConfigSource, NodeConfig, SetValue
 from odradek.node.config.row import UpdateMode
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, format_value
+from odradek.proto.queue_configs import DEAD_LETTER_ENABLE, dead_letter_defaults
 from odradek.storage.log_config import in_topic_unit, topic_definitions
 
 STORAGE_PROBLEMS: Final = "odradek.storage.problems"
@@ -43,11 +44,17 @@ class ConfigEntry(NamedTuple):
 
 def topic_entries(overrides: Mapping[str, str], config: NodeConfig) -> list[ConfigEntry]:
     """Returns the DescribeConfigs entries of all configs of a topic with these overrides, in alphabetical order."""
-    return [
-        _topic_entry(definition, overrides, config)
+    entries = {
+        name: _topic_entry(definition, overrides, config)
         for name, definition in topic_definitions().items()
         if not name.startswith("internal.")
-    ]
+    }
+    if entries[DEAD_LETTER_ENABLE].value == "true":
+        for name, value in dead_letter_defaults(config.topic_defaults.retention_ms).items():
+            if name not in overrides and entries[name].value != value:
+                source = ConfigSource.DEFAULT_CONFIG
+                entries[name] = entries[name]._replace(value=value, source=source, synonyms=())
+    return list(entries.values())
 
 
 def broker_entries(config: NodeConfig) -> list[ConfigEntry]:

@@ -43,6 +43,14 @@ def test_a_topic_config_without_a_broker_setting():
     assert (entry.value, entry.source, entry.synonyms) == ("false", _DEFAULT, ())
 
 
+def test_a_dead_letter_topic_shows_no_limit_of_the_cluster_that_it_ignores():
+    config = NodeConfig({"log.retention.hours": "1", "log.retention.bytes": "5"})
+    letters = {"errors.deadletterqueue.group.enable": "true"}
+    assert _topic("retention.ms", letters, config).value == "604800000"
+    assert _topic("retention.bytes", letters, config).value == "-1"
+    assert _topic("retention.bytes", letters | {"retention.bytes": "7"}, config).value == "7"
+
+
 def test_values_agree_with_what_the_log_works_with():
     config = NodeConfig({"log.roll.hours": "1", "log.retention.hours": "-1", "log.flush.interval.ms": "8"})
     overrides = {"segment.bytes": "2000000", "min.cleanable.dirty.ratio": "0.1"}
