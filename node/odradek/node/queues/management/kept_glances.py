@@ -23,6 +23,8 @@ class GlanceBasis(NamedTuple):
 
 
 class _Kept(NamedTuple):
+    """Counts, and what they hold for."""
+
     basis: GlanceBasis
     times_ms: range
     counts: ShareCounts
