@@ -99,6 +99,23 @@ def test_a_search_and_a_total_have_all_queues_or_no_number(api):
     assert api.ok("GET overview", **ALICE)["queue_totals"]["messages"] == 0
 
 
+def test_a_check_of_nagios_gets_all_numbers_or_an_error(api):
+    def statuses():
+        asked = {"overview": "overview", "queue": "queues/shop"}
+        return [
+            api.ask(f"GET {path}", user_agent=f"check_rabbitmq_{check} libwww-perl/6.68", **ALICE).status
+            for check, path in asked.items()
+        ]
+
+    allow(api, "DESCRIBE TOPIC amqp-shop.open", "DESCRIBE GROUP amqp-shop.open")
+    assert statuses() == [401, 401]
+    allow(api, "DESCRIBE TOPIC amqp-shop.secret")
+    assert statuses() == [401, 401]
+    assert api.ok("GET overview", **ALICE) and api.ok("GET queues/shop", **ALICE)
+    allow(api, "DESCRIBE GROUP amqp-shop.secret")
+    assert statuses() == [200, 200]
+
+
 def test_counts_and_arguments_need_the_permissions_of_describe_queue(api):
     def fields():
         (queue,) = api.ok("GET queues", **ALICE)

@@ -135,6 +135,7 @@ def test_a_queue_whose_leader_is_down_has_no_numbers_instead_of_zero():
         assert refusal(api.ask("GET queues/%2F/there")) == (503, "service_unavailable")
         assert refusal(api.ask("GET queues?page=1&name=there")) == (503, "service_unavailable")
         assert "queue_totals" not in api.ok("GET overview")
+        assert api.ask("GET overview", user_agent="check_rabbitmq_overview").status == 503
         assert api.ok("GET queues/%2F/there?disable_stats=true")["durable"]
 
 

@@ -65,7 +65,8 @@ async def _answer(logins: HttpLogins, request: Request, transfer: GrpcCall) -> S
         await logins.admit(request)
     if route.takes_file and _media_type(request) == uploads.FORM:
         body = uploads.uploaded_file(body, request.headers["content-type"])
-    return await route.handler(ManagementCall(transfer, parts, request.query_params, bytes(body)))
+    user_agent = request.headers.get("user-agent", "")
+    return await route.handler(ManagementCall(transfer, parts, request.query_params, bytes(body), user_agent))
 
 
 def _media_type(request: Request) -> str:

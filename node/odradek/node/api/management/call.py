@@ -22,7 +22,12 @@ class ManagementCall:
     `claim` counts the memory of the request until its response is sent."""
 
     def __init__(
-        self, transfer: GrpcCall, parts: Mapping[str, str], query: Mapping[str, str], body: bytes
+        self,
+        transfer: GrpcCall,
+        parts: Mapping[str, str],
+        query: Mapping[str, str],
+        body: bytes,
+        user_agent: str,
     ) -> None:
         self.node = transfer.node
         self.context = transfer.context
@@ -30,6 +35,7 @@ class ManagementCall:
         self.parts = parts
         self.query = query
         self.body = body
+        self.user_agent = user_agent
 
     @property
     def vhost(self) -> str:

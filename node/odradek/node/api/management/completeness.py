@@ -12,10 +12,11 @@ from contextlib import suppress
 from typing import Final
 
 from odradek.common.slices import Steps, run
+from odradek.node.amqp.errors import named
 from odradek.node.api.management import inventory
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.counting import Census
-from odradek.node.api.management.errors import not_permitted
+from odradek.node.api.management.errors import ManagementError, not_permitted, unavailable
 from odradek.node.definitions.security.patterns import ALL_NAMES, NameSet, UntranslatableError, matched_by
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.image import MetadataImage, ResourceType
@@ -24,6 +25,7 @@ from odradek.proto.amqp.names import DEFAULT_VHOST, PREFIXES, resource_name
 
 _PLAIN_START: Final = re.compile(r"\^((?:(?:[\w-]|\\[-_.])(?![*?{]))*)", re.ASCII)
 _KEPT_IN_KEYS: Final = re.compile(r"[\w.-]{0,150}", re.ASCII)
+_NAGIOS_AGENT: Final = "check_rabbitmq_"
 _HOW: Final = (
     "`odradek acl add USER --operation describe --prefixed --topic {0} --group {0}` lets it count all queues"
 )
@@ -53,22 +55,33 @@ async def require_searched_names(call: ManagementCall) -> None:
                 )
 
 
-async def has_all_queues(call: ManagementCall, visible: Sequence[AmqpQueueRecord], census: Census) -> bool:
-    """Whether a census has numbers for each queue of the client's virtual hosts."""
-    return await run(first_uncounted(call, visible, census)) is None and not await run(
-        _with_hidden_queues(call)
-    )
+def is_nagios(call: ManagementCall) -> bool:
+    """Whether the client is a check of nagios-plugins-rabbitmq, which reports OK for a missing queue or number.
+
+    Other clients send the same requests to learn names or the version, and so must not be refused."""
+    return call.user_agent.startswith(_NAGIOS_AGENT)
 
 
-def first_uncounted(
-    call: ManagementCall, queues: Sequence[AmqpQueueRecord], census: Census
-) -> Steps[AmqpQueueRecord | None]:
-    """Find a queue that may have messages, and has no numbers."""
+async def require_no_hidden_queue(call: ManagementCall) -> None:
+    """Refuse a client that may not see each queue of its virtual hosts. Raises ManagementError."""
+    if hiding := await run(_with_hidden_queues(call)):
+        how = _HOW.format(resource_name(hiding[0], ""))
+        raise not_permitted(f"vhost '{hiding[0]}' has queues that this user may not see. {how}")
+
+
+def require_numbers(call: ManagementCall, queues: Sequence[AmqpQueueRecord], census: Census) -> Steps[None]:
+    """Raise ManagementError for a queue that may have messages, and has no numbers."""
     for queue in queues:
         if census.get(queue.key) is None and not _is_gone(call.node.image, queue):
-            return queue
+            raise uncounted(queue, census)
         yield
-    return None
+
+
+def uncounted(queue: AmqpQueueRecord, census: Census) -> ManagementError:
+    what = named("queue", queue.name, queue.vhost)
+    if queue.key in census:
+        return unavailable(f"the leader or the coordinator of {what} does not answer")
+    return not_permitted(f"counting {what} needs Describe on its group and on each topic that it reads")
 
 
 def _is_gone(image: MetadataImage, queue: AmqpQueueRecord) -> bool:

@@ -9,6 +9,7 @@ from odradek.common.version import VERSION
 from odradek.node.api.management import completeness, counting, inventory
 from odradek.node.api.management.answer import ShortAnswer
 from odradek.node.api.management.call import ManagementCall
+from odradek.node.api.management.errors import ManagementError
 from odradek.node.api.management.listing import Fields, asks_for, one_item
 
 RABBITMQ_VERSION: Final = "4.2.5"
@@ -43,7 +44,13 @@ async def get_overview(call: ManagementCall) -> ShortAnswer:
         "rates_mode": "none",
         "object_totals": {"queues": len(queues), "exchanges": len(exchanges)},
     }
-    if await completeness.has_all_queues(call, queues, census):
+    try:
+        await run(completeness.require_numbers(call, queues, census))
+        await completeness.require_no_hidden_queue(call)
+    except ManagementError:
+        if completeness.is_nagios(call):
+            raise
+    else:
         totals = await run(counting.total(census))
         fields["object_totals"]["consumers"] = totals.consumers
         fields["queue_totals"] = counting.message_fields(totals)

@@ -8,14 +8,13 @@ from operator import attrgetter
 from typing import Final
 
 from odradek.common.slices import run
-from odradek.node.amqp.errors import named
 from odradek.node.amqp.json_forms import queue_from_json, queue_to_json
 from odradek.node.amqp.policies.matching import policy_of
 from odradek.node.api.management import completeness, counting, inventory
 from odradek.node.api.management.answer import CREATED, DONE, LongAnswer, ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.counting import Census
-from odradek.node.api.management.errors import ManagementError, missing, not_permitted, unavailable
+from odradek.node.api.management.errors import missing
 from odradek.node.api.management.listing import (
     Describe,
     Fields,
@@ -45,27 +44,23 @@ _COUNTED_FIELDS: Final = (
 
 async def list_queues(call: ManagementCall) -> LongAnswer:
     """KEDA adds up the queues of a search, so that has all of them with their numbers, or fails."""
-    must_be_complete = is_search(call) and _wants_counts(call) and asks_for(call, _COUNTED_FIELDS)
+    is_counting_search = is_search(call) and _wants_counts(call) and asks_for(call, _COUNTED_FIELDS)
+    must_be_complete = is_counting_search or completeness.is_nagios(call)
 
     async def prepare(queues: Sequence[AmqpQueueRecord]) -> Describe[AmqpQueueRecord]:
         census = await counting.count(call, queues) if _wants_counts(call) else {}
-        if must_be_complete and (queue := await run(completeness.first_uncounted(call, queues, census))):
-            raise _uncounted(queue, census)
+        if must_be_complete:
+            await run(completeness.require_numbers(call, queues, census))
         return partial(_fields, call, census)
 
     await completeness.require_some_vhost(call)
-    if must_be_complete:
+    if is_counting_search:
         await completeness.require_searched_names(call)
+    elif must_be_complete:
+        await completeness.require_no_hidden_queue(call)
     call.node.queues.upkeep.declared.give_way()
     queues = await run(inventory.queues(call, call.listed_vhost))
     return await listed(call, queues, ItemKind(attrgetter("vhost", "name"), prepare))
-
-
-def _uncounted(queue: AmqpQueueRecord, census: Census) -> ManagementError:
-    what = named("queue", queue.name, queue.vhost)
-    if queue.key in census:
-        return unavailable(f"the leader or the coordinator of {what} does not answer")
-    return not_permitted(f"counting {what} needs Describe on its group and on each topic that it reads")
 
 
 async def get_queue(call: ManagementCall) -> ShortAnswer:
@@ -78,7 +73,7 @@ async def get_queue(call: ManagementCall) -> ShortAnswer:
     census = await counting.count(call, [queue])
     if census.get(queue.key) is None:
         _existing(call, Operation.DESCRIBE)  # it may just have been deleted
-        raise _uncounted(queue, census)
+        raise completeness.uncounted(queue, census)
     return one_item(call, _fields(call, census, queue))
 
 
