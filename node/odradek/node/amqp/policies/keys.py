@@ -90,6 +90,8 @@ KEEPING_MESSAGES: Final = frozenset(
     }
 )
 """Without one of these, a message may be dropped that would have been kept or refused."""
+DROPPING_DEFAULTS: Final = {"overflow": "drop-head", "dead-letter-strategy": "at-most-once"}
+"""With these values, they keep nothing."""
 ONLY_FOR_QUORUM: Final = _OF_QUORUM_STORAGE | {"delivery-limit", "dead-letter-strategy"}
 ONLY_FOR_CLASSIC: Final = _OF_CLASSIC_STORAGE
 """RabbitMQ does not apply any part of a policy to a queue whose type lacks one of its keys."""

@@ -47,7 +47,9 @@ class Tie(NamedTuple):
     def is_harmful(self) -> bool:
         """Whether messages may get lost, or a policy that does nothing displaces one that does something."""
         is_winner_idle = not _effect_of(self.winner, self.target.kind)
-        return is_winner_idle or not keys.KEEPING_MESSAGES.isdisjoint(self.lost_keys)
+        lost = definition_of(self.loser)
+        keeping = keys.KEEPING_MESSAGES.intersection(self.lost_keys)
+        return is_winner_idle or any(lost[key] != keys.DROPPING_DEFAULTS.get(key) for key in keeping)
 
     def __str__(self) -> str:
         return (
