@@ -454,7 +454,9 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
             raise from_proto(failed[0])
 
     async def describe_queue(self, name: str) -> Queue:
-        """Return a queue with its settings, workers and numbers of messages."""
+        """Return a queue with its settings, workers and numbers of messages.
+
+        The numbers are incomplete if one of its `partitions` has an `error`, as for a topic that you may not see."""
         return queue_of((await self._call(queue_pb.DescribeQueueRequest(queue=name))).queue)
 
     async def list_exchanges(self) -> list[AmqpExchange]:

@@ -56,7 +56,7 @@ def queue_data(queue: Queue) -> dict[str, Any]:
     is_shown = queue.max_deliveries > 0
     return {
         "queue": queue.name,
-        **_counts_data(queue.counts),
+        **_totals_data(queue),
         "topics": [
             {"topic": topic, "bindings": list(bindings) if is_shown else None}
             for topic, bindings in queue.topics.items()
@@ -138,6 +138,16 @@ def _counts_data(counts: QueueCounts) -> dict[str, Any]:
     }
 
 
+def _totals_data(queue: Queue) -> dict[str, Any]:
+    totals = _counts_data(queue.counts)
+    return dict.fromkeys(totals) if _has_hidden_topic(queue) else totals
+
+
+def _has_hidden_topic(queue: Queue) -> bool:
+    """Whether the counts lack a topic that the user may not describe. A script could take them for an empty queue's."""
+    return any(one.error is not None and not one.topic for one in queue.partitions)
+
+
 def _partition_data(one: QueuePartition) -> dict[str, Any]:
     numbers = {"start_offset": one.start_offset, **_counts_data(one.counts), "full": one.full}
     return {
@@ -158,7 +168,7 @@ def _with_age(data: dict[str, Any]) -> dict[str, Any]:
 
 def queues_table(queues: Iterable[Queue]) -> Table:
     rows = [
-        _with_age(_counts_data(one.counts))
+        _with_age(_totals_data(one))
         | {"queue": one.name, "workers": _worker_count(one), "topics": list(one.topics), "notes": _notes(one)}
         for one in queues
     ]
@@ -199,6 +209,8 @@ def queue_text(queue: Queue) -> str:
 
 
 def _headline(queue: Queue) -> str:
+    if _has_hidden_topic(queue):
+        return f"{queue.name}: an unknown number of messages, {counted(len(queue.workers), 'worker')}"
     counts = queue.counts
     start = f"{queue.name}: {counts.ready} ready, {counts.in_progress} in progress"
     if queue.sqs and not (queue.workers or counts.backing_off):

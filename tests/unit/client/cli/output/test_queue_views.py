@@ -1,4 +1,4 @@
-from odradek.client.cli.output.queue_views import queue_data, queue_text
+from odradek.client.cli.output.queue_views import queue_data, queue_text, queues_table
 from odradek.client.queue_descriptions import queue_of
 from odradek.v1 import queue_service_pb2 as pb
 
@@ -10,6 +10,13 @@ def test_what_the_node_does_not_say_is_not_shown_as_zero_or_none():
     assert data["max_deliveries"] is data["topics"][0]["bindings"] is data["partitions"][0]["ready"] is None
     assert "lacks DescribeConfigs" in text and "dropped" not in text and "all messages" not in text
     assert text.splitlines()[-1].split() == ["t", "1", *"------"]
+
+
+def test_a_queue_with_a_hidden_topic_has_no_totals():
+    hidden = {"partition": -1, "error": {"reason": "TOPIC_AUTHORIZATION_FAILED"}}
+    queue = queue_of(pb.Queue(name="q", partitions=[hidden]))
+    assert queue_data(queue)["ready"] is queues_table([queue]).rows[0]["ready"] is None
+    assert "0 ready" not in queue_text(queue)
 
 
 def test_the_text_of_clients_does_not_reach_the_terminal():
