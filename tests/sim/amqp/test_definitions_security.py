@@ -134,6 +134,38 @@ def test_a_narrower_permission_replaces_the_acls_of_its_three_rights_and_no_othe
     assert not has_acls(root, "bob", v)
 
 
+@pytest.mark.parametrize(("read", "outcome"), [("^jobs$", "unchanged"), (".*", "blocking")])
+def test_a_queue_that_leaves_write_stays_open_to_publishing_but_not_to_binding(teams, root, read, outcome):
+    v = teams.vhost
+    before = {"permissions": [permission("bob", v, "", write=r"^(amq\.default|jobs)$", read=read)]}
+    root.load(before | {"queues": [queue("jobs", vhost=v)]})
+    assert outcomes(root.load(before)) == ["unchanged"]
+    after = {"permissions": [permission("bob", v, "", write=r"^amq\.default$", read=read)]}
+    (item,) = root.load(after).items
+    assert item.verdict.outcome == outcome and f"WRITE on topic 'amqp-{v}.jobs'" in item.verdict.note
+    assert teams.publish("bob", "", "jobs") == "ack"
+
+
+def test_the_log_names_each_deleted_acl(teams, root, caplog):
+    names = [f"q{number}" for number in range(20)]
+    teams.grant("many", *(f"READ {name}" for name in names))
+    assert outcomes(root.load({"permissions": [permission("many", teams.vhost, "")]})) == ["update"]
+    assert all(f"'amqp-{teams.vhost}.{name}'" in caplog.text for name in names)
+
+
+def test_the_advice_on_an_empty_hash_leads_to_a_file_that_imports_again(root):
+    def note_on(**fields):
+        report = root.load({"users": [{"name": "blank", **fields}]})
+        return report.items[0].verdict.note, bool(report.obstacles)
+
+    note, blocks = note_on(password_hash="")
+    assert "`odradek user set blank`, and remove the empty field" in note and not blocks
+    note_on(password="set by hand")
+    note, blocks = note_on(password_hash="")
+    assert "remove the empty field" in note and blocks
+    assert not note_on()[1]
+
+
 def test_losing_the_default_exchange_ends_replies_and_the_way_to_queues(teams, root):
     v = teams.vhost
     root.load({"permissions": [permission("bob", v, "", write=r"^(amq\.default$|shop\.)")]})

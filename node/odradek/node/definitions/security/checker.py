@@ -37,6 +37,7 @@ from odradek.node.definitions.plan import (
 from odradek.node.definitions.sections import Contents, Section
 from odradek.node.definitions.security.grants import Grants, KnownNames, Rights, grants_of
 from odradek.node.definitions.security.narrowing import (
+    SHOWN_MAX,
     VhostPermission,
     applies_to,
     in_words,
@@ -63,7 +64,9 @@ _RESERVED_USERS: Final = {
 _NO_LOGINS: Final = "this cluster has no logins, so any name and password will do"
 _BY_HAND: Final = "grant what it needs with `odradek acl add`"
 _DELETE_BY_HAND: Final = "delete with `odradek acl delete` what it must not have, or remove this entry"
+_REMOVE_EMPTY: Final = "remove the empty field from this entry, so that it leaves the password alone"
 _UNTRANSLATABLE: Final = "ACLs have only names and prefixes, as in ^shop\\. or ^(a|b)$"
+_MAY_BIND: Final = "that allows binding these queues, unlike amq.default: add them to 'write', or"
 _NO_TAGS: Final = "tags have no effect: to let it watch queues, allow Describe with `odradek acl add`"
 _EVERYONE: Final = "User:*"
 _EVERY_ACL: Final = AclBindingFilter(ANY, ANY, None, None, None, ANY, ANY)
@@ -117,7 +120,7 @@ class SecurityChecker:
         if reason := self._why_name_gives_more(name):
             return skipped(f"{reason}: create it yourself with `odradek user set`")
         if not password:
-            return self._without_password(name)
+            return self._without_password(entry, name)
         self._trusted.add(name)
         note = _NO_TAGS if entry.fields.get("tags") else ""
         return to_create(partial(self._create_user, name, password), note)
@@ -143,7 +146,7 @@ class SecurityChecker:
             )
         if _clears_password(entry):
             return self._scope.keeps_access(
-                "the file empties its password, which stays: run `odradek user delete`, or remove this entry"
+                f"the file empties its password, which stays: run `odradek user delete`, or {_REMOVE_EMPTY}"
             )
         if password:
             self._trusted.add(name)
@@ -200,9 +203,11 @@ class SecurityChecker:
     def _is_closed_by_default(self) -> bool:
         return self._node.access.is_enabled and not self._node.config.value("allow.everyone.if.no.acl.found")
 
-    def _without_password(self, name: str) -> EntryVerdict:
+    def _without_password(self, entry: FileEntry, name: str) -> EntryVerdict:
         if not self._has_outside_names():
             self._trusted.add(name)
+        if _clears_password(entry):
+            return skipped(f"its password is empty: run `odradek user set {name}`, and {_REMOVE_EMPTY}")
         return skipped(
             "the file has no password, or only its hash, from which no SCRAM user can be made:"
             f" run `odradek user set {name}`"
@@ -298,6 +303,13 @@ class SecurityChecker:
         if excess:
             return self._narrow(entry, permission, excess, grants, refusal)
         verdict = self._extend(grants, missing, refusal)
+        if unnamed := sorted(filter(permission.is_only_for_default_exchange, held)):
+            if permission.may_read_an_exchange():
+                note = f"the user has {in_words(unnamed)}, and {_MAY_BIND} {_DELETE_BY_HAND}"
+                return self._scope.keeps_access(note)._replace(is_settled=True)
+            verdict = verdict.with_note(
+                f"the user keeps {in_words(unnamed)}, since it may write to amq.default"
+            )
         return verdict.with_note(f"all users have {in_words(of_everyone)}") if of_everyone else verdict
 
     def _translate(self, user: str, vhost: str, patterns: Mapping[str, str]) -> Grants | None:
@@ -411,7 +423,9 @@ class SecurityChecker:
         response = await self._scope.new_call().send(DeleteAclsRequest(filters=filters))
         for result in response.filter_results:
             check(result.error_code, result.error_message)
-        log.warning("a definitions file has taken from %s: %s", lost[0].principal, in_words(lost))
+        for first in range(0, len(lost), SHOWN_MAX):
+            some = in_words(lost[first : first + SHOWN_MAX])
+            log.warning("a definitions file has taken from %s: %s", lost[0].principal, some)
 
     async def _create_acls(self, missing: Iterable[AclBinding]) -> None:
         creations = [

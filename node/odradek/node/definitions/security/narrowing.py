@@ -41,7 +41,7 @@ _ON_GROUPS: Final[Mapping[int, int]] = {
 """What `grants` allows on groups, beside an operation on topics."""
 _ANY_REST: Final = re.compile(r"(?<!\\)\.[*+]\$?\Z")
 _LOOKS_AT_REST: Final = re.compile(r"\$|\(\?<?[=!]|\\[bBzZQ]")
-_SHOWN_MAX: Final = 12
+SHOWN_MAX: Final = 12
 
 
 class VhostPermission:
@@ -58,6 +58,19 @@ class VhostPermission:
         if names is None:
             return False
         return not all(self._allows(field, names) for field in _FIELDS[acl.operation])
+
+    def is_only_for_default_exchange(self, acl: AclBinding) -> bool:
+        """Whether an ACL is Write on a queue that `write` reaches through `amq.default`, and does not match.
+
+        It cannot be deleted, because the user may publish there. But it also lets the user bind that queue."""
+        names = self._names_of(acl)
+        if names is None or acl.operation != Operation.WRITE or _matches(self._patterns["write"], names):
+            return False
+        return self._is_one_queue(names) and self._allows("write", names)
+
+    def may_read_an_exchange(self) -> bool:
+        exchanges = (NameSet(name, is_prefix=False) for name in self._known.exchanges)
+        return any(_matches(self._patterns["read"], one) for one in exchanges)
 
     def could_have_made(self, acl: AclBinding) -> bool:
         """Whether an import makes ACLs like this one. Any other is an operator's, who must delete it."""
@@ -103,8 +116,11 @@ class VhostPermission:
             return True
         if field != "write" or not _matches(pattern, DEFAULT_EXCHANGE):
             return False
+        return REPLY_ADDRESSES.covers(names) or self._is_one_queue(names)
+
+    def _is_one_queue(self, names: NameSet) -> bool:
         is_queue = names.text in self._known.queues and names.text not in self._known.exchanges
-        return REPLY_ADDRESSES.covers(names) or (is_queue and not names.is_prefix)
+        return is_queue and not names.is_prefix
 
 
 def _matches(pattern: str, names: NameSet) -> bool:
@@ -149,9 +165,9 @@ def on_groups(on_topics: Iterable[AclBinding]) -> list[AclBinding]:
 
 
 def in_words(acls: Sequence[AclBinding]) -> str:
-    texts = [_in_words(acl) for acl in acls[:_SHOWN_MAX]]
-    if len(acls) > _SHOWN_MAX:
-        texts.append(f"and {len(acls) - _SHOWN_MAX} more")
+    texts = [_in_words(acl) for acl in acls[:SHOWN_MAX]]
+    if len(acls) > SHOWN_MAX:
+        texts.append(f"and {len(acls) - SHOWN_MAX} more")
     return ", ".join(texts)
 
 
