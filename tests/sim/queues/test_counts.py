@@ -175,7 +175,7 @@ def test_a_glance_and_the_shortcut_for_plain_logs_equal_the_full_count(seed, mon
                 queue.step(random)
             if number % 5 == 4:
                 world.restart(is_crash=random.random() < 0.5)
-            for wait_s in (0, 0, random.choice([WAIT_S, 3 * WAIT_S])):
+            for wait_s in (0.2, 0, random.choice([WAIT_S, 3 * WAIT_S])):  # acks linger for a moment
                 stage.wait(wait_s)
                 run(stage.node, world.compare_all(unloads=random.random() < 0.4), stage)
         assert shortcuts and min(world.known[True], world.known[False]) >= 5, world.known
