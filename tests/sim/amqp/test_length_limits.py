@@ -276,6 +276,20 @@ def test_dead_letters_exceed_a_limit_before_they_stop_their_queue(stage, client,
     assert taken(client, "other")[:6] == [0, 1, 2, 3, 4, 5]
 
 
+@pytest.mark.parametrize("flag", ["auto_delete", "exclusive"])
+def test_a_queue_that_goes_with_its_consumer_takes_no_dead_letter_along(stage, client, flag):
+    client.declare("other", {"x-max-length": 2} | REJECT)
+    consumer = StagedClient(stage)
+    consumer.declare("q", letters_to("other"), **{flag: True})
+    consumer.consume("q")
+    confirmed(stage, client, range(5))
+    for _ in range(5):
+        consumer.reject(consumer.receive())
+    consumer.close()
+    stage.wait(3)
+    assert taken(client, "other") == [0, 1, 2, 3, 4]
+
+
 def test_a_dead_letter_that_can_never_fit_holds_up_no_later_one(stage, client):
     client.declare("other", {"x-max-length-bytes": 10} | REJECT)
     client.declare("q", {"x-message-ttl": 50} | letters_to("other"))

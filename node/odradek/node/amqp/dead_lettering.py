@@ -226,9 +226,11 @@ class _LetterBatch:
         self._by_partition[copy.to.topic, copy.to.partition].append(_Letter(state, key, copy))
 
     def _exceeds_limit(self, letter: AmqpMessage, to: Destination) -> bool:
-        """Whether a full queue must take a letter. One that is larger than its limit would wait for ever."""
+        """Whether a full queue must take a letter, because a wait would never end or would lose it."""
         if self._round.if_full is IfFull.WAIT:
-            return 0 < (to.options.max_length_bytes or 0) < len(letter.body)
+            never_fits = 0 < (to.options.max_length_bytes or 0) < len(letter.body)
+            source_goes_with_client = bool(self._queue.owner) or self._queue.is_auto_delete
+            return never_fits or source_goes_with_client
         return self._round.if_full is IfFull.EXCEED
 
     def _fail(self, state: LetterState, queue_key: str, problem: str) -> None:
