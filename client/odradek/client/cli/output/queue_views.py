@@ -140,12 +140,14 @@ def _counts_data(counts: QueueCounts) -> dict[str, Any]:
 
 def _totals_data(queue: Queue) -> dict[str, Any]:
     totals = _counts_data(queue.counts)
-    return dict.fromkeys(totals) if _has_hidden_topic(queue) else totals
+    return dict.fromkeys(totals) if _is_uncounted(queue) else totals
 
 
-def _has_hidden_topic(queue: Queue) -> bool:
-    """Whether the counts lack a topic that the user may not describe. A script could take them for an empty queue's."""
-    return any(one.error is not None and not one.topic for one in queue.partitions)
+def _is_uncounted(queue: Queue) -> bool:
+    """Whether a topic is hidden from the user, or no partition has answered. A script could take that for empty."""
+    failed = [one for one in queue.partitions if one.error is not None]
+    has_hidden_topic = any(not one.topic for one in failed)
+    return has_hidden_topic or 0 < len(failed) == len(queue.partitions)
 
 
 def _partition_data(one: QueuePartition) -> dict[str, Any]:
@@ -209,7 +211,7 @@ def queue_text(queue: Queue) -> str:
 
 
 def _headline(queue: Queue) -> str:
-    if _has_hidden_topic(queue):
+    if _is_uncounted(queue):
         return f"{queue.name}: an unknown number of messages, {counted(len(queue.workers), 'worker')}"
     counts = queue.counts
     start = f"{queue.name}: {counts.ready} ready, {counts.in_progress} in progress"

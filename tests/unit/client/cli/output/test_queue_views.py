@@ -1,3 +1,5 @@
+import pytest
+
 from odradek.client.cli.output.queue_views import queue_data, queue_text, queues_table
 from odradek.client.queue_descriptions import queue_of
 from odradek.v1 import queue_service_pb2 as pb
@@ -12,9 +14,16 @@ def test_what_the_node_does_not_say_is_not_shown_as_zero_or_none():
     assert text.splitlines()[-1].split() == ["t", "1", *"------"]
 
 
-def test_a_queue_with_a_hidden_topic_has_no_totals():
-    hidden = {"partition": -1, "error": {"reason": "TOPIC_AUTHORIZATION_FAILED"}}
-    queue = queue_of(pb.Queue(name="q", partitions=[hidden]))
+@pytest.mark.parametrize(
+    "partition",
+    [
+        {"partition": -1, "error": {"reason": "TOPIC_AUTHORIZATION_FAILED"}},
+        {"topic": "t", "error": {"reason": "LEADER_NOT_AVAILABLE"}},
+    ],
+    ids=["hidden topic", "no leader"],
+)
+def test_a_queue_that_cannot_be_counted_has_no_totals(partition):
+    queue = queue_of(pb.Queue(name="q", partitions=[partition]))
     assert queue_data(queue)["ready"] is queues_table([queue]).rows[0]["ready"] is None
     assert "0 ready" not in queue_text(queue)
 
