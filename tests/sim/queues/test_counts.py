@@ -228,6 +228,20 @@ def test_a_listing_loads_no_idle_queue_of_any_kind(requests):
         assert not stage.node.broker.node.shares.groups
 
 
+def test_a_listing_lets_the_stored_lock_of_a_vanished_worker_expire():
+    with Stage() as stage:
+        queue = OrderedQueue(stage, {ORDERED: "false"})
+        groups = [queue.name, OrderedQueue(stage).name]
+        queue.publish("a")
+        assert Consumer(queue, is_stream=True).fetch() == [0]
+        stage.wait(1)
+        stage.node.kill()
+        stage.start(stage.node)
+        assert ready_of(stage, groups) == [0, 0]
+        stage.wait(35)
+        assert ready_of(stage, groups) == [1, 0]
+
+
 def test_an_idle_queue_is_counted_again_only_after_a_change(monkeypatch):
     counted = []
     count = glancing._count

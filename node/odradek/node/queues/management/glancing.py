@@ -157,7 +157,10 @@ def _count(
 ) -> Steps[_Counted | None]:
     """Count the queue of a `share`, or else a copy. Raises ShareError and DiskError."""
     queue = (yield from copy_of(ports, group_id, partition, state)) if share is None else share.queue
-    if queue is None or (share is None and queue.is_changed):  # as when its consumers are gone
+    if queue is None:
+        return None
+    # A copy has changed if its consumers are gone. And locks expire only in a queue that is loaded.
+    if share is None and (queue.is_changed or queue.open.acquired):
         return None
     if (yield from _may_have_lost_letters(ports, queue)):
         return None
