@@ -36,6 +36,7 @@ from odradek.proto.kafka.schema import Message
 LOAD, WRITE, CHECK, PUT = ShareUpdateKind
 _DELETED_QUEUES_MAX: Final = 10_000
 """A shard keeps the ends of so many queues, those that were deleted last."""
+_FEW_CLEARED: Final = 16
 _FIRST: Final = attrgetter("first")
 _END: Final = attrgetter("end")
 
@@ -281,9 +282,13 @@ def _written(old: SharePartitionUpdate, write: SharePartitionUpdate) -> SharePar
 
 
 def _replaced(old: list[ShareRange], cleared: Sequence[int], new: Collection[ShareRange]) -> list[ShareRange]:
-    """Return the sorted ranges `old` without the offsets between the pairs of `cleared`, and with `new`."""
-    ranges = old.copy()
-    for at in range(1, len(cleared), 2):
+    """Return the sorted ranges `old` without the offsets between the pairs of `cleared`, and with `new`.
+
+    The pairs ascend, and cover `new`. Each edit shifts the ranges behind it, so a large write edits only those up to
+    its last pair, from the end."""
+    edited = len(old) if len(cleared) <= _FEW_CLEARED else bisect_left(old, cleared[-1], key=_FIRST)
+    ranges = old[:edited]
+    for at in reversed(range(1, len(cleared), 2)):
         first, end = cleared[at - 1], cleared[at]
         low, high = bisect_right(ranges, first, key=_END), bisect_left(ranges, end, key=_FIRST)
         kept = []
@@ -294,6 +299,7 @@ def _replaced(old: list[ShareRange], cleared: Sequence[int], new: Collection[Sha
         ranges[low:high] = kept
     for one in new:
         ranges.insert(bisect_left(ranges, one.first, key=_FIRST), one)
+    ranges += old[edited:]
     return ranges
 
 
