@@ -108,6 +108,26 @@ def test_a_dead_record_blocks_its_key_until_its_letter_is_written(stage):
 
 
 @pytest.mark.ci
+@pytest.mark.parametrize("has_letter_topic", [False, True])
+def test_a_look_ahead_expires_in_parts_that_leave_room_for_other_keys(stage, has_letter_topic):
+    queue = OrderedQueue(stage, {MAX_OPEN: 2_100, BACKOFF: 60_000}, has_letter_topic=has_letter_topic)
+    queue.publish("a")
+    queue.publish("a" * 2_200, headers=header("ttl.ms", 3_000))
+    consumer = Consumer(queue)
+    consumer.settle(consumer.fetch(), RELEASE)
+    assert consumer.fetch() == []
+    stage.wait(5)
+    queue.publish("b")
+    assert consumer.fetch() == [2_201]
+    if has_letter_topic:
+        letters = stage.node.broker.node.replicas.get(f"dlq.{queue.name}", 0)
+        assert letters.replica.log_end_offset == 2_200
+    else:
+        assert queue.manage("DESCRIBE").counts.archiving > 0
+        queue.create_letter_topic()
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize("letters", [{}, {DEAD_LETTER_TOPIC: ""}])
 def test_expiry_cancelling_and_purging_free_a_key(stage, letters):
     queue = OrderedQueue(stage, {BACKOFF: 60_000, **letters})

@@ -104,22 +104,26 @@ class Sweeper:
     def expire(
         self,
         queue: ShareQueue,
+        open_end: int,
         offsets: range,
         now_ms: int,
         letters: DeadLetters,
         may_go_on: Callable[[], bool],
     ) -> asyncio.Task[None] | None:
-        """Begin to expire untaken records and write their letters, unless that is under way.
+        """Begin to expire records and write their letters, unless that is under way.
 
-        No overdue record may be before `offsets`."""
+        They are the open ones below `open_end`, and the untaken ones. None of those may be before `offsets`."""
         if self._expiring is not None and not self._expiring.done():
             return None
-        self._expiring = asyncio.create_task(self._expire(queue, offsets, now_ms, letters, may_go_on))
+        self._expiring = asyncio.create_task(
+            self._expire(queue, open_end, offsets, now_ms, letters, may_go_on)
+        )
         return self._expiring
 
     async def _expire(
         self,
         queue: ShareQueue,
+        open_end: int,
         offsets: range,
         now_ms: int,
         letters: DeadLetters,
@@ -133,6 +137,11 @@ class Sweeper:
         assert log.queue is not None
         left: range | None = offsets
         try:
+            while open_end:
+                sweep = sweeps.sweep_open(queue, log.queue, open_end, now_ms)
+                if not await slices.run(slices.as_long_as(is_undisturbed, sweep)):
+                    break
+                await letters.written(queue)
             while left is not None:
                 steps = sweeps.expire_untaken(queue, log.queue, left, now_ms)
                 left = await slices.run(slices.as_long_as(is_undisturbed, steps)) or None

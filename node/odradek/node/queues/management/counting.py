@@ -68,8 +68,9 @@ async def _count(
     expired_before = queue.progress.expired
     if for_consumer:
         view = view._replace(end_offset=decided)
+    has_open_overdue = False
     if expires and view.queue_index is not None:
-        await slices.run(sweep_open(queue, view.queue_index, decided, view.wall_ms))
+        has_open_overdue = await slices.run(sweep_open(queue, view.queue_index, decided, view.wall_ms))
     # No pause may lie between these and the start of the backlog's count, or a record could be counted twice.
     counts = count_open(queue, view.wall_ms)
     has_expired = queue.progress.expired > expired_before
@@ -77,7 +78,9 @@ async def _count(
     taken_end = queue.progress.first_offset
     backlog = await slices.run(count_untaken(share, queue, view, with_age=not for_consumer))
     overdue = range(backlog.overdue_offsets.start, min(backlog.overdue_offsets.stop, decided))
-    if expires and (overdue or has_expired) and await _expire(share, queue, overdue, view.wall_ms):
+    open_end = decided if has_open_overdue else 0
+    has_work = overdue or has_expired or has_open_overdue
+    if expires and has_work and await _expire(share, queue, open_end, overdue, view.wall_ms):
         return await _count(share, queue, for_consumer=for_consumer, expires=False)
     add_untaken(counts, backlog, max(decided, taken_end))
     if not for_consumer:
@@ -90,13 +93,15 @@ def first_open_ready(queue: ShareQueue) -> int:
     return min((spans[0].first for spans in ready_by_lane(queue)), default=-1)
 
 
-async def _expire(share: SharePartition, queue: ShareQueue, overdue: range, now_ms: int) -> bool:
-    """Begin to expire untaken records and to write the letters. True if that has ended within a short wait."""
+async def _expire(
+    share: SharePartition, queue: ShareQueue, open_end: int, overdue: range, now_ms: int
+) -> bool:
+    """Begin `Sweeper.expire`, and return whether it has ended within a short wait."""
     if share.queue is not queue:
         return False
     letters = share.dead_letters
     letters.write_soon(queue)
-    task = share.sweeper.expire(queue, overdue, now_ms, letters, lambda: share.queue is queue)
+    task = share.sweeper.expire(queue, open_end, overdue, now_ms, letters, lambda: share.queue is queue)
     if task is None:
         return False
     await asyncio.wait([task], timeout=_EXPIRY_WAIT_S)

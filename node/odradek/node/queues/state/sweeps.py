@@ -36,15 +36,20 @@ def selection_of(queue: ShareQueue) -> QueueSelection:
 # -- expiry times and void records
 
 
-def sweep_open(queue: ShareQueue, index: QueueIndex, end: int, now_ms: int) -> Steps[None]:
-    """Finish the void records below `end` that are ready or back off, and expire the overdue ones."""
+def sweep_open(queue: ShareQueue, index: QueueIndex, end: int, now_ms: int) -> Steps[bool]:
+    """Finish the void records below `end` that are ready or back off, and expire the overdue ones.
+
+    True if some may be left until letters are written. That is so only in an ordered queue, whose whole look-ahead
+    would take the room of live messages, and might not fit one write."""
     spans = queue.open.spans
     at = 0
     while (number := bisect_right(spans, at, key=_END)) < len(spans):
         if (first := max(at, spans[number].first)) >= end:
-            return
+            break
         stop = min(queue.open.overlapping(first, first + WINDOW)[-1].end, end)
         marks = yield from index.marks(first, stop, now_ms, queue.settings.reads_committed, Skipped())
+        if queue.settings.is_ordered and _room_for_letters(queue) <= 0 and OVERDUE in marks:
+            return True
         for mark, remove in (VOID, queue.finish_void), (OVERDUE, partial(queue.expire, now_ms=now_ms)):
             for low, high in marked(marks, first, mark):
                 for span in queue.open.overlapping(low, high):
@@ -53,6 +58,11 @@ def sweep_open(queue: ShareQueue, index: QueueIndex, end: int, now_ms: int) -> S
                 yield
         at = first + len(marks)
         yield
+    return False
+
+
+def _room_for_letters(queue: ShareQueue) -> int:
+    return queue.settings.max_open // _ARCHIVING_DIVISOR - queue.open.counts[ARCHIVING]
 
 
 def expire_untaken(queue: ShareQueue, index: QueueIndex, offsets: range, now_ms: int) -> Steps[range]:
@@ -60,7 +70,7 @@ def expire_untaken(queue: ShareQueue, index: QueueIndex, offsets: range, now_ms:
     at = offsets.start
     swept = 0
     while at < offsets.stop:
-        room = queue.settings.max_open // _ARCHIVING_DIVISOR - queue.open.counts[ARCHIVING]
+        room = _room_for_letters(queue)
         if room <= 0:
             break
         end = min(offsets.stop, at + min(room, _EXPIRED_AT_ONCE))
