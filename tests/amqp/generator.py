@@ -188,7 +188,7 @@ class Generator:
         self._has_quorum = seed % 4 == 0
         self._has_limits = seed % 5 == 4
         self._has_refusals = self._has_limits and seed % 15 != 4
-        """Then no stored message dies, because its letter would wait for a full queue, unlike on RabbitMQ."""
+        """Then no stored message dies, because its letter would exceed a limit, unlike on RabbitMQ."""
         self._has_standbys = seed % 10 == 7
         self._start = ["declare_grave"] * self._has_quorum + _START
         self._bindings = []

@@ -133,14 +133,10 @@ INTENDED = {
         "'message_count': 2",
         "'message_count': 1",
     ),
-    "keeps a dead letter for a full queue until that has room": (
-        [
-            declare("a", {"x-max-length": 1, "x-overflow": "reject-publish"}),
-            *TWO_LETTERS_TO_A,
-            then_wait(do("Queue.Purge", queue="a"), 2.5),
-        ],
-        "'queue a': {'consumer_count': 0, 'message_count': 0}",
+    "lets a dead letter exceed the limit of a classic queue": (
+        [declare("a", {"x-max-length": 1, "x-overflow": "reject-publish"}), *TWO_LETTERS_TO_A],
         "'queue a': {'consumer_count': 0, 'message_count': 1}",
+        "'queue a': {'consumer_count': 0, 'message_count': 2}",
     ),
     "does not pass on a dead letter for a full queue with reject-publish-dlx": (
         [

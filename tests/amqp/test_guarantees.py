@@ -193,16 +193,14 @@ def test_a_dead_letter_that_a_client_publishes_again_is_in_no_cycle(client):
     assert [(one["queue"], one["count"]) for one in deaths] == [("work", 2), ("wait", 1)]
 
 
-def test_a_dead_letter_waits_until_its_full_queue_has_room(client):
+def test_a_full_queue_takes_dead_letters(client):
     client.call(
         1, "Queue.Declare", queue="dead", arguments={"x-max-length": 1, "x-overflow": "reject-publish"}
     )
     letters = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
     client.call(1, "Queue.Declare", queue="work", arguments=letters | {"x-max-length": 0})
     publish_confirmed(client, "work", [b"1", b"2"])
-    for body in b"1", b"2":
-        wait_until(lambda: ready(client, "dead") == 1)
-        assert get(client, "dead").body == body
+    wait_until(lambda: ready(client, "dead") == 2)
 
 
 def test_a_client_that_connects_again_gets_its_auto_delete_queue_anew(amqp_node):

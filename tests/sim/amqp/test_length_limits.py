@@ -240,17 +240,21 @@ def test_a_consumer_gets_the_first_messages_of_a_burst_as_far_as_its_credit_goes
     assert (letters(stage, client), taken(client)) == ([20, 21, 22], [23, 24])
 
 
-@pytest.mark.parametrize(
-    ("source", "overflow"),
-    [
-        ({"x-message-ttl": 50}, "reject-publish"),
-        pytest.param({"x-max-length": 0}, "reject-publish-dlx", marks=pytest.mark.ci),
-        pytest.param({"x-message-ttl": 50} | AT_LEAST_ONCE, "reject-publish", marks=pytest.mark.ci),
-    ],
-)
-def test_a_dead_letter_waits_for_a_full_queue_and_holds_up_no_other(stage, client, source, overflow):
+@pytest.mark.parametrize("kind", ["classic", pytest.param("quorum", marks=pytest.mark.ci)])
+def test_a_full_queue_takes_dead_letters_and_refuses_publishers(stage, client, kind):
+    client.declare("other", {"x-max-length": 2, "x-queue-type": kind} | REJECT)
+    client.declare("q", {"x-message-ttl": 50} | letters_to("other"))
+    confirmed(stage, client, range(5))
+    stage.wait(3)
+    assert confirmed(stage, client, [5], to=("", "other")) == []
+    assert (counts(stage).dead_pending, taken(client, "other")) == (0, [0, 1, 2, 3, 4])
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("overflow", ["reject-publish", "reject-publish-dlx"])
+def test_a_letter_that_must_arrive_waits_for_room_and_holds_up_no_other(stage, client, overflow):
     client.declare("other", {"x-max-length": 2, "x-overflow": overflow} | letters_to("dead"))
-    client.declare("q", source | {"x-dead-letter-exchange": "amq.fanout"})
+    client.declare("q", AT_LEAST_ONCE | {"x-message-ttl": 50, "x-dead-letter-exchange": "amq.fanout"})
     for queue in ("other", "dead"):
         client.bind(queue, "amq.fanout")
     confirmed(stage, client, range(4))
@@ -267,7 +271,7 @@ def test_a_dead_letter_waits_for_a_full_queue_and_holds_up_no_other(stage, clien
 def test_dead_letters_exceed_a_limit_before_they_stop_their_queue(stage, client, monkeypatch):
     monkeypatch.setattr(exchange_letters, "_WAITING_DIVISOR", 100_000 // 5)
     client.declare("other", {"x-max-length": 1} | REJECT)
-    client.declare("q", {"x-max-length": 0} | letters_to("other"))
+    client.declare("q", AT_LEAST_ONCE | {"x-message-ttl": 50} | letters_to("other"))
     for numbers, ready in ((range(5), 1), ([5], 6), ([6], 6)):
         confirmed(stage, client, numbers)
         stage.wait(3)
@@ -280,7 +284,7 @@ def test_dead_letters_exceed_a_limit_before_they_stop_their_queue(stage, client,
 def test_a_queue_that_goes_with_its_consumer_takes_no_dead_letter_along(stage, client, flag):
     client.declare("other", {"x-max-length": 2} | REJECT)
     consumer = StagedClient(stage)
-    consumer.declare("q", letters_to("other"), **{flag: True})
+    consumer.declare("q", AT_LEAST_ONCE | letters_to("other"), **{flag: True})
     consumer.consume("q")
     confirmed(stage, client, range(5))
     for _ in range(5):
@@ -292,7 +296,7 @@ def test_a_queue_that_goes_with_its_consumer_takes_no_dead_letter_along(stage, c
 
 def test_a_dead_letter_that_can_never_fit_holds_up_no_later_one(stage, client):
     client.declare("other", {"x-max-length-bytes": 10} | REJECT)
-    client.declare("q", {"x-message-ttl": 50} | letters_to("other"))
+    client.declare("q", AT_LEAST_ONCE | {"x-message-ttl": 50} | letters_to("other"))
     consumer = StagedClient(stage)
     consumer.consume("other")
     confirmed(stage, client, [0], size=11)
@@ -304,7 +308,7 @@ def test_a_dead_letter_that_can_never_fit_holds_up_no_later_one(stage, client):
 @pytest.mark.long
 def test_a_queue_keeps_delivering_behind_more_dead_letters_than_it_can_hold_open(stage, client):
     client.declare("other", {"x-max-length": 1} | REJECT)
-    client.declare("q", letters_to("other"))
+    client.declare("q", AT_LEAST_ONCE | letters_to("other"))
     for first in range(0, 110_000, 5_000):
         confirmed(stage, client, range(first, first + 5_000), expiration="1")
     confirmed(stage, client, [-1])

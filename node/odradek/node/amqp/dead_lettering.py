@@ -6,10 +6,10 @@ letter.
 A letter skips the queues that would close a cycle. If that leaves none, the letter is dropped, or with
 `x-dead-letter-strategy=at-least-once` waits for another route. No other letter ends without being in a queue.
 
-A letter waits for each queue that refuses it, and for a full one as `IfFull` says. But the settings and permissions of
-an optional queue may never let it in. Such a queue misses the letter once another queue has it, and counts that. If
-the letter has no other queue, it waits only until the source is crowded, and then counts as unrouted: a subscriber
-must not stop a queue whose letters would be dropped without its binding.
+A letter waits for each queue that refuses it, but a full one usually takes it beyond its limit. The settings and
+permissions of an optional queue may never let it in. Such a queue misses the letter once another queue has it, and
+counts that. If the letter has no other queue, it waits only until the source is crowded, and then counts as unrouted: a
+subscriber must not stop a queue whose letters would be dropped without its binding.
 
 Source: RabbitMQ's "Dead Letter Exchanges", and RabbitMQ 4.2, observed.
 """
@@ -226,12 +226,16 @@ class _LetterBatch:
         self._by_partition[copy.to.topic, copy.to.partition].append(_Letter(state, key, copy))
 
     def _exceeds_limit(self, letter: AmqpMessage, to: Destination) -> bool:
-        """Whether a full queue must take a letter, because a wait would never end or would lose it."""
-        if self._round.if_full is IfFull.WAIT:
-            never_fits = 0 < (to.options.max_length_bytes or 0) < len(letter.body)
-            source_goes_with_client = bool(self._queue.owner) or self._queue.is_auto_delete
-            return never_fits or source_goes_with_client
-        return self._round.if_full is IfFull.EXCEED
+        """Whether a full queue must take a letter.
+
+        A letter waits for room only in a queue that keeps its letters, or for an alias. Even then it does not if the
+        wait would never end or would lose it."""
+        if self._round.if_full is not IfFull.WAIT:
+            return self._round.if_full is IfFull.EXCEED
+        may_wait = self._must_arrive or to.queue.is_alias
+        never_fits = 0 < (to.options.max_length_bytes or 0) < len(letter.body)
+        source_goes_with_client = bool(self._queue.owner) or self._queue.is_auto_delete
+        return not may_wait or never_fits or source_goes_with_client
 
     def _fail(self, state: LetterState, queue_key: str, problem: str) -> None:
         state.problem = self._round.failed[queue_key] = problem

@@ -39,6 +39,7 @@ class IfFull(Enum):
     """What becomes of a dead letter for a full queue that refuses publishers."""
 
     WAIT = auto()
+    """It may wait for room, if its queue or its destination asks for that."""
     EXCEED = auto()
     """The full queue takes it, because more waiting letters would stop the queue in which they have died."""
     REFUSE = auto()
