@@ -3,13 +3,14 @@
 RabbitMQ takes either, so a deployment that comes from there cannot tell which one it needs. Here the name decides.
 
 Nobody can list the names that two patterns have in common. So besides the names that exist, the search tries examples
-of each pattern. They show where one pattern includes another, as `.*` does.
+of each pattern. They show where one pattern includes another, as `.*` does. Examples of two patterns are joined
+only if one policy does nothing and the other keeps messages: most patterns without `^` overlap in some unlikely name.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from itertools import product
+from itertools import islice, product
 from typing import Any, Final, NamedTuple
 
 from odradek.common.slices import Steps
@@ -26,6 +27,7 @@ QUORUM_QUEUE: Final = "quorum queue"
 EXCHANGE: Final = "exchange"
 _SEARCHES_MAX: Final = 2_000_000
 """Some seconds of work. The ties that are not found by then go unreported."""
+_JOINED_PAIRS_MAX: Final = 10_000
 
 
 class Target(NamedTuple):
@@ -47,9 +49,7 @@ class Tie(NamedTuple):
     def is_harmful(self) -> bool:
         """Whether messages may get lost, or a policy that does nothing displaces one that does something."""
         is_winner_idle = not _effect_of(self.winner, self.target.kind)
-        lost = definition_of(self.loser)
-        keeping = keys.KEEPING_MESSAGES.intersection(self.lost_keys)
-        return is_winner_idle or any(lost[key] != keys.DROPPING_DEFAULTS.get(key) for key in keeping)
+        return is_winner_idle or not _keeping_keys(self.loser).isdisjoint(self.lost_keys)
 
     def __str__(self) -> str:
         return (
@@ -98,14 +98,44 @@ def find_ties(
     return sorted(ties.values(), key=lambda tie: not tie.is_harmful)
 
 
-def _later_targets(policies: Iterable[AmqpPolicyRecord], existing: Sequence[Target]) -> Steps[list[Target]]:
+def _later_targets(policies: Sequence[AmqpPolicyRecord], existing: Sequence[Target]) -> Steps[list[Target]]:
     """Return examples of what may be declared. A name that exists stands only for what it is."""
     taken = {one.name for one in existing}
     names: dict[str, None] = {}
     for policy in policies:
         names |= dict.fromkeys(name for name in examples_of(policy.pattern) if name not in taken)
         yield
+    joined = yield from _joined_examples(policies)
+    names |= dict.fromkeys(name for name in joined if name not in taken)
     return [Target(name, kind) for name, kind in product(names, (CLASSIC_QUEUE, QUORUM_QUEUE, EXCHANGE))]
+
+
+def _joined_examples(policies: Sequence[AmqpPolicyRecord]) -> Steps[list[str]]:
+    """Return names that match both a policy without an effect, and one that keeps messages and loses to it."""
+    idle = [one for one in policies if keys.WITHOUT_EFFECT.issuperset(definition_of(one))]
+    keeping = [one for one in policies if _keeping_keys(one)]
+    names = []
+    for winner, loser in islice(product(idle, keeping), _JOINED_PAIRS_MAX):
+        is_tie = winner.priority == loser.priority and rank_of(winner) > rank_of(loser)
+        if is_tie and (name := _common_name(winner.pattern, loser.pattern)):
+            names.append(name)
+        yield
+    return names
+
+
+def _common_name(first: str, second: str) -> str | None:
+    for one, other in product(examples_of(first), examples_of(second)):
+        for name in one + other, other + one:
+            if name_pattern(first).is_in(name) and name_pattern(second).is_in(name):
+                return name
+    return None
+
+
+def _keeping_keys(policy: AmqpPolicyRecord) -> set[str]:
+    """Return the keys by which a policy keeps messages."""
+    definition = definition_of(policy)
+    named = keys.KEEPING_MESSAGES.intersection(definition)
+    return {key for key in named if definition[key] != keys.DROPPING_DEFAULTS.get(key)}
 
 
 class _TieSearch:

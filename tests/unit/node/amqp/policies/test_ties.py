@@ -52,8 +52,15 @@ def test_there_is_no_tie_without_a_common_target_at_the_highest_priority():
 
 
 def test_patterns_that_only_overlap_tie_on_a_name_that_exists():
-    policies = policy("a", r"^jobs\.", LETTERS), policy("z", r"\.eu$", HA)
+    policies = policy("a", r"^jobs\.", LETTERS), policy("z", r"\.eu$", TTL)
+    assert harm_of(*policies) == []
     assert harm_of(*policies, existing=[Target("jobs.mail.eu", CLASSIC_QUEUE)]) == [True]
+
+
+@pytest.mark.parametrize(("loser", "harm"), [(LETTERS, [True]), (TTL, [])])
+def test_a_policy_without_effect_displaces_no_dead_letters_on_a_later_name(loser, harm):
+    assert harm_of(policy("a", r"^jobs\.", loser), policy("z", r"\.eu$", HA)) == harm
+    assert harm_of(policy("a", r"\.eu$", loser), policy("z", "jobs", HA)) == harm
 
 
 @pytest.mark.parametrize(
