@@ -76,6 +76,7 @@ def store(release, folder):
         fill_format_20(broker)
         fill_format_21(broker)
         fill_format_22(broker)
+        fill_format_23(broker)
         broker.run(_call(broker, SetMigrationNotesRequest(notes=NOTES)))
         for verb in "create", "unwatch":  # the note of the backup would name a temporary folder
             assert main(["backup", verb, str(folder / "backup"), "-s", broker.grpc_servers]) == 0
@@ -415,6 +416,39 @@ def check_format_22(broker):
         assert _receive(sqs, "work", hidden_s=0) == [("lent", "2")]
         assert _receive(sqs, "work", wait_s=0) == []
         assert [body for body, _ in _receive(sqs, "dead")] == ["lent"]
+
+
+def fill_format_23(broker):
+    """Store counts of discards, a dead letter beyond its queue's limit, and a subscription that ACLs have checked."""
+    broker.create_queue("thrown", partition_count=1, dead_letter_topic="", topic_configs={"retention.ms": -1})
+    with broker.producer() as producer, broker.admin() as admin:
+        sent = [producer.publish("thrown", value) for value in (b"rejected", b"cancelled", b"kept")]
+        admin.cancel_message("thrown", sent[1].message_id)
+        with broker.queue_consumer("thrown", credit=1) as worker:
+            assert worker.reject(worker.receive(30_000))
+    with amqp.channel_of(broker, virtual_host="limits") as client, broker.admin() as admin:
+        amqp.declare(client, "full", {"x-max-length": 1, "x-overflow": "reject-publish"})
+        letters = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "full"}
+        amqp.declare(client, "source", letters | {"x-max-length": 0})
+        for body in b"within", b"beyond":
+            amqp.publish(client, "", "source", body)
+        wait_until(lambda: admin.describe_queue("amqp-limits.full").counts.ready == 2, 30, "the dead letters")
+    with closing(aws_client("sqs", broker.aws_endpoint_url)) as sqs:
+        sqs.create_queue(QueueName="returns")
+    with closing(aws_client("sns", broker.aws_endpoint_url)) as sns:
+        arn = sns.create_topic(Name="returns")["TopicArn"]
+        sns.subscribe(TopicArn=arn, Protocol="sqs", Endpoint=SQS_ARN + "returns")
+
+
+def check_format_23(broker):
+    with broker.admin() as admin:
+        counts = admin.describe_queue("thrown").counts
+        assert (counts.ready, counts.discards) == (1, {"purged": 1, "rejected": 1})
+    with amqp.channel_of(broker, virtual_host="limits") as client:
+        assert amqp.take(client, "full") == [b"within", b"beyond"]
+    subscriptions = broker.broker._server._node.image.sns_subscriptions.values()
+    (row,) = [one for one in subscriptions if one.topic == "returns"]
+    assert (row.principal, row.subscriber) == ("", "User:ANONYMOUS")
 
 
 def _receive(sqs, queue, hidden_s=7200, wait_s=20):

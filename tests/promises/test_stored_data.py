@@ -145,6 +145,19 @@ def test_the_sample_data_of_a_format_opens_whole(number, tmp_path):
 
 
 @pytest.mark.ci
+@pytest.mark.parametrize("form", ["killed", "backup"])
+def test_what_format_23_adds_comes_back(form, tmp_path, monkeypatch):
+    """The archive has only what `fill_format_23` wrote. Release 0.5.0 may ignore that, so it needs no level."""
+    unpack("format-23", tmp_path)
+    monkeypatch.setenv("ODRADEK_CONFIG", str(tmp_path / "profiles.toml"))
+    data = None if form == "backup" else tmp_path / form
+    with BrokerThread(settings=sample_data.SETTINGS, data=data, grpc=True) as broker:
+        if form == "backup":
+            assert main(["backup", "restore", str(tmp_path / form), "-s", broker.grpc_servers]) == 0
+        sample_data.check_format_23(broker)
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize("number", range(1, 11))
 def test_each_format_opens_whole_and_takes_a_user_a_transaction_and_compaction(number, tmp_path):
     unpack(f"format-{number}", tmp_path / "data")

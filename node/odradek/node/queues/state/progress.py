@@ -93,7 +93,7 @@ class ShareProgress(Message, versions="0", flexible="0+"):
     purged_end: int = int64("0+", tag=30)
     """The last purge has ended at this offset. The deduplication ids of the records below it do not count."""
     discards: list[int] = array(int64, "0+", tag=40)
-    """How many messages were discarded, by `DiscardReason`. Release 0.5.0 drops these counts when it writes."""
+    """How many messages were discarded, by `DiscardReason` (data format 23). Release 0.5.0 drops the counts."""
 
     @property
     def passed(self) -> int:
