@@ -37,6 +37,10 @@ _TAKEN_MAX: Final = 2 * LOANS_MAX
 
 DEAD_LETTERS_SHARE_VERSION: Final = 2
 """The level of the feature `share.version` from which groups have dead letters."""
+_KINDS_MAX: Final = 256
+"""For how many kinds of queues the settings are cached. A listing passes all queues in turn."""
+
+_Configs = tuple[tuple[str, str], ...]
 
 
 class ShareSettings(NamedTuple):
@@ -100,22 +104,25 @@ class ShareSettings(NamedTuple):
 
 
 def share_settings(config: NodeConfig, image: MetadataImage, group_id: str) -> ShareSettings:
-    own = image.config(ResourceType.GROUP, group_id)
+    configs = tuple(image.config(ResourceType.GROUP, group_id).items())
     has_dead_letters = image.features.get(SHARE_VERSION, 0) >= DEAD_LETTERS_SHARE_VERSION
-    settings = _of_configs(config, tuple(own.items()), has_dead_letters)
     amqp = image.amqp_queue_of(group_id)
     if amqp is None:
-        return settings
+        return _of_configs(config, configs, has_dead_letters)
     if (lending := lending_options(amqp)) is not None:
-        return _for_loans(settings, lending)
-    delivery_limit = CoordinatorSettings(config, {}).of_group(own, "odradek.share.max.deliveries")
-    return _as_in_rabbitmq(settings, amqp, cast(int, delivery_limit))
+        return _for_loans(config, configs, has_dead_letters, lending)
+    options = options_of(amqp)
+    settings = _as_in_rabbitmq(config, configs, has_dead_letters, queue_options(amqp.arguments), options)
+    if not (options.has_length_limit or amqp.has_dead_letters):
+        return settings
+    return settings._replace(
+        length_limit=declared_limit(amqp.topic, options),
+        letter_exchange=amqp if amqp.has_dead_letters else None,
+    )
 
 
-@lru_cache(16)
-def _of_configs(
-    config: NodeConfig, configs: tuple[tuple[str, str], ...], has_dead_letters: bool
-) -> ShareSettings:
+@lru_cache(_KINDS_MAX)
+def _of_configs(config: NodeConfig, configs: _Configs, has_dead_letters: bool) -> ShareSettings:
     """Return the settings of a group with these configs. Nearly all declared queues share one result."""
     broker = CoordinatorSettings(config, {})
     own = dict(configs)
@@ -159,9 +166,12 @@ def max_deliveries_of(options: QueueArguments) -> int:
     return min(limit + 1, COUNTED_DELIVERIES_MAX)
 
 
-def _for_loans(settings: ShareSettings, options: LendingOptions) -> ShareSettings:
+@lru_cache(_KINDS_MAX)
+def _for_loans(
+    config: NodeConfig, configs: _Configs, has_dead_letters: bool, options: LendingOptions
+) -> ShareSettings:
     """Give the group of a queue that is made for loans its options. Its lanes are tenants."""
-    return settings._replace(
+    return _of_configs(config, configs, has_dead_letters)._replace(
         max_deliveries=COUNTED_DELIVERIES_MAX + 1,
         max_locks=LOANS_MAX,
         max_open=_TAKEN_MAX,  # one tenant gets half of the room
@@ -175,26 +185,38 @@ def _for_loans(settings: ShareSettings, options: LendingOptions) -> ShareSetting
     )
 
 
-def _as_in_rabbitmq(settings: ShareSettings, amqp: AmqpQueueRecord, delivery_limit: int) -> ShareSettings:
-    """Give the group of a declared queue RabbitMQ's behaviours, so that the rules need not ask for the protocol."""
-    by_policy = max_deliveries_of(options_of(amqp))
-    if by_policy != max_deliveries_of(queue_options(amqp.arguments)):
-        delivery_limit = by_policy  # the group's config has the declared limit
+@lru_cache(_KINDS_MAX)
+def _as_in_rabbitmq(
+    config: NodeConfig,
+    configs: _Configs,
+    has_dead_letters: bool,
+    declared: QueueArguments,
+    options: QueueArguments,
+) -> ShareSettings:
+    """Give the group of a declared queue RabbitMQ's behaviours, so that the rules need not ask for the protocol.
+
+    `options` are those in effect. The result lacks the length limit and the exchange, which name one queue."""
+    settings = _of_configs(config, configs, has_dead_letters)
+    delivery_limit = max_deliveries_of(options)
+    if delivery_limit == max_deliveries_of(
+        declared
+    ):  # no policy has changed it, so the group's config has it
+        broker = CoordinatorSettings(config, {})
+        delivery_limit = cast(int, broker.of_group(dict(configs), "odradek.share.max.deliveries"))
     # A consumer may requeue a message without end, and hold as many as it likes.
     max_deliveries = delivery_limit or COUNTED_DELIVERIES_MAX + 1
     # As in RabbitMQ, a classic queue and one with a delivery limit keep their order while a message is retried.
-    is_quorum = options_of(amqp).is_quorum
+    passes_failing = options.is_quorum and max_deliveries >= COUNTED_DELIVERIES_MAX
     return settings._replace(
         max_deliveries=max_deliveries,
         max_locks=settings.max_open,
-        length_limit=declared_limit(amqp.topic, options_of(amqp)),
+        length_limit=None,
         splits_bursts=True,
         spares_awaited=True,
         lanes_are_priorities=True,
         keeps_due_order=True,
         flags_redeliveries=True,
-        is_single_active=options_of(amqp).is_single_active,
-        letter_exchange=amqp if amqp.has_dead_letters else None,
+        is_single_active=options.is_single_active,
         sends_letters_to_exchange=True,
-        passes_failing=is_quorum and max_deliveries >= COUNTED_DELIVERIES_MAX,
+        passes_failing=passes_failing,
     )
