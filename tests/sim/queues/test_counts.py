@@ -14,8 +14,10 @@ from odradek.node.groups.share.state import ShareStates
 from odradek.node.queues.catalog import leader_counts
 from odradek.node.queues.management import bulk_counting, glancing
 from odradek.node.queues.management.actions import manage
+from odradek.node.queues.management.kept_glances import PERIOD_MS, GlanceBasis, KeptGlances
 from odradek.node.queues.shown_counts import shown_counts
 from odradek.node.queues.state.acknowledgements import ACCEPT, REJECT, RELEASE
+from odradek.node.queues.upkeep.expiry import ExpiryWatch
 from odradek.node.requests.router import Router
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
@@ -25,15 +27,16 @@ from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
     ShareAction,
     ShareCounts,
+    SharePartitionUpdate,
 )
-from odradek.proto.queue_configs import ORDERED
+from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, LIMITED_TOPICS, MAX_MESSAGES, ORDERED
 from odradek.proto.queue_headers import DELAY_MS, TTL_MS
 
 WAIT_S = 7.3
 """Delays, back-offs and TTLs are shorter than this, and longer than the other steps of a round together."""
 LATER_MS = 5_000
 LATE_UPKEEP = {"log.retention.check.interval.ms": 600_000}
-"""With it, a count is the first to find that a native queue's messages have expired or left the log."""
+"""With it, a count is the first to find that a native queue's messages have left the log."""
 AMQP_ARGUMENTS = {
     "plain": {},
     "limited": {"x-max-length": 2},
@@ -47,6 +50,14 @@ def run(node, coroutine, stage):
     task = node.machine.loop.create_task(coroutine)
     stage.until(task.done)
     return task.result()
+
+
+async def unload_idle(node):
+    for group in list(node.shares.groups.values()):
+        for share in list(group.partitions.values()):
+            await share.stored().wait()
+            if share._may_unload():
+                share.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
 
 class AmqpWork:
@@ -92,6 +103,17 @@ class NativeWork:
             self.stage.ask("DELETE_RECORDS", topics=[{"name": topic, "partitions": [{"offset": -1}]}])
 
 
+class UnreadWork:
+    """A native queue whose messages expire, because it has no consumers."""
+
+    def __init__(self, world):
+        self.queue = OrderedQueue(world.stage, {ORDERED: "false"})
+        self.group = self.queue.name
+
+    def step(self, random):
+        self.queue.publish("a", headers=[(TTL_MS, b"%d" % LATER_MS)])
+
+
 class World:
     """One node with a queue of each kind. `known` counts the glances that have not given up."""
 
@@ -101,6 +123,7 @@ class World:
         self.queues = [AmqpWork(self, name) for name in AMQP_ARGUMENTS]
         self.queues += [SqsWork(self, is_ordered=one) for one in (False, True)]
         self.queues += [NativeWork(self, is_ordered=one) for one in (False, True)]
+        self.queues.append(UnreadWork(self))
         self.known = Counter()
 
     @property
@@ -117,13 +140,6 @@ class World:
         else:
             self.stage.restart()
         self.connect()
-
-    async def unload_idle(self):
-        for group in list(self.node.shares.groups.values()):
-            for share in list(group.partitions.values()):
-                await share.stored().wait()
-                if share._may_unload():
-                    share.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
     async def compare(self, group):
         node = self.node
@@ -148,7 +164,7 @@ class World:
 
     async def compare_all(self, *, unloads):
         if unloads:
-            await self.unload_idle()
+            await unload_idle(self.node)
         for queue in self.queues:
             await self.compare(queue.group)
 
@@ -166,7 +182,13 @@ def test_a_glance_and_the_shortcut_for_plain_logs_equal_the_full_count(seed, mon
             shortcuts.append(counts)
         return counts
 
+    def missing_expiries(*arguments, advance=ExpiryWatch.advance):
+        """Upkeep is late, so that a count is the first to find overdue messages."""
+        yield from advance(*arguments)
+        return False
+
     monkeypatch.setattr(bulk_counting, "count_stored", noting)
+    monkeypatch.setattr(ExpiryWatch, "advance", missing_expiries)
     random = Random(seed)
     with listening(Stage(LATE_UPKEEP)) as stage:
         world = World(stage)
@@ -263,6 +285,7 @@ def test_an_idle_queue_is_counted_again_only_after_a_change(monkeypatch):
         stage.wait(5)
         assert ready_of(stage, groups) == [1, 0, 1, 1, 1]
         counted.clear()
+        stage.create("unrelated")
         assert ready_of(stage, groups) == [1, 0, 1, 1, 1]
         assert not counted
         growing.publish("a")
@@ -276,6 +299,61 @@ def test_an_idle_queue_is_counted_again_only_after_a_change(monkeypatch):
         assert ready_of(stage, groups) == [0, 1, 0, 2, 0]
         stage.ask("DELETE_RECORDS", topics=[{"name": growing.name, "partitions": [{"offset": 1}]}])
         assert [one.lost for one in counts_of(stage, groups)] == [0, 0, 0, 1, 0]
+
+
+def test_a_kept_glance_follows_the_length_limit_and_the_retention():
+    with Stage(LATE_UPKEEP) as stage:
+        queue = OrderedQueue(stage, {ORDERED: "false"})
+        groups = [queue.name, OrderedQueue(stage).name]
+        queue.publish("ab")
+
+        def counts():
+            stage.wait(1)
+            return counts_of(stage, groups)[0]
+
+        def glanced():
+            """Unload the queue, which a new limit may have loaded, and return the counts of a copy."""
+            run(stage.node, unload_idle(stage.node.broker.node), stage)
+            return counts()
+
+        assert not counts().is_full
+        queue.configure({MAX_MESSAGES: 4, LIMITED_TOPICS: queue.name})
+        assert not glanced().is_full
+        grown = {"name": queue.name, "count": 2, "assignments": None}
+        assert not stage.ask("CREATE_PARTITIONS", topics=[grown], timeout_ms=3000).results[0].error_code
+        assert glanced().is_full
+        queue.configure({MAX_MESSAGES: None, LIMITED_TOPICS: None})
+        assert not glanced().is_full
+        stage.configure("TOPIC", queue.name, {"retention.ms": 1000})
+        assert counts().held_bytes
+        stage.configure("TOPIC", queue.name, {"retention.ms": -1})
+        assert not counts().held_bytes
+
+
+def test_a_kept_glance_follows_the_settings_of_its_queue():
+    with Stage() as stage:
+        queue = OrderedQueue(stage, {ORDERED: "false"})
+        groups = [queue.name, OrderedQueue(stage).name]
+        queue.configure({DEAD_LETTER_TOPIC: None})
+        queue.publish("a")
+        consumer = Consumer(queue)
+        consumer.settle(consumer.fetch(1), REJECT)
+        stage.wait(1)
+        assert counts_of(stage, groups)[0].last_failure_ms
+        queue.configure({DEAD_LETTER_TOPIC: f"dlq.{queue.name}"})  # now only a dead letter shows a failure
+        assert not counts_of(stage, groups)[0].last_failure_ms
+
+
+def test_a_glance_is_kept_until_a_whole_period_has_not_used_it():
+    kept = KeptGlances()
+    basis = GlanceBasis(None, None, SharePartitionUpdate(), 0, True, 0, 0, 0)
+    counts = ShareCounts(ready=1)
+    for group in "used", "deleted":
+        assert kept.get(group, basis, 0) is None
+        kept.add(group, basis, range(10 * PERIOD_MS), counts)
+    for periods in 1, 2, 5:
+        assert kept.get("used", basis, periods * PERIOD_MS) is counts
+    assert kept.get("deleted", basis, 5 * PERIOD_MS) is None
 
 
 @pytest.mark.ci

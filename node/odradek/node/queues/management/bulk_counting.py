@@ -130,7 +130,8 @@ class _Counter:
         if (count := self._count_plain(queue, partition.log.plain_offsets())) is not None:
             return count
         if queue.stored is not None:
-            state = yield from copy_of(ports, name, partition, queue.stored)
+            settings = share_settings(ports.config(), ports.image(), name)
+            state = yield from copy_of(ports, name, partition, queue.stored, settings)
         elif queue.loaded is not None:
             state = queue.loaded
         else:

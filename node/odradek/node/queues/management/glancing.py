@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from odradek.common import slices
 from odradek.common.slices import Steps
-from odradek.node.metadata.image import MetadataImage, ResourceType, TopicImage
+from odradek.node.metadata.image import MetadataImage, TopicImage
 from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.loading import fit_to_log, restore_queue
@@ -32,7 +32,7 @@ from odradek.node.queues.state.counts import SPANS_AT_ONCE_MAX, add_report, add_
 from odradek.node.queues.state.open_records import ACQUIRED
 from odradek.node.queues.state.progress import DeadLetterPlace
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
-from odradek.node.queues.state.settings import share_settings
+from odradek.node.queues.state.settings import ShareSettings, share_settings
 from odradek.node.queues.state.sweeps import selection_of
 from odradek.proto.kafka.messages.between_nodes import (
     CountQueuesRequest,
@@ -40,7 +40,6 @@ from odradek.proto.kafka.messages.between_nodes import (
     ShareCounts,
     SharePartitionUpdate,
 )
-from odradek.proto.queue_configs import is_queue
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.retention import NEVER
 from odradek.storage.partition.timestamps import first_arrival_after
@@ -68,12 +67,16 @@ async def glance_at_each(
 ) -> CountQueuesResponse:
     """Serve CountQueues for share partitions. One that alone takes too long is left to `counting`."""
     glances = []
+    clock = slices.clock_of(asyncio.get_running_loop())
+    pause_at_s = clock() + slices.FIRST_SLICE_S
     with suppress(TimeoutError):
         async with asyncio.timeout(WORK_S):
             for one in partitions:
                 counts = await glance(shares, kept, one.group_id, one.state)
                 glances.append(_UNKNOWN if counts is None else CountQueuesResponse.Glance(counts=counts))
-                await asyncio.sleep(0)  # a short glance has made no pause
+                if clock() >= pause_at_s:  # short glances make no pause themselves
+                    await asyncio.sleep(0)
+                    pause_at_s = clock() + slices.FIRST_SLICE_S
     return CountQueuesResponse(glances=glances or [_UNKNOWN])
 
 
@@ -110,42 +113,59 @@ async def _glance_in(
         return None  # it is being loaded, or was reset
     log = partition.log
     now_ms = ports.wall_ms()
-    basis = _basis_of(ports, partition, share, state)
+    settings = share_settings(ports.config(), ports.image(), group_id)
+    basis = _basis_of(ports, partition, share, state, settings)
     counts = None if basis is None else kept.get(group_id, basis, now_ms)
     letters: list[DeadLetterPlace] = []
     if counts is None:
-        counted = await slices.run(_count(ports, group_id, state, partition, share))
+        counted = await slices.run(_count(ports, group_id, state, partition, share, settings))
         if counted is None:
             return None
         counts = counted.counts
         letters = counted.queue.progress.letters
         await add_age(counts, partition, counted.queue, counted.view, counted.first_ready, counted.backlog)
         # Dead letters are in other logs.
-        if basis is not None and not letters and basis == _basis_of(ports, partition, share, state):
+        if basis is not None and not letters and basis == _basis_of(ports, partition, share, state, settings):
             kept.add(group_id, basis, range(counted.view.wall_ms, counted.until_ms), counts)
     has_retention = log.config.retention_ms >= 0 or log.config.size_waits_for_queues
-    if (
-        has_retention
-        and (counts.lag or counts.dead)
-        and is_queue(ports.image().config(ResourceType.GROUP, group_id))
-    ):
-        counts.held_bytes = await slices.run(held_bytes(log, letters, counts, now_ms))
+    if has_retention and settings.is_queue and (counts.lag or counts.dead):
+        counts.held_bytes = await slices.run_if_long(held_bytes(log, letters, counts, now_ms))
+    else:
+        counts.held_bytes = 0  # kept counts may be from a time with a retention
     return counts
 
 
 def _basis_of(
-    ports: SharePorts, partition: LocalPartition, share: SharePartition | None, state: SharePartitionUpdate
+    ports: SharePorts,
+    partition: LocalPartition,
+    share: SharePartition | None,
+    state: SharePartitionUpdate,
+    settings: ShareSettings,
 ) -> GlanceBasis | None:
-    """Return None if the queue is loaded, and may differ from its stored state."""
+    """Return None if the queue is loaded, and may differ from its stored state or from these settings.
+
+    Nor has a compacted log a basis, because it loses records while its offsets stay."""
+    log = partition.log
+    if log.config.is_compacted:
+        return None
     if share is not None:
         queue = share.queue
         if queue is None or queue.open.spans or queue.is_changed or share.length is not None:
             return None
-        if share.ownership.version != state.version:
+        if share.ownership.version != state.version or queue.settings != settings:
             return None
-    offsets = partition.log.offsets
-    applied_index = ports.image().applied_index
-    return GlanceBasis(applied_index, state, offsets.log_start, offsets.last_stable, offsets.high_watermark)
+    limit = settings.length_limit
+    offsets = log.offsets
+    return GlanceBasis(
+        settings=settings,
+        limit_part=None if limit is None else limit.part_in(ports.image()),
+        state=state,
+        leader_epoch=partition.replica.leader_epoch,
+        has_index=log.queue is not None,
+        log_start=offsets.log_start,
+        last_stable=offsets.last_stable,
+        high_watermark=offsets.high_watermark,
+    )
 
 
 def _count(
@@ -154,9 +174,12 @@ def _count(
     state: SharePartitionUpdate,
     partition: LocalPartition,
     share: SharePartition | None,
+    settings: ShareSettings,
 ) -> Steps[_Counted | None]:
-    """Count the queue of a `share`, or else a copy. Raises ShareError and DiskError."""
-    queue = (yield from copy_of(ports, group_id, partition, state)) if share is None else share.queue
+    """Count the queue of a `share`, or else a copy with these settings. Raises ShareError and DiskError."""
+    queue = (
+        (yield from copy_of(ports, group_id, partition, state, settings)) if share is None else share.queue
+    )
     if queue is None:
         return None
     # A copy has changed if its consumers are gone. And locks expire only in a queue that is loaded.
@@ -281,10 +304,13 @@ def countable_partition(ports: SharePorts, topic: TopicImage, index: int) -> Ste
 
 
 def copy_of(
-    ports: SharePorts, group_id: str, partition: LocalPartition, state: SharePartitionUpdate
+    ports: SharePorts,
+    group_id: str,
+    partition: LocalPartition,
+    state: SharePartitionUpdate,
+    settings: ShareSettings,
 ) -> Steps[ShareQueue]:
     """Return a queue as a load would find it. Raises ShareError."""
-    settings = share_settings(ports.config(), ports.image(), group_id)
     queue = yield from restore_queue(ports, group_id, partition, settings, state)
     fit_to_log(queue, partition)
     if queue.open.acquired:
