@@ -286,6 +286,8 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
     ],
     "ListGroupsRequest": [
         {"name": "IncludeShards", "type": "bool", "versions": "3+", "taggedVersions": "3+", "tag": 10_000},
+        # Groups with a lower id may be left out, because they were on earlier pages of gRPC's list.
+        {"name": "FirstGroupId", "type": "string", "versions": "3+", "taggedVersions": "3+", "tag": 10_001},
     ],
     "ListGroupsResponse": [
         {

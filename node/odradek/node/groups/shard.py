@@ -430,9 +430,10 @@ class GroupShard(Machine):
         group = self.groups.get(group_id)
         return [] if group is None else rebalances_of(group, now)
 
-    def list_groups(self) -> Iterator[GroupListing]:
-        """List the groups of the shard. The caller may yield to the event loop while it iterates."""
-        groups = filter(None, map(self.groups.get, list(self.groups)))
+    def list_groups(self, first_id: str = "") -> Iterator[GroupListing]:
+        """List the shard's groups from an id on, unsorted. The caller may yield to the event loop while it iterates."""
+        ids = [one for one in self.groups if one >= first_id]
+        groups = filter(None, map(self.groups.get, ids))
         return (
             GroupListing(one.group_id, one.protocol_type or "", one.state_name, one.TYPE) for one in groups
         )

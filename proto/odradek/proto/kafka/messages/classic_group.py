@@ -165,6 +165,7 @@ class ListGroupsRequest(Message, key=16, versions="0-5", flexible="3+"):
     states_filter: list[str] = array(string, "4+")
     types_filter: list[str] = array(string, "5+")
     include_shards: bool = boolean("3+", tag=10000)
+    first_group_id: str = string("3+", tag=10001)
 
 
 class ListGroupsResponse(Message, key=16, versions="0-5", flexible="3+"):

@@ -53,6 +53,8 @@ async def list_groups(
     asked = _list_request(request)
     filters: list[int | str] = [*sorted(set(request.states)), *asked.types_filter]
     paging = Paging("groups", filters, request.page_size, request.page_token)
+    if paging.after:
+        asked.first_group_id = str(paging.after[0])
     if call.is_forwarded:  # the calling node merges the pages itself, and needs `coordinators` for that
         return await _groups_at(call, call.node.node_id, asked, paging, with_assignors)
     leaders = [proxy_of(call.node.image, one) for one in call.node.coordinators.leaders()]

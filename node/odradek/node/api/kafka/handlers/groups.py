@@ -368,7 +368,7 @@ def list_groups(
             response.error_code = shard
             continue
         shards.append(number)
-        for name, protocol, state, kind in shard.list_groups():
+        for name, protocol, state, kind in shard.list_groups(request.first_group_id):
             if (not states or state.lower() in states) and (not kinds or kind.lower() in kinds):
                 response.groups.append(
                     response.ListedGroup(
