@@ -40,8 +40,11 @@ class DiscardReason(IntEnum):
 
 def totals_by_label(counts_of_partitions: Iterable[Sequence[int]]) -> dict[str, int]:
     """Add up lists of counts by reason. The result lacks the totals of 0, and reasons that only a later release has."""
+    given = list(filter(None, counts_of_partitions))
+    if not given:  # as for most queues of a listing
+        return {}
     totals = dict.fromkeys(DiscardReason, 0)
-    for counts in filter(None, counts_of_partitions):
+    for counts in given:
         for reason, count in zip(DiscardReason, counts, strict=False):
             totals[reason] += count
     return {reason.label: total for reason, total in totals.items() if total}

@@ -16,6 +16,7 @@ from odradek.node.api.http.text import Page, labels
 from odradek.node.coordinator.runtime import Shard
 from odradek.node.groups.share.state import ShareStates
 from odradek.node.node import Node
+from odradek.node.queues.state.counts import least
 from odradek.node.queues.state.settings import share_settings
 from odradek.node.requests.api import settled
 from odradek.node.requests.router import after
@@ -146,18 +147,29 @@ class _QueueFamilies:
 
     def _add(self, series: str, counts: Sequence[ShareCounts], arguments: Collection[str]) -> None:
         """Add the series of some partitions. `arguments` are those of an AMQP queue."""
+        total = counts[0] if len(counts) == 1 else _total_of(counts)
         for state, field in _STATES.items():
-            self._messages.add(sum(getattr(one, field) for one in counts), f'{series},state="{state}"')
+            self._messages.add(getattr(total, field), f'{series},state="{state}"')
         for field, family in self._totals.items():
-            family.add(sum(getattr(one, field) for one in counts), series)
+            family.add(getattr(total, field), series)
         for reason, count in totals_by_label(one.discards for one in counts).items():
             self._discards.add(count, f'{series},reason="{reason}"')
-        self._held.add(sum(one.held_bytes for one in counts), series)
-        ages_ms = (self._now_ms - one.oldest_ready_ms for one in counts if one.oldest_ready_ms >= 0)
+        self._held.add(total.held_bytes, series)
+        age_ms = 0 if total.oldest_ready_ms < 0 else max(0, self._now_ms - total.oldest_ready_ms)
         may_wait = not EXPIRY_ARGUMENTS.isdisjoint(arguments)
-        self._oldest.add(max([0, *ages_ms]) / 1000, series + _EXPIRING * may_wait)
-        failure_ms = max((one.last_failure_ms for one in counts), default=0)
-        self._last_failure.add(failure_ms / 1000, series)
-        expiry_ms = max((one.last_expiry_ms for one in counts), default=0)
+        self._oldest.add(age_ms / 1000, series + _EXPIRING * may_wait)
+        self._last_failure.add(total.last_failure_ms / 1000, series)
         may_expire = not PLANNED_EXPIRY_ARGUMENTS.isdisjoint(arguments)
-        self._last_expiry.add(expiry_ms / 1000, series + _EXPIRING * may_expire)
+        self._last_expiry.add(total.last_expiry_ms / 1000, series + _EXPIRING * may_expire)
+
+
+def _total_of(counts: Sequence[ShareCounts]) -> ShareCounts:
+    """Combine the numbers and times of several partitions, as far as `_QueueFamilies` has series for them."""
+    total = ShareCounts(
+        oldest_ready_ms=least(*(one.oldest_ready_ms for one in counts)),
+        last_failure_ms=max((one.last_failure_ms for one in counts), default=0),
+        last_expiry_ms=max((one.last_expiry_ms for one in counts), default=0),
+    )
+    for field in (*_STATES.values(), *_TOTALS, "held_bytes"):
+        setattr(total, field, sum(getattr(one, field) for one in counts))
+    return total

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from functools import lru_cache
 from itertools import chain
 from typing import Any
 
@@ -42,6 +43,8 @@ def describe_amqp(call: GrpcCall, queue: pb.Queue) -> Steps[None]:
             options.consumer_timeout_ms or call.node.node_config.amqp_consumer_timeout_ms
         )
     bindings = yield from collect(bindings_at(image.amqp_binding_index, TO_QUEUE, row.key))
+    if not bindings:
+        return
     for one in (yield from in_order(bindings, _key)):
         if _is_visible(call, one):
             amqp.bindings.append(_binding(image, one))
@@ -135,6 +138,7 @@ def properties_json(headers: Sequence[Header]) -> str:
     return _json(values | ({"headers": _values(table)} if "headers" in values else {}))
 
 
+@lru_cache(256)  # most queues and bindings of a listing have the same
 def _arguments(encoded: bytes) -> str:
     return _json(_values(read_table(encoded))) if encoded else "{}"
 

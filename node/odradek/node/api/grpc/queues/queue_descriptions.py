@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import Any, Final, NamedTuple, cast
 
-from odradek.common.slices import Steps, in_order, run
+from odradek.common.slices import Steps, run
 from odradek.node.api.grpc.arguments import required, short_id
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.queues.amqp_descriptions import describe_amqp
@@ -46,6 +46,8 @@ _SUMMED: Final = {
 }
 """The field of `ShareCounts` for each sum in QueueCounts."""
 _LATEST: Final = ("last_failure_ms", "last_expiry_ms", "last_loss_ms")
+_summed_of: Final = attrgetter(*_SUMMED.values())
+_latest_of: Final = attrgetter(*_LATEST)
 _DETAILS_BYTES_MAX: Final = 3 * 1024 * 1024
 
 
@@ -145,13 +147,14 @@ def _fill_each(call: GrpcCall, reports: Iterable[_Reported], answer: pb.ListQueu
 def _fill(call: GrpcCall, reported: _Reported, queue: pb.Queue) -> Steps[None]:
     name, all_members, topics = reported
     queue.name, bindings = name, {}
-    queue.ordered = is_ordered(call.node.image.config(ResourceType.GROUP, name))
+    configs = call.node.image.config(ResourceType.GROUP, name)
+    queue.ordered = is_ordered(configs)
     if call.node.access.allows(call.context, Operation.DESCRIBE_CONFIGS, Resource.GROUP, name):
         settings = settings_of(call, name)
         queue.max_deliveries, queue.lock_duration_ms = settings.max_deliveries, settings.lock_ms
         queue.backoff_ms, queue.backoff_max_ms = settings.backoff_ms, settings.backoff_max_ms
         queue.dead_letter_topic, bindings = settings.dead_letter_topic, patterns_of(settings)
-        queue.configs.update(call.node.image.config(ResourceType.GROUP, name))
+        queue.configs.update(configs)
         queue.configs.pop(DELETING, None)
         if settings.length_limit is not None:
             _add_limit(queue, settings.length_limit)
@@ -176,7 +179,7 @@ def _add_partitions(queue: pb.Queue, topics: list[Any], now_ms: int) -> Steps[No
     total = queue.counts
     total.SetInParent()
     for topic in topics:
-        for one in (yield from in_order(topic.partitions, lambda one: one.partition_index)):
+        for one in topic.partitions:  # they are in the order of their numbers
             yield
             start = one.start_offset if one.counts else -1
             partition = queue.partitions.add(
@@ -187,28 +190,36 @@ def _add_partitions(queue: pb.Queue, topics: list[Any], now_ms: int) -> Steps[No
                 if error:
                     partition.error.MergeFrom(error_message(ErrorCode(error), one.error_message))
                 continue
-            found, counts = decode(ShareCounts, 0, one.counts), partition.counts
+            found = decode(ShareCounts, 0, one.counts)
             partition.dead_letter_error = found.problem
             partition.full = found.is_full
             if found.blocking_key is not None:
                 partition.blocking_key = bytes(found.blocking_key)
             if found.stop is not None:
                 partition.stop.CopyFrom(_stop_message(found.stop))
-            for field, source in _SUMMED.items():
-                setattr(counts, field, getattr(found, source))
-                setattr(total, field, getattr(total, field) + getattr(found, source))
-            for reason, count in totals_by_label([found.discards]).items():
-                counts.discards[reason] = count
-                total.discards[reason] += count
-            for field in _LATEST:
-                setattr(counts, field, getattr(found, field))
-                setattr(total, field, max(getattr(total, field), getattr(found, field)))
-            if found.oldest_ready_ms >= 0:
-                counts.oldest_ready_age_ms = max(0, now_ms - found.oldest_ready_ms)
-                total.oldest_ready_age_ms = max(total.oldest_ready_age_ms, counts.oldest_ready_age_ms)
-            if found.next_due_ms >= 0:
-                counts.next_due_ms = found.next_due_ms
-                total.next_due_ms = min(total.next_due_ms or found.next_due_ms, found.next_due_ms)
+            _add_counts(found, partition.counts, total, now_ms)
+
+
+def _add_counts(found: ShareCounts, counts: pb.QueueCounts, total: pb.QueueCounts, now_ms: int) -> None:
+    """Set the counts of a partition, and add them to the queue's. Most are 0, which needs no setting."""
+    counts.SetInParent()
+    for field, count in zip(_SUMMED, _summed_of(found), strict=True):
+        if count:
+            setattr(counts, field, count)
+            setattr(total, field, getattr(total, field) + count)
+    for reason, count in totals_by_label([found.discards]).items():
+        counts.discards[reason] = count
+        total.discards[reason] += count
+    for field, time_ms in zip(_LATEST, _latest_of(found), strict=True):
+        if time_ms:
+            setattr(counts, field, time_ms)
+            setattr(total, field, max(getattr(total, field), time_ms))
+    if found.oldest_ready_ms >= 0:
+        counts.oldest_ready_age_ms = max(0, now_ms - found.oldest_ready_ms)
+        total.oldest_ready_age_ms = max(total.oldest_ready_age_ms, counts.oldest_ready_age_ms)
+    if found.next_due_ms >= 0:
+        counts.next_due_ms = found.next_due_ms
+        total.next_due_ms = min(total.next_due_ms or found.next_due_ms, found.next_due_ms)
 
 
 def _stop_message(stop: ShareStop) -> pb.QueueStop:

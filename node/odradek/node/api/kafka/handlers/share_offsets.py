@@ -92,7 +92,7 @@ async def describe(
                     yield
             yield
         for place, (partition, state) in () if request.only_stored else stored.items():
-            if node.log_config(place[1]).queue_enable and not request.include_counts:
+            if not request.include_counts and node.log_config(place[1]).queue_enable:
                 partition.start_offset = -1
             if (known := image.partition(place[1], place[3])) is not None and known.leader >= 0:
                 on_count = partial(_fill_in, partition, with_counts=request.include_counts)
