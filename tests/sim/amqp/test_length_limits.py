@@ -294,8 +294,11 @@ def test_a_queue_that_goes_with_its_consumer_takes_no_dead_letter_along(stage, c
     assert taken(client, "other") == [0, 1, 2, 3, 4]
 
 
-def test_a_dead_letter_that_can_never_fit_holds_up_no_later_one(stage, client):
-    client.declare("other", {"x-max-length-bytes": 10} | REJECT)
+@pytest.mark.parametrize(
+    "limit", [{"x-max-length-bytes": 10}, pytest.param({"x-max-length": 0}, marks=pytest.mark.ci)], ids=str
+)
+def test_a_dead_letter_that_can_never_fit_holds_up_no_later_one(stage, client, limit):
+    client.declare("other", limit | REJECT)
     client.declare("q", AT_LEAST_ONCE | {"x-message-ttl": 50} | letters_to("other"))
     consumer = StagedClient(stage)
     consumer.consume("other")

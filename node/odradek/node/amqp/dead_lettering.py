@@ -6,10 +6,9 @@ letter.
 A letter skips the queues that would close a cycle. If that leaves none, the letter is dropped, or with
 `x-dead-letter-strategy=at-least-once` waits for another route. No other letter ends without being in a queue.
 
-A letter waits for each queue that refuses it, but a full one usually takes it beyond its limit. The settings and
-permissions of an optional queue may never let it in. Such a queue misses the letter once another queue has it, and
-counts that. If the letter has no other queue, it waits only until the source is crowded, and then counts as unrouted: a
-subscriber must not stop a queue whose letters would be dropped without its binding.
+A full queue takes a letter beyond its limit, except as `_exceeds_limit` says. For any other queue that refuses it, a
+letter waits. The exception is an optional queue, whose settings and permissions may never let it in: see
+`_settle_refusals`.
 
 Source: RabbitMQ's "Dead Letter Exchanges", and RabbitMQ 4.2, observed.
 """
@@ -30,7 +29,7 @@ from odradek.node.amqp.routing import ExchangeRouter, ReachedQueue, find_exchang
 from odradek.node.gateway.call import CallPorts
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.queues.letters.dead_messages import DeadMessage, IfFull, LetterRound, LetterState
-from odradek.node.queues.limits.rule import EXCEEDING_HEADER
+from odradek.node.queues.limits.rule import EXCEEDING_HEADER, Amount, declared_limit
 from odradek.node.queues.options import options_of
 from odradek.node.queues.publishing.batch import QueueFull, RecordCopy, SubscriberRefusal
 from odradek.node.queues.publishing.writer import MessageWriter
@@ -228,12 +227,13 @@ class _LetterBatch:
     def _exceeds_limit(self, letter: AmqpMessage, to: Destination) -> bool:
         """Whether a full queue must take a letter.
 
-        A letter waits for room only in a queue that keeps its letters, or for an alias. Even then it does not if the
-        wait would never end or would lose it."""
-        if self._round.if_full is not IfFull.WAIT:
+        A letter waits for room only if its source keeps unrouted letters, or its destination is an alias. Even then it
+        does not if the source is crowded, or if the wait would never end or would lose it."""
+        if self._round.if_full is not IfFull.MAY_WAIT:
             return self._round.if_full is IfFull.EXCEED
         may_wait = self._must_arrive or to.queue.is_alias
-        never_fits = 0 < (to.options.max_length_bytes or 0) < len(letter.body)
+        limit = declared_limit(to.queue.topic, to.options)
+        never_fits = limit is not None and Amount(1, len(letter.body)).exceeds(limit.most)
         source_goes_with_client = bool(self._queue.owner) or self._queue.is_auto_delete
         return not may_wait or never_fits or source_goes_with_client
 
@@ -244,7 +244,15 @@ class _LetterBatch:
     async def write(self) -> None:
         if self._by_partition:
             await self._write_to_partitions()
-        may_wait = self._must_arrive or self._round.if_full is not IfFull.EXCEED
+        self._settle_refusals()
+
+    def _settle_refusals(self) -> None:
+        """An optional queue misses a letter once another queue has it, and counts that.
+
+        A letter without another queue waits until the source is crowded, and then ends like an unrouted one. So a
+        subscriber cannot stop a queue whose letters would be dropped without its binding."""
+        is_source_crowded = self._round.if_full is IfFull.EXCEED
+        may_wait = self._must_arrive or not is_source_crowded
         for state, queue_key, reason in self._refusals:
             if state.written_to:
                 state.written_to.add(queue_key)

@@ -21,7 +21,7 @@ class LetterState:
     written_to: set[str] = field(default_factory=set)
     """The queues that have the letter, and get none if the attempt is repeated.
 
-    Once one has it, also those that have counted it as refused."""
+    Once a queue has it, the optional queues that have refused it are added, so that each counts that once."""
     problem: str = ""
     """Why the attempt must be repeated, or ""."""
     waits_for: set[str] = field(default_factory=set)
@@ -38,10 +38,10 @@ class DeadMessage(NamedTuple):
 class IfFull(Enum):
     """What becomes of a dead letter for a full queue that refuses publishers."""
 
-    WAIT = auto()
-    """It may wait for room, if its queue or its destination asks for that."""
+    MAY_WAIT = auto()
+    """The full queue takes it, unless `amqp/dead_lettering` has a reason to let it wait for room."""
     EXCEED = auto()
-    """The full queue takes it, because more waiting letters would stop the queue in which they have died."""
+    """The full queue takes it in any case. Its source is *crowded*: more waiting letters would stop it."""
     REFUSE = auto()
     """It is refused like a message. That is for the letter of a message which was not confirmed."""
 

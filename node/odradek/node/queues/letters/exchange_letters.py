@@ -35,7 +35,7 @@ _RECORDS_AT_ONCE_MAX: Final = 200
 _BYTES_AT_ONCE_MAX: Final = 1024 * 1024
 _SKIPPED_AT_ONCE_MAX: Final = 2_000
 _WAITING_DIVISOR: Final = 10
-"""Letters wait for a full queue until they are this fraction of the open records. At a quarter, expiry would stop."""
+"""A queue is crowded once its stuck letters are this fraction of the open records. At a quarter, expiry would stop."""
 _REST_S_PER_FAILURE: Final = 0.000_2
 """A few times what an attempt costs, so that many stuck letters cannot keep a node busy."""
 
@@ -82,7 +82,7 @@ class ExchangeLetters:
             raise ShareError(ErrorCode.POLICY_VIOLATION, NO_EXCHANGE)
         unanswered = {key: why for queues in self._writes.values() for key, why in queues.items()}
         is_crowded = len(self.stuck) >= queue.settings.max_open // _WAITING_DIVISOR
-        if_full = IfFull.EXCEED if is_crowded else IfFull.WAIT
+        if_full = IfFull.EXCEED if is_crowded else IfFull.MAY_WAIT
         this_round = LetterRound(self._ports.image(), unanswered, self._writes, if_full)
         is_unchanged = this_round.image.applied_index == self._tried_at
         self._tried_at = None

@@ -16,7 +16,7 @@ NO_LIMIT: Final = 1 << 63
 UNCOUNTED: Final = -1
 """Stands for the size of a message that would not be ready in the queue, and so is never refused."""
 EXCEEDING_HEADER: Final = ("amqp.exceeding", b"")
-"""Marks a dead letter that is never refused, because it cannot wait any longer in the queue where it has died."""
+"""Marks a dead letter that a full queue takes beyond its limit. `amqp/dead_lettering` decides which ones have it."""
 _NEARLY_EMPTY_DIVISOR: Final = 10
 """A queue is nearly empty below this fraction of its limit. One with steady traffic may never be quite empty."""
 
