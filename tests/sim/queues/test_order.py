@@ -119,12 +119,12 @@ def test_a_look_ahead_expires_in_parts_that_leave_room_for_other_keys(stage, has
     stage.wait(5)
     queue.publish("b")
     assert consumer.fetch() == [2_201]
-    if has_letter_topic:
-        letters = stage.node.broker.node.replicas.get(f"dlq.{queue.name}", 0)
-        assert letters.replica.log_end_offset == 2_200
-    else:
-        assert queue.manage("DESCRIBE").counts.archiving > 0
+    if not has_letter_topic:
+        assert 0 < queue.manage("DESCRIBE").counts.archiving < 2_200
         queue.create_letter_topic()
+        stage.wait(5)  # no request and no visit of the upkeep helps the expiry on
+    letters = stage.node.broker.node.replicas.get(f"dlq.{queue.name}", 0)
+    assert letters.replica.log_end_offset == 2_200
 
 
 @pytest.mark.ci

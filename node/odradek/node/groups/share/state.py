@@ -37,6 +37,7 @@ LOAD, WRITE, CHECK, PUT = ShareUpdateKind
 _DELETED_QUEUES_MAX: Final = 10_000
 """A shard keeps the ends of so many queues, those that were deleted last."""
 _FEW_CLEARED: Final = 16
+"""A write whose `cleared` has at most so many offsets is applied to a whole copy of the ranges."""
 _FIRST: Final = attrgetter("first")
 _END: Final = attrgetter("end")
 

@@ -29,6 +29,16 @@ class _Following(NamedTuple):
     steps: Steps[int]
 
 
+class Overdue(NamedTuple):
+    """Where a count has left records that were overdue at `now_ms`."""
+
+    open_end: int
+    """The open ones are below this offset. It is 0 if there are none."""
+    untaken: range
+    """No untaken one may be before these offsets."""
+    now_ms: int
+
+
 class Sweeper:
     """Counts the untaken records of one share partition, and gives up those that have expired or left the log."""
 
@@ -102,48 +112,34 @@ class Sweeper:
         return min(view.end_offset, stable) if queue.settings.reads_committed else view.end_offset
 
     def expire(
-        self,
-        queue: ShareQueue,
-        open_end: int,
-        offsets: range,
-        now_ms: int,
-        letters: DeadLetters,
-        may_go_on: Callable[[], bool],
+        self, queue: ShareQueue, overdue: Overdue, letters: DeadLetters, may_go_on: Callable[[], bool]
     ) -> asyncio.Task[None] | None:
-        """Begin to expire records and write their letters, unless that is under way.
-
-        They are the open ones below `open_end`, and the untaken ones. None of those may be before `offsets`."""
+        """Begin to expire records and write their letters, unless that is under way."""
         if self._expiring is not None and not self._expiring.done():
             return None
-        self._expiring = asyncio.create_task(
-            self._expire(queue, open_end, offsets, now_ms, letters, may_go_on)
-        )
+        self._expiring = asyncio.create_task(self._expire(queue, overdue, letters, may_go_on))
         return self._expiring
 
     async def _expire(
-        self,
-        queue: ShareQueue,
-        open_end: int,
-        offsets: range,
-        now_ms: int,
-        letters: DeadLetters,
-        may_go_on: Callable[[], bool],
+        self, queue: ShareQueue, overdue: Overdue, letters: DeadLetters, may_go_on: Callable[[], bool]
     ) -> None:
+        """Expire the open records and then the untaken ones, in parts that each wait for the letters of the last."""
         log = self._partition.log
 
         def is_undisturbed() -> bool:
             return may_go_on() and not log.is_offline and log.log_start_offset <= queue.progress.first_offset
 
         assert log.queue is not None
-        left: range | None = offsets
+        has_open_left = overdue.open_end > 0
+        left: range | None = overdue.untaken
         try:
-            while open_end:
-                sweep = sweeps.sweep_open(queue, log.queue, open_end, now_ms)
-                if not await slices.run(slices.as_long_as(is_undisturbed, sweep)):
-                    break
-                await letters.written(queue)
+            while has_open_left:
+                sweep = sweeps.sweep_open(queue, log.queue, overdue.open_end, overdue.now_ms)
+                has_open_left = bool(await slices.run(slices.as_long_as(is_undisturbed, sweep)))
+                if has_open_left:
+                    await letters.written(queue)
             while left is not None:
-                steps = sweeps.expire_untaken(queue, log.queue, left, now_ms)
+                steps = sweeps.expire_untaken(queue, log.queue, left, overdue.now_ms)
                 left = await slices.run(slices.as_long_as(is_undisturbed, steps)) or None
                 if not may_go_on():
                     return

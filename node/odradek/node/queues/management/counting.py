@@ -9,6 +9,7 @@ from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.partition import SharePartition
+from odradek.node.queues.leader.sweeping import Overdue
 from odradek.node.queues.management.looking import (
     count_untaken,
     current_view,
@@ -62,7 +63,9 @@ async def describe(share: SharePartition, queue: ShareQueue, *, for_consumer: bo
 async def _count(
     share: SharePartition, queue: ShareQueue, *, for_consumer: bool, expires: bool
 ) -> ShareCounts:
-    """Count the open and the untaken records. Overdue ones that this does not get to expire count as archiving."""
+    """Count the open and the untaken records.
+
+    Of the overdue ones that this does not get to expire, the untaken count as archiving, and the open as they are."""
     view = await slices.run(current_view(share, queue))
     decided = share.sweeper.decided_end(queue, view)
     expired_before = queue.progress.expired
@@ -77,10 +80,13 @@ async def _count(
     first_ready = first_open_ready(queue)
     taken_end = queue.progress.first_offset
     backlog = await slices.run(count_untaken(share, queue, view, with_age=not for_consumer))
-    overdue = range(backlog.overdue_offsets.start, min(backlog.overdue_offsets.stop, decided))
-    open_end = decided if has_open_overdue else 0
-    has_work = overdue or has_expired or has_open_overdue
-    if expires and has_work and await _expire(share, queue, open_end, overdue, view.wall_ms):
+    overdue = Overdue(
+        open_end=decided if has_open_overdue else 0,
+        untaken=range(backlog.overdue_offsets.start, min(backlog.overdue_offsets.stop, decided)),
+        now_ms=view.wall_ms,
+    )
+    has_work = has_expired or has_open_overdue or bool(overdue.untaken)
+    if expires and has_work and await _expire(share, queue, overdue):
         return await _count(share, queue, for_consumer=for_consumer, expires=False)
     add_untaken(counts, backlog, max(decided, taken_end))
     if not for_consumer:
@@ -93,15 +99,13 @@ def first_open_ready(queue: ShareQueue) -> int:
     return min((spans[0].first for spans in ready_by_lane(queue)), default=-1)
 
 
-async def _expire(
-    share: SharePartition, queue: ShareQueue, open_end: int, overdue: range, now_ms: int
-) -> bool:
+async def _expire(share: SharePartition, queue: ShareQueue, overdue: Overdue) -> bool:
     """Begin `Sweeper.expire`, and return whether it has ended within a short wait."""
     if share.queue is not queue:
         return False
     letters = share.dead_letters
     letters.write_soon(queue)
-    task = share.sweeper.expire(queue, open_end, overdue, now_ms, letters, lambda: share.queue is queue)
+    task = share.sweeper.expire(queue, overdue, letters, lambda: share.queue is queue)
     if task is None:
         return False
     await asyncio.wait([task], timeout=_EXPIRY_WAIT_S)
