@@ -205,7 +205,8 @@ def _ttl_headers(content: MessageContent, to: Destination, held_ms: int, delay_m
     """A held task gets no TTL. With RabbitMQ it would wait in a worker, which itself checks Celery's `expires`.
 
     But it must not stay in a delay queue for good. There it gets one so long that workers would have run it."""
-    if not 0 < held_ms == delay_ms:
+    is_held = held_ms > 0 and held_ms == delay_ms  # else its `x-delay` is longer
+    if not is_held:
         ttl_ms = min(one for one in (content.ttl_ms, to.options.ttl_ms) if one is not None)
     elif (delaying_ms := to.delaying_ttl_ms(content)) is not None:
         ttl_ms = max(delaying_ms, held_ms)

@@ -131,9 +131,8 @@ class FetchReader:
             topic = self._topic_name(asked.topic_id) if by_id else asked.topic
             return None if topic is None else replicas.prepare(topic, index)
         if fetch.refusal is not None and fetch.session_id:
-            return (
-                None  # a refused session must not hold the log of an exclusive queue beyond the queue's end
-            )
+            # A refused session must not hold the log of an exclusive queue beyond the queue's end.
+            return None
         if partition.replica.is_leader and not (replicas.updates or replicas.deletions.pending):
             asked.partition = partition  # spares `read` the same look-up
         return None

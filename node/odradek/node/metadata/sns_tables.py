@@ -48,7 +48,7 @@ class SnsSubscriptionRecord(Message, versions="0", flexible="0+"):
     """The queue's ARN as the client gave it, with any region and account."""
     attributes: bytes = octets("0+")
     principal: str = string("0+")
-    """The subscriber, until ACLs have permitted the subscription. So long, each copy needs that user's permissions."""
+    """The subscriber, whose permissions each copy needs. Empty once ACLs have permitted the subscription."""
     client_host: str = string("0+")
     known_creators: bytes = octets("0+")
     """The accepted creators of its queue and its dead-letter queue, as a JSON object by the name of the queue."""

@@ -544,9 +544,8 @@ async def _described(
         queues.append(queue)
         silent = [one for one in queue.partitions if one.error is not None]
         if any(not one.topic for one in silent):
-            complain(
-                printable(f"{name}: it is not counted, because it has a topic that you may not describe")
-            )
+            why = "it has a topic that you may not describe"
+            complain(printable(f"{name}: it is not counted, because {why}"))
         elif silent:
             where = f"{counted(len(silent), 'partition')}, such as {silent[0].topic}/{silent[0].partition}"
             complain(printable(f"{name}: the numbers lack {where} ({silent[0].error}): run `odradek doctor`"))

@@ -28,6 +28,7 @@ EXCHANGE: Final = "exchange"
 _SEARCHES_MAX: Final = 2_000_000
 """Some seconds of work. The ties that are not found by then go unreported."""
 _JOINED_PAIRS_MAX: Final = 10_000
+"""The examples of at most so many pairs of policies are joined."""
 
 
 class Target(NamedTuple):
@@ -124,6 +125,7 @@ def _joined_examples(policies: Sequence[AmqpPolicyRecord]) -> Steps[list[str]]:
 
 
 def _common_name(first: str, second: str) -> str | None:
+    """Return a name that two patterns match, and that consists of an example of each."""
     for one, other in product(examples_of(first), examples_of(second)):
         for name in one + other, other + one:
             if name_pattern(first).is_in(name) and name_pattern(second).is_in(name):

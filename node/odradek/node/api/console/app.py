@@ -201,9 +201,8 @@ class ConsoleApp:
 
     def _challenges(self, request: Request) -> list[str]:
         if "origin" in request.headers or request.headers.get("sec-fetch-site") == "same-origin":
-            return [
-                'Session realm="odradek"'
-            ]  # for Basic, a browser would open a dialog of its own over the page
+            # For Basic, a browser would open a dialog of its own over the page.
+            return ['Session realm="odradek"']
         if is_for_management(request.scope):
             return challenges(self._node, management.REALM)
         return challenges(self._node)

@@ -43,7 +43,7 @@ _COUNTED_FIELDS: Final = (
 
 
 async def list_queues(call: ManagementCall) -> LongAnswer:
-    """KEDA adds up the queues of a search, so that has all of them with their numbers, or fails."""
+    """KEDA adds up the queues of a search, and Nagios checks all. Such a list fails if it lacks a queue or a number."""
     is_counting_search = is_search(call) and _wants_counts(call) and asks_for(call, _COUNTED_FIELDS)
     must_be_complete = is_counting_search or completeness.is_nagios(call)
 

@@ -66,7 +66,6 @@ _BY_HAND: Final = "grant what it needs with `odradek acl add`"
 _DELETE_BY_HAND: Final = "delete with `odradek acl delete` what it must not have, or remove this entry"
 _REMOVE_EMPTY: Final = "remove the empty field from this entry, so that it leaves the password alone"
 _UNTRANSLATABLE: Final = "ACLs have only names and prefixes, as in ^shop\\. or ^(a|b)$"
-_MAY_BIND: Final = "that allows binding these queues, unlike amq.default: add them to 'write', or"
 _NO_TAGS: Final = "tags have no effect: to let it watch queues, allow Describe with `odradek acl add`"
 _EVERYONE: Final = "User:*"
 _EVERY_ACL: Final = AclBindingFilter(ANY, ANY, None, None, None, ANY, ANY)
@@ -303,14 +302,21 @@ class SecurityChecker:
         if excess:
             return self._narrow(entry, permission, excess, grants, refusal)
         verdict = self._extend(grants, missing, refusal)
-        if unnamed := sorted(filter(permission.is_only_for_default_exchange, held)):
-            if permission.may_read_an_exchange():
-                note = f"the user has {in_words(unnamed)}, and {_MAY_BIND} {_DELETE_BY_HAND}"
-                return self._scope.keeps_access(note)._replace(is_settled=True)
-            verdict = verdict.with_note(
-                f"the user keeps {in_words(unnamed)}, since it may write to amq.default"
-            )
+        on_queues = sorted(filter(permission.is_only_for_default_exchange, held))
+        if on_queues and permission.may_read_an_exchange():
+            return self._may_bind(on_queues)
+        if on_queues:
+            note = f"the user keeps {in_words(on_queues)}, since it may write to amq.default"
+            verdict = verdict.with_note(note)
         return verdict.with_note(f"all users have {in_words(of_everyone)}") if of_everyone else verdict
+
+    def _may_bind(self, on_queues: Sequence[AclBinding]) -> EntryVerdict:
+        """Return the verdict on ACLs for publishing to queues, with which the user could also bind those."""
+        note = (
+            f"the user has {in_words(on_queues)}, and that allows binding these queues, unlike amq.default:"
+            f" add them to 'write', or {_DELETE_BY_HAND}"
+        )
+        return self._scope.keeps_access(note)._replace(is_settled=True)
 
     def _translate(self, user: str, vhost: str, patterns: Mapping[str, str]) -> Grants | None:
         try:

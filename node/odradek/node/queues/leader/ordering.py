@@ -95,9 +95,8 @@ class Ordering:
             self._awaited_end = NEVER
             ready = queue.open.counts[READY]
             spans = queue.acquire(member_id, most, log, risk_max)
-            if (
-                not spans and queue.open.counts[READY] < ready
-            ):  # they have expired, which makes room for others
+            have_expired = not spans and queue.open.counts[READY] < ready
+            if have_expired:  # which makes room for others
                 next_ms = 0
         queue.next_ms = min(queue.next_ms, next_ms)
         if self._order.needs_write or self._awaits_write:

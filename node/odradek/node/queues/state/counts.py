@@ -107,7 +107,7 @@ def count_stored(
     if state.is_reset or not state.progress:
         return ShareCounts(ready=max(offsets.stop - max(state.start_offset, offsets.start), 0))
     progress = progress_of(state)
-    untaken = offsets.stop - progress.accounted - progress.lost_untaken
+    untaken = offsets.stop - progress.passed
     if not 0 <= untaken <= len(offsets):
         return None
     ranges = state.ranges

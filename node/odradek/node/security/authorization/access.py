@@ -88,8 +88,9 @@ class Access:
         *,
         only_acls: bool = False,
     ) -> bool:
-        """`only_acls` is for AMQP's names: an exchange may have that of an exclusive queue, and AMQP has its own error
-        for such a queue."""
+        """Whether a client may do something. With `only_acls`, the owner of an exclusive queue is not checked.
+
+        That is for AMQP: an exchange may have the name of such a queue, and AMQP has its own error for one."""
         if not self.is_enabled or context.is_node:
             return True
         if only_acls or not OF_OWNER >> operation & 1:
