@@ -19,6 +19,7 @@ from odradek.node.queues.consuming import pending_verdicts
 from odradek.node.queues.leader import key_reader
 from odradek.node.queues.leader.reader import decode_batches
 from odradek.node.queues.state import key_order
+from odradek.node.queues.upkeep.retention import RetentionUpkeep
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.compression import ZSTD
 from odradek.proto.kafka.messages.between_nodes import ShareCounts
@@ -36,6 +37,10 @@ def header(name, value):
 
 def numbered(count):
     return [b"%d" % number for number in range(count)]
+
+
+def letters_of(queue):
+    return queue.leader.broker.node.replicas.get(f"dlq.{queue.name}", 0).replica.log_end_offset
 
 
 @pytest.fixture(scope="module")
@@ -119,12 +124,30 @@ def test_a_look_ahead_expires_in_parts_that_leave_room_for_other_keys(stage, has
     stage.wait(5)
     queue.publish("b")
     assert consumer.fetch() == [2_201]
-    if not has_letter_topic:
-        assert 0 < queue.manage("DESCRIBE").counts.archiving < 2_200
+    if has_letter_topic:
+        assert letters_of(queue) == 2_200
+    else:
+        assert queue.manage("DESCRIBE").counts.archiving > 0
         queue.create_letter_topic()
-        stage.wait(5)  # no request and no visit of the upkeep helps the expiry on
-    letters = stage.node.broker.node.replicas.get(f"dlq.{queue.name}", 0)
-    assert letters.replica.log_end_offset == 2_200
+
+
+@pytest.mark.ci
+def test_an_expiry_in_parts_goes_on_by_itself_once_letters_can_be_written(stage, monkeypatch):
+    monkeypatch.setattr(RetentionUpkeep, "_add", lambda *_, **__: None)  # each visit would expire a part
+    queue = OrderedQueue(stage, {MAX_OPEN: 100, BACKOFF: 60_000}, has_letter_topic=False)
+    queue.publish("a")
+    queue.publish("a" * 4_200, headers=header("ttl.ms", 5_000))
+    consumer = Consumer(queue)
+    consumer.settle(consumer.fetch(), RELEASE)
+    assert consumer.fetch() == []
+    stage.wait(6)
+    assert 0 < queue.manage("DESCRIBE").counts.archiving < 2_100
+    stage.wait(5)
+    queue.create_letter_topic()
+    stage.wait(5)
+    assert letters_of(queue) == 4_200
+    share = stage.node.broker.node.shares.loaded(queue.name, (stage.topic_ids[queue.name], 0))
+    assert share.sweeper._expiring.done()
 
 
 @pytest.mark.ci
