@@ -144,7 +144,7 @@ def _basis_of(
 ) -> GlanceBasis | None:
     """Return None if the queue is loaded, and may differ from its stored state or from these settings.
 
-    Nor has a compacted log a basis, because it loses records while its offsets stay."""
+    A compacted log has no basis either, because it loses records while its offsets stay."""
     log = partition.log
     if log.config.is_compacted:
         return None
@@ -177,10 +177,11 @@ def _count(
     settings: ShareSettings,
 ) -> Steps[_Counted | None]:
     """Count the queue of a `share`, or else a copy with these settings. Raises ShareError and DiskError."""
-    queue = (
-        (yield from copy_of(ports, group_id, partition, state, settings)) if share is None else share.queue
-    )
-    if queue is None:
+    if share is None:
+        queue = yield from copy_of(ports, group_id, partition, state, settings)
+    elif share.queue is not None:
+        queue = share.queue
+    else:
         return None
     # A copy has changed if its consumers are gone. And locks expire only in a queue that is loaded.
     if share is None and (queue.is_changed or queue.open.acquired):
@@ -259,7 +260,7 @@ def _count_untaken(partition: LocalPartition, queue: ShareQueue, view: LogMoment
     if view.queue_index is None:
         has_problem = progress.first_offset < view.start_offset or queue.topic in queue.settings.bindings
         return None if has_problem else backlog_without_index(queue, view)
-    expected = view.end_offset - progress.accounted - progress.lost_untaken
+    expected = view.end_offset - progress.passed
     selection = selection_in_log(queue, partition)
     backlog = yield from view.queue_index.backlog(selection, view.end_offset, view.wall_ms)
     return None if backlog.overdue or backlog.untaken < expected else backlog

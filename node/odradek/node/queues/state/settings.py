@@ -198,9 +198,8 @@ def _as_in_rabbitmq(
     `options` are those in effect. The result lacks the length limit and the exchange, which name one queue."""
     settings = _of_configs(config, configs, has_dead_letters)
     delivery_limit = max_deliveries_of(options)
-    if delivery_limit == max_deliveries_of(
-        declared
-    ):  # no policy has changed it, so the group's config has it
+    is_by_policy = delivery_limit != max_deliveries_of(declared)
+    if not is_by_policy:  # the group's config has the declared limit
         broker = CoordinatorSettings(config, {})
         delivery_limit = cast(int, broker.of_group(dict(configs), "odradek.share.max.deliveries"))
     # A consumer may requeue a message without end, and hold as many as it likes.
