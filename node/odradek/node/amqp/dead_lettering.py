@@ -229,10 +229,12 @@ class _LetterBatch:
 
         A letter waits for room only if its source keeps unrouted letters, or its destination is an alias. Even then it
         does not if the source is crowded, or if the wait would never end or would lose it."""
+        limit = declared_limit(to.queue.topic, to.options)
+        if limit is None and not to.queue.is_alias:
+            return False
         if self._round.if_full is not IfFull.MAY_WAIT:
             return self._round.if_full is IfFull.EXCEED
         may_wait = self._must_arrive or to.queue.is_alias
-        limit = declared_limit(to.queue.topic, to.options)
         never_fits = limit is not None and Amount(1, len(letter.body)).exceeds(limit.most)
         source_goes_with_client = bool(self._queue.owner) or self._queue.is_auto_delete
         return not may_wait or never_fits or source_goes_with_client
