@@ -17,6 +17,7 @@ from odradek.node.queues.management.actions import manage
 from odradek.node.queues.management.kept_glances import PERIOD_MS, GlanceBasis, KeptGlances
 from odradek.node.queues.shown_counts import shown_counts
 from odradek.node.queues.state.acknowledgements import ACCEPT, REJECT, RELEASE
+from odradek.node.queues.upkeep import declared_log
 from odradek.node.queues.upkeep.expiry import ExpiryWatch
 from odradek.node.requests.router import Router
 from odradek.proto.kafka.codec import decode
@@ -30,7 +31,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     SharePartitionUpdate,
 )
 from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, LIMITED_TOPICS, MAX_MESSAGES, ORDERED
-from odradek.proto.queue_headers import DELAY_MS, TTL_MS
+from odradek.proto.queue_headers import DELAY_MS, PRIORITY, TTL_MS
 
 WAIT_S = 7.3
 """Delays, back-offs and TTLs are shorter than this, and longer than the other steps of a round together."""
@@ -58,6 +59,20 @@ async def unload_idle(node):
             await share.stored().wait()
             if share._may_unload():
                 share.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+
+
+def miss_native_expiries(monkeypatch):
+    """Let the upkeep of native queues be late, so that a count is the first to find their overdue messages."""
+
+    class TimelyWatch(ExpiryWatch):
+        advance = ExpiryWatch.advance
+
+    def missing(*arguments):
+        yield from TimelyWatch.advance(*arguments)
+        return False
+
+    monkeypatch.setattr(declared_log, "ExpiryWatch", TimelyWatch)
+    monkeypatch.setattr(ExpiryWatch, "advance", missing)
 
 
 class AmqpWork:
@@ -114,6 +129,23 @@ class UnreadWork:
         self.queue.publish("a", headers=[(TTL_MS, b"%d" % LATER_MS)])
 
 
+class SteadyWork:
+    """A native queue whose consumers finish what they take. With one priority, that is all but the newest messages."""
+
+    def __init__(self, world, *, priorities=1, has_letters=False):
+        without_letters = {} if has_letters else {DEAD_LETTER_TOPIC: None}
+        self.queue = OrderedQueue(world.stage, {ORDERED: "false"} | without_letters)
+        self.group, self.priorities = self.queue.name, priorities
+        self.queue.publish("a", headers=[(PRIORITY, b"0")])
+
+    def step(self, random):
+        consumer = Consumer(self.queue)
+        for offset in consumer.fetch(500 if self.priorities == 1 else 1):
+            consumer.settle([offset], random.choice([ACCEPT, REJECT]))
+        for _ in range(random.randrange(1, 4)):
+            self.queue.publish("a", headers=[(PRIORITY, b"%d" % random.randrange(self.priorities))])
+
+
 class World:
     """One node with a queue of each kind. `known` counts the glances that have not given up."""
 
@@ -123,6 +155,7 @@ class World:
         self.queues = [AmqpWork(self, name) for name in AMQP_ARGUMENTS]
         self.queues += [SqsWork(self, is_ordered=one) for one in (False, True)]
         self.queues += [NativeWork(self, is_ordered=one) for one in (False, True)]
+        self.queues += [SteadyWork(self), SteadyWork(self, priorities=2), SteadyWork(self, has_letters=True)]
         self.queues.append(UnreadWork(self))
         self.known = Counter()
 
@@ -150,6 +183,7 @@ class World:
         state = partitions[0]
         is_loaded = group in node.shares.groups
         glanced = await glancing.glance(node.shares, node.queues.kept_glances, group, state)
+        fresh = await glancing.glance(node.shares, KeptGlances(), group, state)
         row = node.image.amqp_queue_of(group)
         numbers = row and (await node.queues.catalog.census([row]))[group]
         asked = ManageSharePartitionRequest(
@@ -157,6 +191,7 @@ class World:
         )
         counts = (await manage(node.shares, asked)).counts
         assert glanced in (None, counts), group
+        assert fresh in (None, counts), group
         self.known[is_loaded] += glanced is not None
         # The three numbers lack what only a load does: SQS's retention, and drops after the return of locked messages.
         if row and row.sqs is None and (is_loaded or group != "amqp.limited"):
@@ -174,6 +209,7 @@ class World:
 )
 def test_a_glance_and_the_shortcut_for_plain_logs_equal_the_full_count(seed, monkeypatch):
     shortcuts = []
+    plain_glances = []
     count_stored = bulk_counting.count_stored
 
     def noting(state, *others):
@@ -182,25 +218,28 @@ def test_a_glance_and_the_shortcut_for_plain_logs_equal_the_full_count(seed, mon
             shortcuts.append(counts)
         return counts
 
-    def missing_expiries(*arguments, advance=ExpiryWatch.advance):
-        """Upkeep is late, so that a count is the first to find overdue messages."""
-        yield from advance(*arguments)
-        return False
+    def noting_glance(partition, state, settings, count_plain=glancing.count_plain):
+        counts = yield from count_plain(partition, state, settings)
+        if counts is not None and counts.ready and state.progress:
+            plain_glances.append(counts)
+        return counts
 
     monkeypatch.setattr(bulk_counting, "count_stored", noting)
-    monkeypatch.setattr(ExpiryWatch, "advance", missing_expiries)
+    monkeypatch.setattr(glancing, "count_plain", noting_glance)
+    miss_native_expiries(monkeypatch)
     random = Random(seed)
     with listening(Stage(LATE_UPKEEP)) as stage:
         world = World(stage)
         for number in range(10):
-            for queue in random.sample(world.queues, 6):
+            for queue in random.sample(world.queues, 9):
                 queue.step(random)
             if number % 5 == 4:
                 world.restart(is_crash=random.random() < 0.5)
             for wait_s in (0.2, 0, random.choice([WAIT_S, 3 * WAIT_S])):  # acks linger for a moment
                 stage.wait(wait_s)
                 run(stage.node, world.compare_all(unloads=random.random() < 0.4), stage)
-        assert shortcuts and min(world.known[True], world.known[False]) >= 5, world.known
+        assert shortcuts and plain_glances
+        assert min(world.known[True], world.known[False]) >= 5, world.known
 
 
 @pytest.fixture
@@ -266,13 +305,13 @@ def test_a_listing_lets_the_stored_lock_of_a_vanished_worker_expire():
 
 def test_an_idle_queue_is_counted_again_only_after_a_change(monkeypatch):
     counted = []
-    count = glancing._count
+    count = glancing._count_anew
 
     def noting(ports, group_id, *others):
         counted.append(group_id)
         return count(ports, group_id, *others)
 
-    monkeypatch.setattr(glancing, "_count", noting)
+    monkeypatch.setattr(glancing, "_count_anew", noting)
     with Stage(LATE_UPKEEP) as stage:
         aging = LendingQueue(stage, attributes={"MessageRetentionPeriod": "60"})
         delayed, expiring, growing, purged = (OrderedQueue(stage) for _ in range(4))

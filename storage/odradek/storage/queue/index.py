@@ -281,6 +281,11 @@ class QueueIndex:
             sums.ready, sums.delayed, sums.untaken, first, oldest_ms, due_ms, *overdue, sums.void_end
         )
 
+    def arrival_at(self, offset: int) -> Steps[int]:
+        """Return the time from which the age of an undelayed record counts, or -1 if that cannot be read."""
+        arrival_ms = NEVER if self._runs is None else (yield from _timestamp_at(self._runs, offset))
+        return -1 if arrival_ms == NEVER else arrival_ms
+
     def are_all_ready(self, first: int, end: int, now_ms: int) -> bool:
         """Whether each of these offsets surely has a record that is due, has not expired, and is in no transaction."""
         if self.end_offset < end:

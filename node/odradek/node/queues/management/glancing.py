@@ -1,8 +1,8 @@
 """Counts many share partitions on their leader, for `odradek queue list` and the metrics (`catalog/leader_counts`).
 
 A *glance* gives the same `ShareCounts` as `counting`, but it expires nothing, stores nothing, and loads no share
-partition. It looks at the queue in memory, or at a copy of the state that the coordinator has sent. An idle
-partition is looked at only once (`kept_glances`).
+partition. It looks at the queue in memory, or at a copy of the state that the coordinator has sent. Most
+queues need no copy (`plain_glance`), and an idle partition is looked at only once (`kept_glances`).
 
 Wherever `counting` would first change the queue, or knows more, a glance gives up and leaves the partition to it.
 """
@@ -27,6 +27,7 @@ from odradek.node.queues.limits.rule import Amount
 from odradek.node.queues.management.counting import add_age, first_open_ready, held_bytes
 from odradek.node.queues.management.kept_glances import GlanceBasis, KeptGlances
 from odradek.node.queues.management.looking import backlog_without_index, end_due_backoffs
+from odradek.node.queues.management.plain_glance import count_plain
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.counts import SPANS_AT_ONCE_MAX, add_report, add_untaken, count_open, least
 from odradek.node.queues.state.open_records import ACQUIRED
@@ -34,6 +35,7 @@ from odradek.node.queues.state.progress import DeadLetterPlace
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
 from odradek.node.queues.state.settings import ShareSettings, share_settings
 from odradek.node.queues.state.sweeps import selection_of
+from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.messages.between_nodes import (
     CountQueuesRequest,
     CountQueuesResponse,
@@ -60,6 +62,14 @@ class _Counted(NamedTuple):
     backlog: Backlog
     until_ms: int
     """Before this wall time, only a change of the queue or of its log changes them."""
+
+
+class _Fresh(NamedTuple):
+    """The counts of a queue, which lack only the bytes that it holds, and the wall times at which they are right."""
+
+    counts: ShareCounts
+    times_ms: range
+    letters: list[DeadLetterPlace]
 
 
 async def glance_at_each(
@@ -94,7 +104,7 @@ async def glance(
         return await _glance_in(shares, kept, group_id, state, partition)
     except DiskError as failure:
         partition.log.log_dir.on_error(failure)
-    except ShareError:
+    except (ShareError, DecodeError):
         pass  # `counting` reports it
     return None
 
@@ -106,7 +116,7 @@ async def _glance_in(
     state: SharePartitionUpdate,
     partition: LocalPartition,
 ) -> ShareCounts | None:
-    """Raises ShareError and DiskError."""
+    """Raises ShareError, DecodeError and DiskError."""
     ports = shares.ports
     share = shares.loaded(group_id, (state.topic_id, state.partition))
     if share is not None and (share.queue is None or share.ownership.owner != state.owner):
@@ -118,15 +128,13 @@ async def _glance_in(
     counts = None if basis is None else kept.get(group_id, basis, now_ms)
     letters: list[DeadLetterPlace] = []
     if counts is None:
-        counted = await slices.run(_count(ports, group_id, state, partition, share, settings))
-        if counted is None:
+        fresh = await _count_anew(ports, group_id, state, partition, share, settings)
+        if fresh is None:
             return None
-        counts = counted.counts
-        letters = counted.queue.progress.letters
-        await add_age(counts, partition, counted.queue, counted.view, counted.first_ready, counted.backlog)
+        counts, times_ms, letters = fresh
         # Dead letters are in other logs.
         if basis is not None and not letters and basis == _basis_of(ports, partition, share, state, settings):
-            kept.add(group_id, basis, range(counted.view.wall_ms, counted.until_ms), counts)
+            kept.add(group_id, basis, times_ms, counts)
     has_retention = log.config.retention_ms >= 0 or log.config.size_waits_for_queues
     if has_retention and settings.is_queue and (counts.lag or counts.dead):
         counts.held_bytes = await slices.run_if_long(held_bytes(log, letters, counts, now_ms))
@@ -166,6 +174,27 @@ def _basis_of(
         last_stable=offsets.last_stable,
         high_watermark=offsets.high_watermark,
     )
+
+
+async def _count_anew(
+    ports: SharePorts,
+    group_id: str,
+    state: SharePartitionUpdate,
+    partition: LocalPartition,
+    share: SharePartition | None,
+    settings: ShareSettings,
+) -> _Fresh | None:
+    """Raises ShareError, DecodeError and DiskError."""
+    if share is None:
+        plain = await slices.run_if_long(count_plain(partition, state, settings))
+        if plain is not None:
+            return _Fresh(plain, times_ms=range(NEVER), letters=[])
+    counted = await slices.run(_count(ports, group_id, state, partition, share, settings))
+    if counted is None:
+        return None
+    queue = counted.queue
+    await add_age(counted.counts, partition, queue, counted.view, counted.first_ready, counted.backlog)
+    return _Fresh(counted.counts, range(counted.view.wall_ms, counted.until_ms), queue.progress.letters)
 
 
 def _count(

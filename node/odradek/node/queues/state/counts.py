@@ -19,7 +19,7 @@ from typing import Final
 
 from odradek.node.queues.state import look_ahead
 from odradek.node.queues.state.open_records import ACQUIRED, ARCHIVING, BACKING_OFF, READY, REDRIVEN
-from odradek.node.queues.state.progress import progress_of
+from odradek.node.queues.state.progress import ShareProgress, progress_of
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.queues.state.room import stop_of
 from odradek.node.queues.state.settings import ShareSettings
@@ -73,10 +73,18 @@ def add_untaken(counts: ShareCounts, backlog: Backlog, next_offset: int = -1) ->
 
 
 def add_report(counts: ShareCounts, queue: ShareQueue, index: QueueIndex | None) -> None:
-    """Complete the counts with what has become of earlier messages, and with what holds the waiting ones up.
+    """Complete the counts with what has become of earlier messages, and with what holds the waiting ones up."""
+    add_history(counts, queue.progress, queue.settings)
+    counts.stop = stop_of(queue.open, queue.settings, index)
+    if queue.open.order is not None:
+        counts.blocked = min(look_ahead.count_blocked(queue), counts.ready)
+        counts.blocking_key = look_ahead.blocking_key(queue)
+
+
+def add_history(counts: ShareCounts, progress: ShareProgress, settings: ShareSettings) -> None:
+    """Add what has become of earlier messages.
 
     The times of failures and expiries are left out once an operator has redriven or purged all dead letters."""
-    progress = queue.progress
     counts.dead = sum(place.count for place in progress.letters)
     counts.expired = progress.expired
     counts.discarded = progress.discarded
@@ -85,13 +93,9 @@ def add_report(counts: ShareCounts, queue: ShareQueue, index: QueueIndex | None)
     counts.refused = progress.refused
     counts.dropped = progress.dropped
     counts.last_loss_ms = progress.last_loss_ms
-    if counts.dead or counts.archiving or not queue.settings.dead_letter_topic:
+    if counts.dead or counts.archiving or not settings.dead_letter_topic:
         counts.last_failure_ms = progress.last_failure_ms
         counts.last_expiry_ms = progress.last_expiry_ms
-    counts.stop = stop_of(queue.open, queue.settings, index)
-    if queue.open.order is not None:
-        counts.blocked = min(look_ahead.count_blocked(queue), counts.ready)
-        counts.blocking_key = look_ahead.blocking_key(queue)
 
 
 def count_stored(
