@@ -341,14 +341,14 @@ def test_the_records_of_another_producer_are_messages(aws_broker, sqs, name, suf
 
 @ci
 @pytest.mark.parametrize(
-    ("status", "code", "is_senders_fault"),
+    ("status", "code"),
     [
-        (CopyStatus.FAILED, "ServiceUnavailable", False),
-        (CopyStatus.THROTTLED, "RequestThrottled", False),
-        (CopyStatus.QUEUE_GONE, "AWS.SimpleQueueService.NonExistentQueue", True),
+        (CopyStatus.FAILED, "ServiceUnavailable"),
+        (CopyStatus.THROTTLED, "RequestThrottled"),
+        (CopyStatus.QUEUE_GONE, "AWS.SimpleQueueService.NonExistentQueue"),
     ],
 )
-def test_a_request_fails_if_its_queue_takes_no_message(sqs, url, monkeypatch, status, code, is_senders_fault):
+def test_a_request_fails_if_its_queue_fails_any_message(sqs, url, monkeypatch, status, code):
     async def send(self, copies):
         return [CopyOutcome(status if copy.entry[2] == b"lost" else CopyStatus.STORED) for copy in copies]
 
@@ -356,8 +356,8 @@ def test_a_request_fails_if_its_queue_takes_no_message(sqs, url, monkeypatch, st
     lost = {"Id": "a", "MessageBody": "lost"}
     assert refusal(sqs.send_message, QueueUrl=url, MessageBody="lost").startswith(code)
     assert refusal(sqs.send_message_batch, QueueUrl=url, Entries=[lost]).startswith(code)
-    partly = sqs.send_message_batch(QueueUrl=url, Entries=[lost, {"Id": "b", "MessageBody": "kept"}])
-    assert failures(partly) == {"a": (code, is_senders_fault)}
+    partly = [lost, {"Id": "b", "MessageBody": "kept"}]
+    assert refusal(sqs.send_message_batch, QueueUrl=url, Entries=partly).startswith(code)
 
 
 @ci
