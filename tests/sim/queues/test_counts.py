@@ -2,6 +2,7 @@
 
 from collections import Counter
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 from tests.sim.amqp.staged import StagedClient, listening
@@ -12,11 +13,12 @@ from tests.sim.settings.stage import Stage
 from odradek.node.api.kafka.handlers import queue_counts
 from odradek.node.groups.share.state import ShareStates
 from odradek.node.queues.catalog import leader_counts
-from odradek.node.queues.management import bulk_counting, glancing
+from odradek.node.queues.management import bulk_counting, glancing, plain_glance
 from odradek.node.queues.management.actions import manage
 from odradek.node.queues.management.kept_glances import PERIOD_MS, GlanceBasis, KeptGlances
 from odradek.node.queues.shown_counts import shown_counts
 from odradek.node.queues.state.acknowledgements import ACCEPT, REJECT, RELEASE
+from odradek.node.queues.state.progress import ShareProgress
 from odradek.node.queues.upkeep import declared_log
 from odradek.node.queues.upkeep.expiry import ExpiryWatch
 from odradek.node.requests.router import Router
@@ -381,6 +383,27 @@ def test_a_kept_glance_follows_the_settings_of_its_queue():
         assert counts_of(stage, groups)[0].last_failure_ms
         queue.configure({DEAD_LETTER_TOPIC: f"dlq.{queue.name}"})  # now only a dead letter shows a failure
         assert not counts_of(stage, groups)[0].last_failure_ms
+
+
+def test_a_listing_finds_that_a_plain_queue_has_lost_its_dead_letters():
+    with Stage(LATE_UPKEEP) as stage:
+        queue = OrderedQueue(stage, {ORDERED: "false"})
+        groups = [queue.name, OrderedQueue(stage).name]
+        queue.publish("a")
+        consumer = Consumer(queue)
+        consumer.settle(consumer.fetch(1), REJECT)
+        stage.wait(1)
+        stage.restart()
+        assert counts_of(stage, groups)[0].dead == 1
+        stage.ask("DELETE_RECORDS", topics=[{"name": f"dlq.{queue.name}", "partitions": [{"offset": -1}]}])
+        assert counts_of(stage, groups)[0].dead == 0
+
+
+@pytest.mark.parametrize(("kept_end", "prefix_end"), [(6, 5), (5, 5), (4, -1), (-1, -1)])
+def test_the_shortcut_is_not_for_a_log_that_an_unclean_election_has_cut(kept_end, prefix_end):
+    partition = SimpleNamespace(end_of_epoch=lambda epoch: (epoch, kept_end))
+    progress = ShareProgress(first_offset=5, accounted=5, leader_epoch=1)
+    assert plain_glance._prefix_end(partition, progress) == prefix_end
 
 
 def test_a_glance_is_kept_until_a_whole_period_has_not_used_it():
