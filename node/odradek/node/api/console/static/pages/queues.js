@@ -99,7 +99,8 @@ export function QueuesOfTopic({ topic }) {
     const listed = new Map();
     const onPage = (page) => page.details?.forEach((queue) => listed.set(queue.name, queue));
     const names = await list("QueueService/ListQueues", "queues", { includeDetails: true }, { signal, onPage });
-    const queues = await callEach(names, async (name) => listed.get(name) ?? describe(name, { signal }));
+    const listedOrAsked = (name) => Promise.resolve(listed.get(name) ?? describe(name, { signal }));
+    const queues = await callEach(names, listedOrAsked);
     const found = names.filter((_, at) => queues[at]?.topics.some((one) => one.topic === topic));
     const errors = queues.includes(undefined) ? ["some queues could not be described"] : names.errors;
     return Object.assign(found, { errors });
