@@ -385,6 +385,27 @@ def test_a_kept_glance_follows_the_settings_of_its_queue():
         assert not counts_of(stage, groups)[0].last_failure_ms
 
 
+def test_a_listing_follows_the_compaction_under_a_group_that_is_no_queue():
+    with Stage() as stage:
+        queue = OrderedQueue(stage, {ORDERED: "false", "odradek.share.backoff.ms": 3_000_000})
+        stage.configure("TOPIC", queue.name, {"segment.ms": 1000, "retention.ms": 120_000})
+        start = {"topic_name": queue.name, "partitions": [{"start_offset": 0}]}
+        assert not stage.ask("ALTER_SHARE_GROUP_OFFSETS", group_id="audit", topics=[start]).error_code
+        groups = ["audit", queue.name]
+        queue.publish("a")
+        consumer = Consumer(queue)
+        consumer.settle(consumer.fetch(1), RELEASE)
+        for _ in range(40):
+            queue.publish("a", value=b"x" * 500_000)
+            stage.wait(1.1)
+            consumer.settle(consumer.fetch())
+        assert ready_of(stage, groups)[0] == 41
+        for _ in range(4):
+            stage.wait(60)
+            ready = ready_of(stage, groups)[0]
+        assert ready == len(stage.values(queue.name)) < 41
+
+
 def test_a_listing_finds_that_a_plain_queue_has_lost_its_dead_letters():
     with Stage(LATE_UPKEEP) as stage:
         queue = OrderedQueue(stage, {ORDERED: "false"})

@@ -152,9 +152,10 @@ def _basis_of(
 ) -> GlanceBasis | None:
     """Return None if the queue is loaded, and may differ from its stored state or from these settings.
 
-    A compacted log has no basis either, because it loses records while its offsets stay."""
+    There is no basis either where a log may lose unfinished records while its offsets stay. That is so in a compacted
+    topic, and for a group that is no queue, because `upkeep/compaction` waits only for queues."""
     log = partition.log
-    if log.config.is_compacted:
+    if log.config.is_compacted or not settings.is_queue:
         return None
     if share is not None:
         queue = share.queue
