@@ -420,7 +420,7 @@ def test_a_listing_finds_that_a_plain_queue_has_lost_its_dead_letters():
         assert counts_of(stage, groups)[0].dead == 0
 
 
-@pytest.mark.parametrize(("kept_end", "prefix_end"), [(6, 5), (5, 5), (4, -1), (-1, -1)])
+@pytest.mark.parametrize(("kept_end", "prefix_end"), [(6, 5), (5, 5), (4, None), (-1, None)])
 def test_the_shortcut_is_not_for_a_log_that_an_unclean_election_has_cut(kept_end, prefix_end):
     partition = SimpleNamespace(end_of_epoch=lambda epoch: (epoch, kept_end))
     progress = ShareProgress(first_offset=5, accounted=5, leader_epoch=1)

@@ -225,13 +225,13 @@ class _LetterBatch:
         self._by_partition[copy.to.topic, copy.to.partition].append(_Letter(state, key, copy))
 
     def _exceeds_limit(self, letter: AmqpMessage, to: Destination) -> bool:
-        """Whether a full queue must take a letter.
+        """Whether a letter needs the mark with which a full queue takes it.
 
         A letter waits for room only if its source keeps unrouted letters, or its destination is an alias. Even then it
         does not if the source is crowded, or if the wait would never end or would lose it."""
         limit = declared_limit(to.queue.topic, to.options)
         if limit is None and not to.queue.is_alias:
-            return False
+            return False  # it is never full; the limit of an alias is in the native queue, and unknown here
         if self._round.if_full is not IfFull.MAY_WAIT:
             return self._round.if_full is IfFull.EXCEED
         may_wait = self._must_arrive or to.queue.is_alias

@@ -19,9 +19,9 @@ def count_plain(
 ) -> Steps[ShareCounts | None]:
     """Return counts that do not change with the time, or None for any other queue. Raises DecodeError and DiskError."""
     if settings.bindings or settings.retention_ms or settings.length_limit or settings.is_ordered:
-        return None
+        return None  # these settings hold back or drop some records
     if state.ranges or state.is_reset or state.start_offset < 0:
-        return None
+        return None  # some records have a state of their own, or the queue has yet to find its start
     index = partition.log.queue
     if index is None:
         return None
@@ -29,10 +29,10 @@ def count_plain(
         yield from index.catch_up()
     offsets = partition.log.plain_offsets()
     if offsets is None or len(index.lanes) > 1:
-        return None
+        return None  # with priorities or tenants, the queue does not take its records in the log's order
     progress = progress_of(state)
     first = _prefix_end(partition, progress) if state.progress else state.start_offset
-    if progress.letters or not offsets.start <= first <= offsets.stop:
+    if first is None or progress.letters or not offsets.start <= first <= offsets.stop:
         return None
     counts = ShareCounts(start_offset=first, ready=offsets.stop - first)
     add_history(counts, progress, settings)
@@ -41,12 +41,12 @@ def count_plain(
     return counts
 
 
-def _prefix_end(partition: LocalPartition, progress: ShareProgress) -> int:
-    """Return the offset below which all records of this log are taken, and from which on none is, or else -1."""
+def _prefix_end(partition: LocalPartition, progress: ShareProgress) -> int | None:
+    """Return the offset below which all records of this log are taken, and from which on none is, if there is one."""
     end = max([progress.first_offset, *offsets_of(progress.cursors)])
     if end != progress.passed:
-        return -1
+        return None  # fewer records were passed than lie below the highest cursor, so some are left there
     if progress.leader_epoch < 0:
         return end
     _, kept_end = partition.end_of_epoch(progress.leader_epoch)  # an unclean election may have cut the log
-    return end if end <= kept_end else -1
+    return end if end <= kept_end else None
