@@ -113,7 +113,7 @@ def test_an_owners_alias_needs_write_on_its_topic(teams, binder):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("way", ["directly", "through an exchange", "through an alternate exchange"])
-def test_a_subscribers_alias_stops_no_publisher_and_gets_only_permitted_records(teams, way, caplog):
+def test_a_publisher_that_may_not_write_a_subscribers_alias_gets_a_nack(teams, way, caplog):
     eve = teams.user("eve", "READ events", "WRITE events", "ALL mail.*", f"WRITE /{teams.vhost}")
     eve.declare("mail.alias", teams.topic())
     eve.declare_exchange("mail.inner", "fanout")
@@ -121,13 +121,30 @@ def test_a_subscribers_alias_stops_no_publisher_and_gets_only_permitted_records(
     eve.bind("mail.alias", "events" if way == "directly" else "mail.inner")
     destination = "mail.outer" if "alternate" in way else "mail.inner"
     eve.call("Exchange.Bind", source="events", destination=destination)
-    assert teams.publish("bob", "events", body=b"of bob") == "ack"
+    assert teams.publish("bob", "events", body=b"of bob") == "nack"
     assert teams.publish("root", "events", body=b"of root") == "ack"
     assert teams.take("audit") == [b"of bob", b"of root"]
     assert teams.records() == [b"of root"]
     assert f"the queue 'amqp-{teams.vhost}.mail.alias' gets no copy" in caplog.text
     teams.root.delete("audit")
-    assert teams.publish("bob", "events", mandatory=True) == "returned"
+    assert teams.publish("bob", "events", mandatory=True) == "nack"
+    teams.grant("bob", f"WRITE /{teams.vhost}")
+    assert teams.publish("bob", "events", body=b"permitted") == "ack"
+    assert teams.records() == [b"of root", b"permitted"]
+
+
+def test_a_subscribers_forbidden_alias_closes_no_channel_but_fails_a_commit(teams):
+    eve = teams.user("eve", "READ events", "ALL alias", f"WRITE /{teams.vhost}")
+    eve.declare("alias", teams.topic())
+    eve.bind("alias", "events")
+    plain = StagedClient(teams.stage, virtual_host=teams.vhost, user="bob", confirms=False, pause_s=0.05)
+    plain.publish("events", "", b"m")
+    assert teams.take("audit", after_s=1) == [b"m"]
+    plain.call("Tx.Select")
+    plain.publish("events", "", b"m")
+    with pytest.raises(Closed, match=r"partial tx completion: .*write access to queue 'alias'"):
+        plain.call("Tx.Commit")
+    assert teams.records() == []
 
 
 def test_an_owners_way_to_an_alias_counts_beside_a_subscribers(teams):
@@ -138,7 +155,7 @@ def test_an_owners_way_to_an_alias_counts_beside_a_subscribers(teams):
     for key in "a", "b", "c":
         eve.call("Exchange.Bind", source="events", destination="mail.inner", routing_key=key)
     eve.bind("mail.alias", "events")
-    assert teams.publish("bob", "events") == "ack"
+    assert teams.publish("bob", "events") == "nack"
     teams.root.call("Exchange.Bind", source="events", destination="mail.inner", routing_key="b")
     assert teams.publish("bob", "events") == 403
 

@@ -17,8 +17,8 @@ names the queue. If it has chosen only the routing key, both count. So neither c
 A declarer has the permissions of today, and those that it had at the declaration (but see `earlier_rule`). The same
 goes for an author.
 
-A subscriber must not stop a publisher, so an optional copy (`routing.ReachedQueue`) that lacks a permission is left
-out. The caller has it counted by `queues/publishing/refusals`.
+A subscriber must not close a publisher's channel. So if an optional copy (`routing.ReachedQueue`) lacks a permission,
+the other queues get theirs, and the publisher gets a nack.
 
 With `odradek.amqp.authorization=queue`, the rule of release 0.4.0 applies instead: each queue needs today's permission
 of the publisher, or for dead letters that of the declarer. `controller/amqp_authorization` chooses the rule.
@@ -72,7 +72,7 @@ def permitted_for_message(
     routing_keys: Sequence[str],
     reached: Iterable[ReachedQueue],
 ) -> tuple[list[ReachedQueue], list[RefusedQueue]]:
-    """Return the queues that get a client's message, and those left out. Raises AmqpError, and then none gets it.
+    """Return the queues that get a client's message, and those that refuse it. After an AmqpError, none gets it.
 
     An alias that the publisher has declared is no other team's subscription, so its copy is not optional."""
     if not exchange.name:
@@ -85,7 +85,7 @@ def permitted_for_message(
     _require_exchange(ports, publisher, exchange)
     is_earlier_rule = checks_each_queue(ports)
     permitted = []
-    left_out = []
+    refused = []
     for one in reached:
         try:
             if one.queue.target_topic or (is_earlier_rule and not _is_generated(one.queue)):
@@ -93,11 +93,11 @@ def permitted_for_message(
         except AmqpError as refusal:
             if is_earlier_rule or not one.is_optional:
                 raise
-            left_out.append(RefusedQueue(one, str(refusal)))
+            refused.append(RefusedQueue(one, str(refusal)))
         else:
             is_own_alias = bool(one.queue.target_topic) and one.queue.principal == publisher.principal
             permitted.append(one._replace(is_optional=False) if is_own_alias else one)
-    return permitted, left_out
+    return permitted, refused
 
 
 class LetterPermissions:

@@ -26,7 +26,7 @@ class MessageRoute(NamedTuple):
     """The queues that a client's message reaches."""
 
     destinations: list[Destination]
-    left_out: list[RefusedQueue]
+    refused: list[RefusedQueue]
     """The aliases of subscribers whose topics the client may not write."""
 
 
@@ -38,9 +38,9 @@ def destinations_of(
     routing_keys: Sequence[str],
 ) -> MessageRoute:
     """Return where a client's message goes. The keys of `CC` and `BCC` follow its own. Raises AmqpError."""
-    permitted, left_out = permitted_for_message(ports, publisher, exchange, routing_keys, reached)
+    permitted, refused = permitted_for_message(ports, publisher, exchange, routing_keys, reached)
     routing_key = routing_keys[0].encode(errors="surrogateescape")
-    return MessageRoute([_destination(ports, publisher, one, routing_key) for one in permitted], left_out)
+    return MessageRoute([_destination(ports, publisher, one, routing_key) for one in permitted], refused)
 
 
 def destinations_of_letter(

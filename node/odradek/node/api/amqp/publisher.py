@@ -229,8 +229,8 @@ class ChannelPublisher:
         service = self._service
         service.counts["published"] += 1
         copies, refusals = service.copier.copies_of(message, route.destinations)
-        for reached, reason in route.left_out:
-            service.queues.refusals.count(reached.queue.key, reason)
+        for reached, reason in route.refused:
+            refusals[reached.queue.key] = reason
         for key in refusals:
             service.queues.refusals.count(key, refusals[key])
         return copies, refusals
