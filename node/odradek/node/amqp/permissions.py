@@ -17,8 +17,8 @@ names the queue. If it has chosen only the routing key, both count. So neither c
 A declarer has the permissions of today, and those that it had at the declaration (but see `earlier_rule`). The same
 goes for an author.
 
-A subscriber must not close a publisher's channel. So if an optional copy (`routing.ReachedQueue`) lacks a permission,
-the other queues get theirs, and the publisher gets a nack.
+Outside a transaction, a subscriber must not close a publisher's channel. So if an optional copy
+(`routing.ReachedQueue`) lacks a permission, the other queues get theirs, and the publisher gets a nack.
 
 With `odradek.amqp.authorization=queue`, the rule of release 0.4.0 applies instead: each queue needs today's permission
 of the publisher, or for dead letters that of the declarer. `controller/amqp_authorization` chooses the rule.

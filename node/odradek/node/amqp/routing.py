@@ -44,7 +44,7 @@ class ReachedQueue(NamedTuple):
     is_delayed: bool
     """Whether a delayed exchange is on the way there."""
     is_optional: bool
-    """Whether each way there has a subscriber's binding, so that a refusal must not close the publisher's channel."""
+    """Whether each way there has a subscriber's binding, so that a refusal causes only a nack, or fails a commit."""
 
 
 @dataclass(slots=True)

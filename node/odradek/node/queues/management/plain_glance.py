@@ -29,7 +29,7 @@ def count_plain(
         yield from index.catch_up()
     offsets = partition.log.plain_offsets()
     if offsets is None or len(index.lanes) > 1:
-        return None  # with priorities or tenants, the queue does not take its records in the log's order
+        return None  # the log is not plain, or priorities or tenants change the order of its records
     progress = progress_of(state)
     first = _prefix_end(partition, progress) if state.progress else state.start_offset
     if first is None or progress.letters or not offsets.start <= first <= offsets.stop:
@@ -45,7 +45,7 @@ def _prefix_end(partition: LocalPartition, progress: ShareProgress) -> int | Non
     """Return the offset below which all records of this log are taken, and from which on none is, if there is one."""
     end = max([progress.first_offset, *offsets_of(progress.cursors)])
     if end != progress.passed:
-        return None  # fewer records were passed than lie below the highest cursor, so some are left there
+        return None  # the passed offsets are not exactly those below the highest cursor
     if progress.leader_epoch < 0:
         return end
     _, kept_end = partition.end_of_epoch(progress.leader_epoch)  # an unclean election may have cut the log
