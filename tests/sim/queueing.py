@@ -37,6 +37,7 @@ _QUEUES = {
     TASKS: {
         "partition_count": 2,
         "max_deliveries": 100,
+        "backoff_ms": 0,
         "dead_letter_topic": "",
         "topic_configs": _RETENTION,
     },

@@ -31,7 +31,7 @@ RULES: Final = (ORDERED, MAX_MESSAGES, MAX_BYTES, LIMITED_TOPICS)
 def is_queue(own: Mapping[str, str]) -> bool:
     """Whether a share group with the configs `own` is a queue: whether it has a config that Kafka does not know.
 
-    CreateQueue sets `QUEUE_MARK`. That of 0.3.0 did not, and its queues are known by the configs that it always set."""
+    CreateQueue sets a backoff. That of 0.3.0 did not, and its queues are known by the configs that it always set."""
     if any(name.startswith("odradek.") and name != DELETING for name in own):
         return True
     return "share.isolation.level" in own and (

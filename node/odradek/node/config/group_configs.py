@@ -71,7 +71,8 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
     ("odradek.share.backoff.max.ms", "INT", "900000", ">=0",
      "Maximum delay before a failed record is redelivered."),
     ("odradek.share.backoff.ms", "INT", "0", ">=0",
-     "Delay before a failed record is redelivered for the first time. The delay doubles with each further attempt."),
+     "Delay before a failed record is redelivered for the first time. The delay doubles with each further attempt."
+     " `odradek queue create` and CreateQueue set it to 1000 for a new queue."),
     (BINDINGS, "LIST", "", "",
      "Filters that select records by their route, a label that the producer sets. Write each filter as"
      " `topic:pattern`. If a topic has filters, the group receives only the records whose route matches one of the"

@@ -232,7 +232,7 @@ def _add_retry_flags(create: CommandParser) -> None:
     )
     add(
         "--backoff", type=duration, metavar="DURATION",
-        help="the delay before the first retry, such as 30s, which doubles with each retry; default: 0",
+        help="the delay before the first retry, such as 30s, which doubles with each retry; default: 1s",
     )  # fmt: skip
     add(
         "--backoff-max",

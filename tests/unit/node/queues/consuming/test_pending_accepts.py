@@ -16,7 +16,7 @@ LINGERING = {"credit": 1, "max_pending_accepts": 10, "accept_linger_ms": 100}
 
 
 async def full_queue(node):
-    queue = await Queue(node.services).create()
+    queue = await Queue(node.services).create(backoff_ms=0)
     await queue.publish(*[b"x"] * 50)
     return queue
 

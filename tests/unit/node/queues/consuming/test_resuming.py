@@ -111,7 +111,7 @@ async def test_a_worker_that_returns_frees_the_stored_locks_that_it_never_got(no
 async def test_a_long_lock_outlasts_the_node_of_its_stream_once_that_has_mentioned_it(
     node, lives_s, locked_s
 ):
-    queue, _ = await holding(node, lock_duration_ms=60_000)
+    queue, _ = await holding(node, lock_duration_ms=60_000, backoff_ms=0)
     await asyncio.sleep(lives_s)
     next(iter(node.services.consume._consumers)).settler.cancel()
     await asyncio.sleep(locked_s - 1)
@@ -123,7 +123,7 @@ async def test_a_long_lock_outlasts_the_node_of_its_stream_once_that_has_mention
 @pytest.mark.ci
 @on_node
 async def test_short_streams_renew_a_lock_but_not_beyond_their_limit(node):
-    queue, stream = await holding(node)
+    queue, stream = await holding(node, backoff_ms=0)
     held, rival = stream.held, await queue.worker()
     for number in range(1, 15):
         await asyncio.sleep(5.1)

@@ -142,7 +142,7 @@ async def test_the_node_renews_a_lock_for_as_long_as_it_was_asked_to(node):
 
 @on_node
 async def test_a_message_whose_lock_has_expired_keeps_its_credit_and_cannot_settle_the_next_delivery(node):
-    queue = await queue_with(node, b"a")
+    queue = await queue_with(node, b"a", backoff_ms=0)
     worker = await queue.worker(credit=1, auto_renew_ms=0)
     await asyncio.sleep(LOCK_S - 1)
     assert await worker.settle(RENEW, 1) == [""]

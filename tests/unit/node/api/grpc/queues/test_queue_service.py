@@ -521,3 +521,19 @@ async def test_a_creation_that_saw_the_queue_just_before_its_deletion_sets_the_d
         await with_statuses(delete_queue)(node.call(), "q")
     await creating
     assert (await described(queue)).dead_letter_topic == "dlq.q"
+
+
+@pytest.mark.parametrize(
+    ("fields", "backoff_ms"),
+    [
+        ({}, 1000),
+        ({"backoff_ms": 0}, 0),
+        ({"configs": {"odradek.share.backoff.ms": "0"}}, 0),
+        ({"backoff_max_ms": 200}, 200),
+    ],
+)
+@on_node
+async def test_only_a_new_queue_gets_a_backoff_of_a_second(node, fields, backoff_ms):
+    queue = await Queue(node.services).create(**fields)
+    assert (await described(queue)).backoff_ms == backoff_ms
+    assert (await described(await queue.create(max_deliveries=3))).backoff_ms == backoff_ms
