@@ -17,7 +17,7 @@ from types import SimpleNamespace
 
 import uvloop
 
-from odradek.node.runtime import clock
+from odradek.common import clock
 from odradek.storage.disk.io_uring import SyncRing
 
 _EPOCH_MS = 1_750_000_000_000
@@ -88,7 +88,7 @@ class SteppedLoop(uvloop.Loop):
         self._quiet_turns = self._lookups = 0
         self._timers, self._numbers = [], itertools.count()
         self._queues, self._rings, self._ring_readers = {}, {}, {}
-        clock.time = SimpleNamespace(time_ns=self.wall_ns, clock_gettime_ns=self.wall_ns)
+        clock._time = SimpleNamespace(time_ns=self.wall_ns, clock_gettime_ns=self.wall_ns)
         for name, module in sys.modules.copy().items():
             if name.startswith("odradek.storage.disk.") and hasattr(module, "SimpleQueue"):
                 module.SimpleQueue = partial(HeldQueue, self._queues)

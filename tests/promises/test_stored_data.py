@@ -37,13 +37,13 @@ from tests.support.security.logins import SCRAM
 from tests.support.security.sasl_client import Client
 from tests.support.waiting import wait_until
 
+from odradek.common.clock import wall_ms
 from odradek.common.slices import finish
 from odradek.node.cli import main
 from odradek.node.controller.features import DATA_VERSION
 from odradek.node.dataplane.internal_topics import InternalTopics
 from odradek.node.groups.shard import GroupShard
 from odradek.node.requests.router import after
-from odradek.node.runtime.clock import wall_ms
 from odradek.node.security.authorization import acls
 from odradek.node.server.joining import _refuse_id_of_another_host
 from odradek.proto.kafka.api import ApiKey, request_class

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import sys
-import time
 from typing import Final
 
 from odradek.client.forking import check_not_inherited
+from odradek.common.clock import monotonic_ns
+from odradek.common.loop_clock import keep_running
 
 TURN_MS: Final = 10
 """A tight loop of `send` or `poll` calls yields to the event loop at least this often."""
@@ -16,7 +17,7 @@ _ITERATIONS: Final = 8
 
 
 def steady_ms() -> int:
-    return time.monotonic_ns() // 1_000_000
+    return monotonic_ns() // 1_000_000
 
 
 async def let_others_run() -> int:
@@ -27,7 +28,9 @@ async def let_others_run() -> int:
 
 
 def check_loop(owner: asyncio.AbstractEventLoop | None) -> None:
-    """Raise RuntimeError unless the running event loop is the client's own, `owner` (None before the first use)."""
+    """Raise RuntimeError unless the running event loop is the client's own, `owner`.
+
+    Before the first use `owner` is None, and the running loop is prepared for the client."""
     try:
         running = asyncio.get_running_loop()
     except RuntimeError:  # as in the child of a coroutine that has forked
@@ -40,6 +43,7 @@ def check_loop(owner: asyncio.AbstractEventLoop | None) -> None:
                 "this client belongs to another event loop, and the call did nothing: create a client in each "
                 "event loop, or share one of odradek.client.sync between threads"
             )
+        keep_running(running)
 
 
 def check_process() -> None:

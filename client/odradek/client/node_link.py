@@ -24,6 +24,7 @@ from odradek.client.proxies import proxy_advice
 from odradek.client.refusals import REFUSED, Refusals
 from odradek.client.rpc import Rpc, rpc_of
 from odradek.client.security import Security
+from odradek.client.timeouts import GrpcTimeout
 from odradek.common.windows import let_grpc_outlive_this_loop
 from odradek.proto.call_metadata import CLUSTER_ID_KEY
 from odradek.v1.cluster_service_pb2 import GetClusterRequest, GetClusterResponse
@@ -182,7 +183,7 @@ class NodeLink:
         assert channel is not None, f"{self.address} is not connected"
         channel.calls += 1
         try:
-            response = await channel.unary(method)(request, timeout=timeout_s, metadata=metadata)
+            response = await channel.unary(method)(request, timeout=GrpcTimeout(timeout_s), metadata=metadata)
         finally:
             channel.calls -= 1
         self.fault = ""
@@ -304,7 +305,7 @@ class NodeLink:
         timer = asyncio.get_running_loop().call_later(SILENCE_S, self._on_silence, channel)
         try:
             node: GetClusterResponse = await channel.unary(_GET_CLUSTER)(
-                GetClusterRequest(identity_only=True), timeout=_ATTEMPT_S, metadata=metadata
+                GetClusterRequest(identity_only=True), timeout=GrpcTimeout(_ATTEMPT_S), metadata=metadata
             )
         finally:
             timer.cancel()

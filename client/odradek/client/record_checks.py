@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from itertools import repeat
-from time import time
 from typing import Any, Final, TypeAlias
 
 from odradek.client.encoding import RECORD_OVERHEAD, Entry, EntryList, size_of
@@ -15,6 +14,7 @@ from odradek.client.errors import RecordTooLargeError
 from odradek.client.queue_options import CheckedOptions
 from odradek.client.records import Headers, HeadersLike, check_int
 from odradek.client.serializers import converter_of, serialized
+from odradek.common.clock import wall_ms
 
 Checked: TypeAlias = tuple[str, int | None, Entry, int]
 """A validated record: its topic, partition, content, and size in bytes."""
@@ -61,7 +61,7 @@ class RecordChecker:
         if partition is not None:
             partition = check_int("partition", partition, 0)
         if timestamp_ms is None:
-            timestamp_ms = int(time() * 1000)
+            timestamp_ms = wall_ms()
         else:
             timestamp_ms = check_int("timestamp_ms", timestamp_ms, -_TIMESTAMP_MAX, _TIMESTAMP_MAX)
         size = size_of(key, value, pairs)
@@ -99,7 +99,7 @@ class RecordChecker:
                 for key, value in zip(keys, values, strict=True)
             ]
             if max(sizes, default=0) <= self._max_bytes:
-                entries: list[Entry] = list(zip(repeat(int(time() * 1000)), keys, values, repeat(())))
+                entries: list[Entry] = list(zip(repeat(wall_ms()), keys, values, repeat(())))
                 return topic, partition, EntryList(entries, sizes), sum(sizes)
         if isinstance(headers, Mapping):
             headers = [headers] * len(values)

@@ -1,9 +1,22 @@
-"""A timeout for code that runs in the application's tasks."""
+"""Timeouts for code that runs in the application's tasks, and for its gRPC calls."""
 
 from __future__ import annotations
 
 import asyncio
 from types import TracebackType
+
+from odradek.common.clock import wall_ms
+
+
+class GrpcTimeout(float):
+    """The seconds that a gRPC call may take, counted from the real time even while a test has frozen the time.
+
+    gRPC computes a deadline as `time.time() + timeout`, and its C core compares that with the real clock."""
+
+    __slots__ = ()
+
+    def __radd__(self, _now_s: float) -> float:
+        return wall_ms() / 1000 + float(self)
 
 
 # Not `@asynccontextmanager`, which fails at an exception that is a frozen dataclass.

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from random import Random, SystemRandom
 from typing import Protocol
 
-from odradek.node.runtime.clock import elapsed_ms, wall_ms
+from odradek.common.clock import elapsed_ms, wall_ms
 from odradek.raft.host import HostSettings
 from odradek.raft.ports import Address, Batch
 from odradek.raft.transport.connection import Connection

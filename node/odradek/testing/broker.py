@@ -20,6 +20,7 @@ from odradek.client.errors import from_reason
 from odradek.client.queue_options import duration_ms
 from odradek.client.records import ConsumerRecord, K, V
 from odradek.common.addresses import split_address
+from odradek.common.loop_clock import keep_running
 from odradek.common.windows import IS_WINDOWS, let_grpc_outlive_this_loop
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.ignored import note_on_unknown
@@ -34,6 +35,7 @@ from odradek.testing.clock import AdvancedClock, AdvancedServer
 from odradek.testing.default_cluster import default_cluster
 from odradek.testing.delays import Delays
 from odradek.testing.faults import Faults
+from odradek.testing.grpc_clock import give_grpc_the_real_time
 from odradek.testing.kafka_faults import FindPartition, KafkaFaults
 from odradek.testing.kafka_topics import TopicName
 from odradek.testing.memory import ROOT, VolatileDisk, directory_ports, memory_ports
@@ -129,6 +131,7 @@ class Broker:
         self._config()  # raises for invalid settings
         if grpc:
             _import_grpc_listener()
+            give_grpc_the_real_time()
 
     # -- life
 
@@ -145,6 +148,7 @@ class Broker:
         """Start the broker, and wait until clients can connect. Raises ValueError if a port or `data` is in use."""
         if self._server is not None:
             raise RuntimeError("the broker is already running")
+        keep_running(asyncio.get_running_loop())
         let_grpc_outlive_this_loop()
         ports = self._ports()
         interceptor = _FaultInterceptor(

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from odradek.common.clock import wall_ms
 from odradek.node.node import Node
-from odradek.node.runtime.clock import wall_ms
 from odradek.node.server.server import Server
 from odradek.storage.log_config import LogConfig
 from odradek.testing.one_replica import OneReplicaController

@@ -11,8 +11,8 @@ from dataclasses import replace
 from random import Random
 from typing import Any
 
+from odradek.common.clock import wall_ms
 from odradek.node.ports import NodePorts, RaftTransport, system_ports
-from odradek.node.runtime.clock import wall_ms
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.limits import StorageLimits

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable
 from typing import Final
+
+from odradek.common.clock import monotonic
 
 INTERVAL_S: Final = 60.0
 KINDS_MAX: Final = 1000
@@ -17,7 +18,7 @@ def _now_s() -> float:
     try:
         return asyncio.get_running_loop().time()
     except RuntimeError:
-        return time.monotonic()
+        return monotonic()
 
 
 class RateLimitedLog:

@@ -22,10 +22,10 @@ from collections.abc import Awaitable, Callable, Generator, Iterable
 from contextlib import closing
 from itertools import islice
 from math import inf
-from time import perf_counter
 from typing import Any, Final, TypeVar
 from weakref import WeakValueDictionary
 
+from odradek.common.clock import perf_counter
 from odradek.common.work_time import running
 
 T = TypeVar("T")

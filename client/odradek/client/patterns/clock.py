@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from typing import Protocol
 
 from odradek.client.patterns.argument_checks import check_like
+from odradek.common.clock import wall_ms
 
 
 class Clock(Protocol):
@@ -20,10 +20,10 @@ class Clock(Protocol):
 
 
 class SystemClock:
-    """The `Clock` of the operating system."""
+    """The `Clock` of the operating system. It goes on while a test has frozen the time."""
 
     def now_ms(self) -> int:
-        return int(time.time() * 1000)
+        return wall_ms()
 
     async def sleep_until(self, at_ms: int) -> None:
         """Sleep until `at_ms`. If the clock is set back meanwhile, the sleep gets longer, never shorter."""

@@ -15,7 +15,6 @@ from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from random import Random
-from time import monotonic_ns
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Self, TypedDict, Unpack
 
@@ -41,6 +40,7 @@ from odradek.client.record_checks import Checked, CheckedList, HeadersOfList, Re
 from odradek.client.records import HeadersLike, K, RecordMetadata, V, check_int, check_settings
 from odradek.client.security import Security
 from odradek.client.timeouts import TimeLimit
+from odradek.common.clock import monotonic_ns
 from odradek.proto.kafka.partitioner import Partitioner, partition_for
 from odradek.v1 import record_pb2
 

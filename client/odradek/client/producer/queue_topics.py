@@ -6,13 +6,13 @@ A plain topic would deliver a delayed record at once, and a leader refuses a who
 from __future__ import annotations
 
 import asyncio
-from time import time
 from typing import Final, NamedTuple
 
 from odradek.client.connection import ClusterConnection, Rpc
 from odradek.client.errors import InvalidRecordError, OdradekError, UnknownTopicError, from_proto
 from odradek.client.producer.batches import ProducerBatch
 from odradek.client.queue_options import CheckedOptions
+from odradek.common.clock import wall_ms
 from odradek.proto.queue_headers import NAMES
 from odradek.v1 import log_service_pb2 as pb
 
@@ -28,7 +28,7 @@ class _DelayLimit(NamedTuple):
     ahead_ms: int
 
     def allows(self, options: CheckedOptions) -> bool:
-        return max(options.delay_ms, options.deliver_at_ms - time() * 1000 - self.ahead_ms) <= self.max_ms
+        return max(options.delay_ms, options.deliver_at_ms - wall_ms() - self.ahead_ms) <= self.max_ms
 
 
 class QueueTopics:
@@ -60,7 +60,7 @@ class QueueTopics:
         if not found.HasField("queue"):
             raise _no_queue(found)
         max_ms = found.queue.max_delay_ms
-        self._limits[topic] = _DelayLimit(max_ms, found.queue.time_ms - int(time() * 1000))
+        self._limits[topic] = _DelayLimit(max_ms, found.queue.time_ms - wall_ms())
         if not self.allow(topic, options):
             text = (
                 f"topic {topic} delays a record by at most {max_ms / 1000:.10g} seconds: shorten the delay, or raise "

@@ -22,6 +22,7 @@ from weakref import WeakSet
 from odradek.client.connection import ClusterConnection
 from odradek.client.errors import ClosedError
 from odradek.client.event_loop import check_process
+from odradek.common.loop_clock import keep_running
 from odradek.common.windows import LONGEST_WAIT_S
 
 EXIT_TIMEOUT_S: Final = 10.0
@@ -65,6 +66,7 @@ class BackgroundLoop:
         with self.lock:
             if self._loop is None:
                 self._loop = asyncio.new_event_loop()
+                keep_running(self._loop)
                 self._thread = threading.Thread(
                     target=self._loop.run_forever, name="odradek client", daemon=True
                 )

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import threading
-import time
 from typing import Final
 
 from opentelemetry import trace
+
+from odradek.common.clock import monotonic
 
 _JOB_WAIT_S: Final = 0.025
 _SHARE: Final = 0.05
@@ -22,11 +23,11 @@ _earned_at = 0.0
 def flush_after_job() -> None:
     """Export the spans of a job, which the next one could lose by crashing the process, unless the process is busy."""
     global _earned_at
-    began = time.monotonic()
+    began = monotonic()
     if _earned_at > began + _BURST_S:
         return
     flush(_JOB_WAIT_S)
-    _earned_at = max(_earned_at, began) + (time.monotonic() - began) / _SHARE
+    _earned_at = max(_earned_at, began) + (monotonic() - began) / _SHARE
 
 
 def flush(wait_s: float) -> None:

@@ -16,6 +16,7 @@ from odradek.client.filling.batches import Renumbering, aborts
 from odradek.client.filling.calls import Calls, for_each
 from odradek.client.filling.partition import open_transactions
 from odradek.client.filling.topics import trim
+from odradek.common.clock import wall_ms
 from odradek.migrate.kafka.source import (
     EARLIEST,
     LATEST,
@@ -43,7 +44,6 @@ from odradek.migrate.records.comparing import (
     truncated,
 )
 from odradek.migrate.records.tombstones import TombstoneWatch, is_late, missed
-from odradek.node.runtime.clock import wall_ms
 from odradek.proto.kafka.errors import ErrorCode
 
 _FETCH_BYTES: Final = 2 * 1024 * 1024

@@ -12,12 +12,12 @@ from collections.abc import Mapping
 from typing import Final
 
 from odradek.client.filling.calls import Calls
+from odradek.common.clock import wall_ms
 from odradek.migrate.kafka.source import KafkaSource, Key, SourceRefusalError, TryAgainError
 from odradek.migrate.metadata.topics import COMPLETE, MovingTopics
 from odradek.migrate.problems import Problem, copy_again
 from odradek.migrate.records.batches import CopyError
 from odradek.migrate.records.comparing import PartitionCopy, deleted_key_count
-from odradek.node.runtime.clock import wall_ms
 
 _CHECK_MS: Final = 60_000
 

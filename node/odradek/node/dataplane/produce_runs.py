@@ -18,9 +18,9 @@ from collections.abc import Callable
 from copy import copy
 from dataclasses import replace
 from functools import partial
-from time import perf_counter_ns
 from typing import Final
 
+from odradek.common.clock import perf_counter_ns
 from odradek.node.dataplane.produce import VALID_ACKS, PartitionWrite, ProduceService, Records
 from odradek.node.dataplane.produce_pipeline import Pipeline, RunRequest, Terms, answer_run, new_request
 from odradek.node.partition.partition import LocalPartition

@@ -13,10 +13,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from time import perf_counter
 from typing import Final
 
 from odradek.common import slices
+from odradek.common.clock import perf_counter
 from odradek.common.slices import Steps
 from odradek.node.config import NodeConfig
 from odradek.node.log_dirs.maintenance import wait_for_disk

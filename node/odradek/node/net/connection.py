@@ -13,11 +13,11 @@ from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from time import perf_counter, perf_counter_ns
 from typing import Any, Protocol, cast
 
 from odradek.common import slices
 from odradek.common.addresses import format_address
+from odradek.common.clock import perf_counter, perf_counter_ns
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Limiter
 from odradek.node.net.inbox import Inbox

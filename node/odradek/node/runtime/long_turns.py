@@ -11,11 +11,12 @@ import logging
 import sys
 import threading
 from collections import Counter
-from time import monotonic, thread_time
+from time import thread_time
 from traceback import walk_stack
 from types import FrameType
 from typing import Any, Final, NamedTuple
 
+from odradek.common.clock import monotonic
 from odradek.node.runtime.pace import Pace
 from odradek.proto.kafka.api import APIS
 from odradek.proto.kafka.schema import Message

@@ -9,9 +9,10 @@ import asyncio
 import gc
 from collections import deque
 from dataclasses import dataclass
-from time import perf_counter_ns, thread_time
+from time import thread_time
 from typing import Final, TypeVar
 
+from odradek.common.clock import perf_counter_ns
 from odradek.common.durations import SUM, Durations, new_durations
 from odradek.node.runtime.deferred import Deferred
 

@@ -14,12 +14,13 @@ import os
 import signal
 import sys
 import threading
-import time
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
 from multiprocessing.connection import Connection, Pipe, wait
 from typing import Final, NamedTuple, NoReturn
+
+from odradek.common.clock import monotonic
 
 STOP_TIMEOUT_S: Final = 30
 _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
@@ -111,9 +112,9 @@ class Supervisor:
 
     def next_event(self, deadline_s: float | None = None) -> tuple[str, object] | None:
         """Wait for a child's next message or its `Exited`, and return that with the child's name. Returns None at
-        `deadline_s`, a time of `time.monotonic`. Raises StopRequestedError."""
+        `deadline_s`, a time of `monotonic`. Raises StopRequestedError."""
         while ready := wait(
-            [self._signals, *self._links], None if deadline_s is None else deadline_s - time.monotonic()
+            [self._signals, *self._links], None if deadline_s is None else deadline_s - monotonic()
         ):
             if self._signals in ready:
                 # A closing terminal may send SIGHUP several times, which must not cut the stop short.
@@ -138,7 +139,7 @@ class Supervisor:
             for names in stages:
                 for name in self.pids.keys() & names:
                     os.kill(self.pids[name], signal.SIGTERM)
-                deadline_s = time.monotonic() + STOP_TIMEOUT_S
+                deadline_s = monotonic() + STOP_TIMEOUT_S
                 while self.pids.keys() & names and (event := self.next_event(deadline_s)):
                     # SIGTERM kills only a child that has not begun to start, or has finished its stop.
                     if isinstance(event[1], Exited) and event[1].status not in (0, -signal.SIGTERM):

@@ -7,12 +7,12 @@ nothing is written to a wrong place. It may be the only controller, so it stops 
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from odradek.common.clock import monotonic
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.processes import port_offset
 from odradek.node.runtime.reports import Listening, Registered, StartFailed
@@ -77,8 +77,8 @@ class HostProcesses:
     def _supervise(self) -> None:
         while True:
             for name, process in self._processes.items():
-                if process.due_s is not None and process.due_s <= time.monotonic():
-                    process.due_s, process.started_s = None, time.monotonic()
+                if process.due_s is not None and process.due_s <= monotonic():
+                    process.due_s, process.started_s = None, monotonic()
                     self._supervisor.start(name, partial(self._run, process.config, self._has_served))
             due = (one.due_s for one in self._processes.values() if one.due_s is not None)
             match self._supervisor.next_event(min(due, default=None)):
@@ -103,7 +103,7 @@ class HostProcesses:
 
     def _plan_restart(self, name: str, status: int) -> bool:
         """Plan the restart of a process that has ended, or return False to end all. Raises ConfigError."""
-        process, now_s = self._processes[name], time.monotonic()
+        process, now_s = self._processes[name], monotonic()
         process.failed_starts = 0 if process.listening else process.failed_starts + 1
         refusal, process.refusal, process.listening = process.refusal, "", None
         how = f"was killed by signal {-status}" if status < 0 else f"ended with status {status}"

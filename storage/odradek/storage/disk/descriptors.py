@@ -15,6 +15,7 @@ import threading
 import time
 from typing import Final
 
+from odradek.common.clock import monotonic
 from odradek.common.windows import IS_WINDOWS
 
 if not IS_WINDOWS:  # the test broker there calls only `refusal`
@@ -76,11 +77,11 @@ def open_file(path: str, flags: int) -> int:
 
 def open_to_sync(path: str, flags: int) -> int:
     """Open a file to sync it, waiting up to 5 s for a free descriptor: the delay loses no data. Raises OSError."""
-    deadline = time.monotonic() + _PATIENCE_S
+    deadline = monotonic() + _PATIENCE_S
     while True:
         try:
             return open_file(path, flags)
         except OSError as error:
-            if error.errno not in OUT_OF_DESCRIPTORS or time.monotonic() > deadline:
+            if error.errno not in OUT_OF_DESCRIPTORS or monotonic() > deadline:
                 raise
         time.sleep(_RETRY_S)

@@ -36,9 +36,9 @@ from collections.abc import Callable, Container, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from queue import SimpleQueue
-from time import perf_counter_ns
 from typing import Final, Protocol
 
+from odradek.common.clock import perf_counter_ns
 from odradek.common.durations import SUM, Durations, new_durations
 from odradek.storage.disk.port import (
     Disk,

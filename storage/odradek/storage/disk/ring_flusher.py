@@ -16,8 +16,8 @@ import asyncio
 import logging
 import os
 from collections.abc import Collection, Container
-from time import perf_counter_ns
 
+from odradek.common.clock import perf_counter_ns
 from odradek.storage.disk.flusher import (
     FlushedLog,
     Flusher,

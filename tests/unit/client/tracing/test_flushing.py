@@ -17,7 +17,7 @@ def test_a_slow_collector_costs_a_busy_process_little_and_a_quiet_one_exports_ea
             flushing.flush_after_job()
         return state.exports
 
-    monkeypatch.setattr(flushing, "time", SimpleNamespace(monotonic=lambda: state.now_s))
+    monkeypatch.setattr(flushing, "monotonic", lambda: state.now_s)
     monkeypatch.setattr(flushing, "flush", flush)
     monkeypatch.setattr(flushing, "_earned_at", 0.0)
     assert exports_of(10, 0.001) == 10

@@ -12,9 +12,9 @@ import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from contextlib import suppress
-from time import perf_counter
 from typing import Final, cast
 
+from odradek.common.clock import perf_counter
 from odradek.node.amqp.errors import AmqpError, ReplyCode
 from odradek.node.api.amqp.frames import FRAME_BYTES_MAX, FRAME_HEAD, FRAME_OVERHEAD, PROTOCOL_HEADER
 from odradek.node.net.listener import SocketListener

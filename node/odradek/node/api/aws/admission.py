@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Final
 
+from odradek.common.clock import wall_ms
 from odradek.node.api.aws.messages import HttpRequest
 from odradek.node.api.aws.signature import ALGORITHM, MISMATCH, Signature, is_signed_with, read_signature
 from odradek.node.aws.errors import SERVICE_UNAVAILABLE, AwsError, AwsErrorType
@@ -20,7 +21,6 @@ from odradek.node.config.listeners import AWS_LISTENER
 from odradek.node.metadata.tables import AccessKeyRecord
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
-from odradek.node.runtime.clock import wall_ms
 from odradek.node.security.authentication import access_keys
 from odradek.node.security.authentication.sasl import Login, LoginError, TryLaterError
 

@@ -8,7 +8,7 @@ from http import HTTPStatus
 from typing import Final
 from wsgiref.handlers import format_date_time
 
-from odradek.node.runtime.clock import wall_ms
+from odradek.common.clock import wall_ms
 
 _STATUS_LINES: Final = {one.value: f"HTTP/1.1 {one.value} {one.phrase}\r\n" for one in HTTPStatus}
 

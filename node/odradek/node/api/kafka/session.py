@@ -16,10 +16,10 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from functools import partial
 from struct import Struct
-from time import perf_counter_ns
 from typing import Any
 
 from odradek.common.addresses import format_address
+from odradek.common.clock import perf_counter_ns
 from odradek.common.durations import SUM
 from odradek.common.slices import Limiter, Steps, is_busy
 from odradek.common.work_time import accounted

@@ -7,9 +7,9 @@ handler of Produce: a log that is not open or not ready, a lapsed lease, and a b
 from __future__ import annotations
 
 from collections import deque
-from time import perf_counter_ns
 from typing import Final
 
+from odradek.common.clock import perf_counter_ns
 from odradek.node.dataplane.produce import ProduceService
 from odradek.node.dataplane.produce_runs import ProduceRuns
 from odradek.node.partition.partition import LocalPartition

@@ -13,8 +13,8 @@ from typing import Final
 from urllib.parse import urlencode
 
 from odradek.common import text_files
+from odradek.common.clock import wall_ms
 from odradek.node.config import ConfigError, ListenerSecurity, NodeConfig
-from odradek.node.runtime.clock import wall_ms
 from odradek.node.security.authentication import jaas, oauth, scram
 from odradek.node.security.authentication.sasl import OAUTHBEARER, PLAIN, SERVED, LoginError
 

@@ -6,11 +6,11 @@ import asyncio
 import logging
 import os
 import threading
-import time
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from odradek.common.clock import monotonic, wall_ms
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.definitions import broker_names
@@ -69,7 +69,7 @@ class Certificates:
             self._sources[listener] = _TlsSource.of(config, listener)
             tls = self.loaded[listener] = load(config, listener)
             self.failed_handshakes[listener] = 0
-            if 0 < tls.expires_ms < 1000 * time.time():
+            if 0 < tls.expires_ms < wall_ms():
                 log.warning(
                     "the certificate of the listener %s has expired: clients will refuse it", listener
                 )
@@ -135,9 +135,9 @@ class Certificates:
 
         source, before = _TlsSource.of(config, listener), self._sources[listener]
         refused, retry_s = self._refused.get(listener, (None, 0))
-        if source == before or (source == refused and time.monotonic() < retry_s):
+        if source == before or (source == refused and monotonic() < retry_s):
             return
-        self._refused[listener] = source, time.monotonic() + _RETRY_S
+        self._refused[listener] = source, monotonic() + _RETRY_S
         new = load(config, listener)
         # For changed settings `check` has compared DN and SANs, perhaps before a restart and with another ssl.allow.*.
         is_same = source.settings == before.settings

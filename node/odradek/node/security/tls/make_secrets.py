@@ -23,6 +23,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 
+from odradek.common.clock import wall_ms
+
 AUTHORITY = x509.Name.from_rfc4514_string("CN=Odradek authority")
 NODE = x509.Name.from_rfc4514_string("CN=node")
 AUTHORITY_DAYS = 3650
@@ -95,7 +97,7 @@ def certificate_pem(
     key: ec.EllipticCurvePrivateKey, signer: ec.EllipticCurvePrivateKey, hosts: list[str]
 ) -> bytes:
     """Make the authority's certificate if `key` signs itself, else that of a node, which is server and client."""
-    is_authority, now = key is signer, datetime.now(UTC)
+    is_authority, now = key is signer, datetime.fromtimestamp(wall_ms() / 1000, UTC)
     usage = x509.KeyUsage(True, False, False, False, False, is_authority, is_authority, False, False)
     builder = (
         x509.CertificateBuilder()

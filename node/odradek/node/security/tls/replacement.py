@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import ssl
 from contextlib import suppress
-from datetime import UTC, datetime
 
 from cryptography import x509
 
+from odradek.common.clock import wall_ms
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security.tls.contexts import TlsContexts
 
@@ -20,7 +20,7 @@ def check_replacement(
     if old.chain and old.chain != new.chain:
         if not new.chain:
             raise ConfigError(f"the key store of the listener {listener} cannot be removed")
-        if (end := new.chain[0].details.not_valid_after_utc) < datetime.now(UTC):
+        if (end := new.chain[0].details.not_valid_after_utc).timestamp() * 1000 < wall_ms():
             raise ConfigError(f"the new certificate expired on {end:%Y-%m-%d}")
         if compares_names:
             _check_names(config, old.chain[0].details, new.chain[0].details)

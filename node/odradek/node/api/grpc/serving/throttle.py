@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 import types
 from collections.abc import Awaitable, Generator
-from time import perf_counter
 from typing import Any, Final, TypeVar
 
 from grpc import StatusCode
 
+from odradek.common.clock import perf_counter
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.quotas.buckets import QuotaType

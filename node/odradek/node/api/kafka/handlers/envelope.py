@@ -6,10 +6,10 @@ A request in an Envelope runs as if its client had connected here, with its prin
 from __future__ import annotations
 
 from dataclasses import replace
-from time import perf_counter_ns
 from typing import Final
 
 from odradek.common import slices
+from odradek.common.clock import perf_counter_ns
 from odradek.common.durations import SUM
 from odradek.common.slices import Steps
 from odradek.node.api.kafka.error_codes import for_client

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from odradek.node.runtime.clock import elapsed_ms
+from odradek.common.clock import elapsed_ms
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the clock of Linux")
