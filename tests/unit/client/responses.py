@@ -37,6 +37,10 @@ def seeked(request_id, partition, offset, topic="t"):
     )
 
 
+def reset(partition, offset):
+    return pb.ConsumeResponse(reset=pb.Reset(topic="t", partition=partition, offset=offset))
+
+
 def committed(request_id, *outcomes, topic="t"):
     """Partitions with the reason why they were not committed, or an empty one."""
     response = pb.ConsumeResponse()

@@ -21,7 +21,13 @@ from odradek.client.consumer.config import TOPICS_ARE_A_LIST, ConsumerConfig
 from odradek.client.consumer.exactly_once import ExactlyOnceState
 from odradek.client.consumer.state import ConsumerState, RebalanceEvent
 from odradek.client.consumer.stream import ConsumeStream
-from odradek.client.errors import CallTimeoutError, ClosedError, DeserializationError, InvalidRequestError
+from odradek.client.errors import (
+    CallTimeoutError,
+    ClosedError,
+    CommitFailedError,
+    DeserializationError,
+    InvalidRequestError,
+)
 from odradek.client.event_loop import check_loop, check_process, let_others_run, steady_ms
 from odradek.client.records import (
     ConsumerRecord,
@@ -43,6 +49,12 @@ IDLE_RELEASE_S: Final = 5.0
 batch before it commits. The limit does not apply to a program that is known to process records in the background."""
 SLOW_REBALANCE_S: Final = 10.0
 """A consumer that holds up a rebalance for so long logs a warning."""
+COORDINATOR_WAIT_MS: Final = 60_000
+"""How long `commit` is repeated while the group has no coordinator: Kafka's `default.api.timeout.ms`."""
+_COMMIT_PAUSE_S: Final = 0.1
+_COORDINATOR_MOVES: Final = frozenset(
+    {"COORDINATOR_NOT_AVAILABLE", "COORDINATOR_LOAD_IN_PROGRESS", "NOT_COORDINATOR", "REQUEST_TIMED_OUT"}
+)
 _NOT_STARTED: Final = (
     "the consumer is not started: use `async with Consumer(...) as consumer`, or call start()"
 )
@@ -104,7 +116,8 @@ class Consumer(Generic[V, K]):
       and reconnects within 2 seconds keeps its partitions.
     * `offset_reset` ("earliest"): where to start if the group has no committed offset, or if that offset is outside the
       partition. "earliest" starts at the oldest record, and "latest" reads only new records. With "none", the consumer
-      raises OffsetOutOfRangeError instead.
+      raises OffsetOutOfRangeError instead. The group stores where "latest" starts, even without `auto_commit`. The
+      consumer logs a warning when it leaves an offset that is outside the partition.
     * `auto_commit` (True): the consumer acknowledges (marks as processed) the records that it has returned. It does so
       when you ask for more records, or leave the `async with` block without an exception. With False, call
       `acknowledge` or `commit` yourself. Use False if other tasks or threads process the records, because a crash could
@@ -343,16 +356,28 @@ class Consumer(Generic[V, K]):
         commits all records that the consumer has returned. To choose the offsets yourself, pass the offset of the next
         record to read for each partition.
 
-        Raises CommitFailedError if the cluster rejects an offset, and InvalidRequestError if the consumer has no group.
-        Raises CallTimeoutError after `timeout_ms`, but the commit may still succeed later.
+        The call waits while a node restarts or the group's coordinator moves. Raises CommitFailedError if the cluster
+        rejects an offset, or if the group has no coordinator for a minute. Raises InvalidRequestError if the consumer
+        has no group. Raises CallTimeoutError after `timeout_ms`, but the commit may still succeed later.
         """
         self._check_group()
         self._note_background_work()
         self._check_open()
-        promise: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._state.commit(offsets, promise)
-        self._send_due()
-        await self._outcome("commit", promise, timeout_ms, steady_ms())
+        loop, begun_ms = asyncio.get_running_loop(), steady_ms()
+        promise: asyncio.Future[None] = loop.create_future()
+        wanted = self._state.commit(offsets, promise)
+        while True:
+            self._send_due()
+            try:
+                return await self._outcome("commit", promise, timeout_ms, begun_ms)
+            except CommitFailedError as error:
+                is_moving = _COORDINATOR_MOVES.issuperset(error.failed.values())
+                if not is_moving or steady_ms() - begun_ms >= COORDINATOR_WAIT_MS:
+                    raise
+            await asyncio.sleep(_COMMIT_PAUSE_S)
+            self._check_open()
+            promise = loop.create_future()
+            self._state.commit_again(wanted, promise)
 
     async def transact(self, records: Iterable[OutputRecord]) -> bool:
         """Write up to 10,000 `records` and commit the consumed offsets in one transaction. Needs `exactly_once`.

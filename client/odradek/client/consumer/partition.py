@@ -35,6 +35,7 @@ class TopicPartitionState:
         "is_paused",
         "position",
         "reached",
+        "reset",
         "seek",
         "tp",
     )
@@ -48,6 +49,8 @@ class TopicPartitionState:
         """The furthest offset that the program had read or committed before any of its seeks."""
         self.gap = _NO_GAP
         """The latest range of offsets that the position skipped: transaction markers, aborted or compacted records."""
+        self.reset: tuple[int, int] | None = None
+        """After an offset reset since the last seek: the offset that was out of range, and the one that replaced it."""
         self.high_watermark = -1
         self.is_paused = False
         self.has_dropped = False
@@ -65,6 +68,15 @@ class TopicPartitionState:
     def past_gap(self, offset: int) -> int:
         """Advance `offset` to the end of the latest skipped range (markers, aborted records) if it lies in it."""
         return self.gap.stop if offset in self.gap else offset
+
+    def past_reset(self, offset: int) -> int:
+        """Replace an offset that a reset has left behind. Committing it would cause a second reset, and a loss."""
+        if self.reset is None:
+            return offset
+        out_of_range, chosen = self.reset
+        is_deleted = 0 <= offset <= out_of_range < chosen
+        is_truncated = max(chosen, self.fetched) < offset <= out_of_range
+        return chosen if is_deleted or is_truncated else offset
 
     def skip_to(self, offset: int) -> None:
         self.gap = range(
@@ -138,7 +150,7 @@ class FetchBuffer:
             progress.has_dropped = True
             return
         progress.fetched = skipped.offset
-        last = next((chunk for chunk in reversed(self._chunks) if chunk.progress is progress), None)
+        last = self._last_chunk(progress)
         if last is None:
             progress.skip_to(skipped.offset)
         else:
@@ -157,8 +169,14 @@ class FetchBuffer:
     def move(self, progress: TopicPartitionState, offset: int) -> None:
         """Apply an offset reset: new records begin at `offset`, and those already buffered are handed out first."""
         progress.fetched, progress.gap = offset, _NO_GAP
-        if not any(chunk.progress is progress for chunk in self._chunks):
+        last = self._last_chunk(progress)
+        if last is None:
             progress.position = offset
+        else:
+            last.skips_to = offset
+
+    def _last_chunk(self, progress: TopicPartitionState) -> _Chunk | None:
+        return next((chunk for chunk in reversed(self._chunks) if chunk.progress is progress), None)
 
     def clear(self) -> None:
         for chunk in self._chunks:

@@ -19,6 +19,7 @@ group waits for the work in progress, and not for the buffer.
 
 from __future__ import annotations
 
+import logging
 from asyncio import Future
 from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
@@ -35,6 +36,8 @@ _NO_GENERATION: Final = -1
 _DELETED: Final = "UNKNOWN_TOPIC_OR_PARTITION"
 
 EventKind: TypeAlias = Literal["assigned", "revoked"]
+
+log = logging.getLogger("odradek.client.consumer")
 
 
 class RebalanceEvent(NamedTuple):
@@ -162,7 +165,7 @@ class ConsumerState:
         return progress is None or offset > max(progress.position, progress.reached)
 
     def _acknowledge(self, progress: TopicPartitionState, offset: int, now_ms: int) -> None:
-        offset = progress.past_gap(offset)
+        offset = progress.past_gap(progress.past_reset(offset))
         if progress.acknowledged is not None and offset <= progress.acknowledged:
             return
         progress.acknowledged = offset
@@ -170,9 +173,11 @@ class ConsumerState:
         if self._unsent_since_ms is None:
             self._unsent_since_ms = now_ms
 
-    def commit(self, offsets: Mapping[TopicPartition, int] | None, promise: Future[Any]) -> None:
+    def commit(
+        self, offsets: Mapping[TopicPartition, int] | None, promise: Future[Any]
+    ) -> dict[TopicPartition, int]:
         """Queue a commit of `offsets`; by default of the acknowledged records, or of all that were handed out if the
-        program never acknowledges. The future `promise` completes with None or CommitFailedError."""
+        program never acknowledges. Returns the offsets. The future `promise` gets None or CommitFailedError."""
         if offsets is None:
             self._commits_handed = not self._config.auto_commit
             wanted = {
@@ -185,19 +190,29 @@ class ConsumerState:
             }
         if not wanted:
             promise.set_result(None)
-            return
+            return wanted
         if offsets and any(self._is_of_deleted_topic(*one) for one in wanted.items()):
             promise.set_exception(CommitFailedError(dict.fromkeys(wanted, _DELETED)))
-            return
+            return wanted
         for tp, offset in wanted.items():
             progress = self._partitions.get(tp)
             if progress is not None:
-                wanted[tp] = progress.acknowledged = progress.past_gap(offset)
+                wanted[tp] = progress.acknowledged = progress.past_gap(progress.past_reset(offset))
                 self._unsent.pop(progress, None)
         request_id = self._next_id()
         self._commits[request_id] = (wanted, promise)
         if self._is_assigned:
             self._outbox.append(_commit_request(request_id, wanted))
+        return wanted
+
+    def commit_again(self, offsets: Mapping[TopicPartition, int], promise: Future[Any]) -> None:
+        """Repeat a commit that failed, without undoing what the program has acknowledged or committed since."""
+        newest = dict(offsets)
+        for tp in offsets:
+            progress = self._partitions.get(tp)
+            if progress is not None and progress.acknowledged is not None:
+                newest[tp] = progress.acknowledged
+        self.commit(newest, promise)
 
     def _commit_offset(self, progress: TopicPartitionState) -> int | None:
         if progress in self._leaving and not self.owes_release:
@@ -213,6 +228,7 @@ class ConsumerState:
         progress = self.progress(tp)
         progress.reached = max(progress.reached, progress.position, progress.acknowledged or UNKNOWN)
         progress.acknowledged, progress.gap = None, range(0)
+        progress.reset = None
         self._unsent.pop(progress, None)
         self._handed.pop(progress, None)
         if position.kind == "offset":
@@ -271,6 +287,7 @@ class ConsumerState:
         self._leaving = set()
         for progress in self._partitions.values():
             progress.has_dropped = False
+            progress.position = progress.fetched = progress.past_reset(progress.position)
         return False
 
     def on_response(self, response: pb.ConsumeResponse) -> None:
@@ -293,9 +310,39 @@ class ConsumerState:
         elif kind == "seeked":
             self._on_seeked(response.seeked)
         elif kind == "reset":
-            moved = self._partitions.get(TopicPartition(response.reset.topic, response.reset.partition))
-            if moved is not None and moved.seek is None:
-                self._buffer.move(moved, response.reset.offset)
+            self._on_reset(response.reset)
+
+    def _on_reset(self, reset: pb.Reset) -> None:
+        """Move to the offset that the node has chosen, because the position was unknown or out of range."""
+        progress = self._partitions.get(TopicPartition(reset.topic, reset.partition))
+        if progress is None or progress.seek is not None:
+            return
+        before = progress.fetched
+        if before != UNKNOWN:
+            log.warning(
+                "partition %d of topic %s has no offset %d: the consumer %s to offset %d",
+                reset.partition,
+                reset.topic,
+                before,
+                "skips" if reset.offset > before else "goes back",
+                reset.offset,
+            )
+        if reset.offset < before:
+            self._rewind(progress, reset.offset)
+        self._buffer.move(progress, reset.offset)
+        progress.reset = before, reset.offset
+        # After a seek or a step back, the group may still have a valid offset with unprocessed records behind it.
+        if reset.offset > before and progress.reached == UNKNOWN:
+            self._commit_starts({progress.tp: reset.offset})
+
+    def _rewind(self, progress: TopicPartitionState, offset: int) -> None:
+        """Forget what was read from `offset` on, because other records will get those offsets."""
+        if offset < progress.position:
+            self._credit_due += self._buffer.drop(progress)
+        if progress.acknowledged is not None:
+            progress.acknowledged = min(progress.acknowledged, offset)
+        if progress in self._handed:
+            self._handed[progress] = min(self._handed[progress], offset)
 
     def _on_skipped(self, skipped: pb.Skipped) -> None:
         """Advance over offsets without records, and acknowledge them if all before is done, so that the lag is 0."""
@@ -344,9 +391,9 @@ class ConsumerState:
         paused = [one for one in self._partitions.values() if one.is_paused]
         if paused:
             self._outbox.append(_pause_request(paused))
+        self._commit_starts(gained)
         if is_first:
             self._repeat_requests(recreated)
-        self._commit_starts(gained)
         if lost or gained or was_revoking or not self._partitions:
             self._events.append(RebalanceEvent("assigned", tuple(starts)))
 
@@ -385,7 +432,7 @@ class ConsumerState:
         return assigned.group_protocol == pb.GROUP_PROTOCOL_CONSUMER and offset <= progress.reached
 
     def _commit_starts(self, gained: Mapping[TopicPartition, int]) -> None:
-        """Commit where new partitions start, or a reconnect would reset to "latest" again and skip records."""
+        """Commit where partitions start with "latest". A node before release 0.6.0 does not do that by itself."""
         known = {tp: offset for tp, offset in gained.items() if offset != UNKNOWN}
         if known and self._config.is_member and self._config.offset_reset == "latest":
             self._outbox.append(_commit_request(self._next_id(), known))

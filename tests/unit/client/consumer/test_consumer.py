@@ -13,6 +13,7 @@ from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import (
     CallTimeoutError,
     ClosedError,
+    CommitFailedError,
     DeserializationError,
     FencedError,
     InvalidRequestError,
@@ -394,6 +395,21 @@ async def test_commit_and_seek_have_timeouts():
             await consumer.seek(T0, 7, timeout_ms=20)
         await end.say(seeked((await end.hears("seek")).seek.request_id, 0, 7), records(0, [7]))
         assert (await anext(consumer)).offset == 7
+
+
+async def test_a_commit_is_repeated_while_the_coordinator_moves_and_undoes_no_later_one():
+    async with reading(group_id="g") as (consumer, end, _):
+        await end.say(assigned((0, 0)), records(0, [0]))
+        await anext(consumer)
+        commits = [asyncio.create_task(consumer.commit({T0: offset})) for offset in (1, 2)]
+        first, second = [(await end.hears("commit")).commit.request_id for _ in commits]
+        await end.say(committed(first, (0, "NOT_COORDINATOR")), committed(second, (0, "")))
+        again = (await end.hears("commit")).commit
+        assert again.offsets[0].offset == 2
+        await end.say(committed(again.request_id, (0, "ILLEGAL_GENERATION")))
+        with pytest.raises(CommitFailedError, match="ILLEGAL_GENERATION"):
+            await commits[0]
+        await commits[1]
 
 
 async def test_another_event_loop_gets_no_record():

@@ -1,6 +1,6 @@
 import pytest
 from tests.unit.client.promises import Told
-from tests.unit.client.responses import assigned, committed, records, revoking, seeked
+from tests.unit.client.responses import assigned, committed, records, reset, revoking, seeked
 
 from odradek.client.consumer.config import ConsumerConfig
 from odradek.client.consumer.state import ACKNOWLEDGE_DELAY_MS, ConsumerState
@@ -455,3 +455,43 @@ def test_without_a_group_a_successor_is_read_from_its_start_unless_it_may_have_b
         state.on_disconnected()
         state.on_response(assigned((0, 9), topic_id=topic_id))
     assert told(state) == [seek]
+
+
+# -- offset resets
+
+
+def test_a_reset_is_logged_and_committed_and_no_commit_goes_back_to_deleted_records(caplog):
+    state = member(assigned((0, 3)), records(0, [3, 4]), offset_reset="latest", auto_commit=False)
+    assert take(state) == [3, 4] and told(state) == ["commit #1 0:3"]
+    state.on_response(reset(0, 20))
+    state.commit(None, Told())
+    assert told(state) == ["commit #2 0:20", "commit #3 0:20"]
+    assert caplog.messages == ["partition 0 of topic t has no offset 5: the consumer skips to offset 20"]
+
+
+def test_a_reset_after_a_seek_leaves_the_offset_of_the_group():
+    state = member(assigned((0, 15)), offset_reset="latest")
+    state.seek(T0, Position.at(0), Told())
+    state.on_response(seeked(2, 0, 0))
+    told(state)
+    state.on_response(reset(0, 20))
+    assert told(state) == []
+
+
+def test_offsets_that_were_truncated_are_acknowledged_anew():
+    state = member(assigned((0, 7)), records(0, [7, 8]))
+    take(state)
+    state.acknowledge_handed(0)
+    told(state, 1000)
+    state.on_response(reset(0, 2))
+    state.on_response(records(0, [2]))
+    assert take(state) == [2]
+    state.acknowledge_handed(1000)
+    assert told(state, 2000) == ["acknowledge 0:2"]
+
+
+def test_the_next_stream_does_not_go_back_before_a_reset():
+    state = member(assigned((0, 3)), records(0, [3, 4]), reset(0, 20), offset_reset="latest")
+    state.on_disconnected()
+    state.on_response(assigned((0, 20)))
+    assert told(state) == [] and state.progress(T0).position == 20

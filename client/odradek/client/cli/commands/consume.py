@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
+from collections.abc import Sequence
 from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
@@ -228,6 +229,10 @@ async def _consume(options: argparse.Namespace, decoder: RecordDecoder | None) -
         reads["on_revoked"] = before_others_read_on
     elif options.group:
         reads["on_revoked"] = lambda _: consumer.release()
+        if spec.kind == "end":  # the group would store where "latest" begins
+            seen: set[TopicPartition] = set()
+            reads["offset_reset"] = "earliest"
+            reads["on_assigned"] = lambda assigned: _seek_ends(options, consumer, assigned, seen)
     async with Consumer(
         servers, client_id=client_id, security=security, isolation_level=options.isolation_level, **reads
     ) as consumer:
@@ -242,6 +247,30 @@ async def _consume(options: argparse.Namespace, decoder: RecordDecoder | None) -
                 _acknowledge(consumer, output.begun())
             raise
     return exits.OK
+
+
+async def _seek_ends(
+    options: argparse.Namespace,
+    consumer: Consumer,
+    assigned: Sequence[TopicPartition],
+    seen: set[TopicPartition],
+) -> None:
+    """Go to the end of each partition that is not `seen` yet, unless the group has a valid offset there."""
+    from odradek.client.records import Position, TopicPartition
+
+    fresh = [tp for tp in assigned if tp not in seen]
+    seen.update(fresh)
+    if not fresh:
+        return
+    async with open_admin(options) as admin:
+        offsets = admin.list_group_offsets(options.group)
+        committed = {TopicPartition(one.topic, one.partition): one.offset async for one in offsets}
+        starts = await admin.list_offsets(dict.fromkeys(fresh, Position.earliest()))
+        ends = await admin.list_offsets(dict.fromkeys(fresh, Position.latest()))
+    for tp in fresh:
+        is_valid = starts[tp] <= committed.get(tp, -1) <= ends[tp]
+        if not is_valid and tp in consumer.assignment:
+            await consumer.seek(tp, Position.latest())
 
 
 def _acknowledge(consumer: Consumer, records: list[ConsumerRecord]) -> None:

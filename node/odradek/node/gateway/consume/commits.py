@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 from odradek.common.slices import Steps, run
 from odradek.node.controller.controller import Controller
-from odradek.node.gateway.consume.membership import GroupMembership
+from odradek.node.gateway.consume.membership import COORDINATOR_WAIT_S, GroupMembership
 from odradek.node.gateway.consume.progress import ConsumeProgress, Progress, tick
 from odradek.node.gateway.consume.subscription import (
     REQUEST_TIMEOUT_S,
@@ -22,11 +22,13 @@ from odradek.node.gateway.partition_requests import drained, use_topic_ids
 from odradek.node.net.liveness import ClientLiveness
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, Router, after
+from odradek.proto.kafka.error_responses import with_errors
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetCommitResponse
 from odradek.v1 import record_service_pb2 as pb
 
 RETRY_FOR_S: Final = 5.0
+"""How long a commit is retried if no client waits for its result. One that waits gets `COORDINATOR_WAIT_S`."""
 _BEFORE_END_S: Final = 1.0
 _WITH_TOPIC_IDS: Final = 10
 _KNOWN_AS: Final = {
@@ -35,6 +37,12 @@ _KNOWN_AS: Final = {
 }
 """Clients know one name for a lost partition, and one for a missing topic."""
 _FINAL: Final = frozenset((ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
+_MOVED: Final = (
+    ErrorCode.COORDINATOR_NOT_AVAILABLE,
+    ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+    ErrorCode.NOT_COORDINATOR,
+    ErrorCode.REQUEST_TIMED_OUT,
+)
 _Offset = tuple[str, int, int, str]
 """An offset to commit: topic, partition, offset and metadata."""
 _Held = tuple[ConsumeProgress | None, int]
@@ -64,10 +72,12 @@ class Committer:
         self._tasks: set[asyncio.Task[None]] = set()
         self._turn = asyncio.Lock()
         self._is_over = False
+        self._is_client_gone = False
         self._generation = -1
 
     async def commit(self, asked: pb.Commit) -> pb.ConsumeResponse:
-        """Make one attempt at the client's explicit commit, and return the response for the client."""
+        """Make the client's explicit commit, with retries while the coordinator moves. Returns the response."""
+        give_up_s = after(COORDINATOR_WAIT_S)
         message = pb.ConsumeResponse(committed=pb.Committed(request_id=asked.request_id))
         results, asked_at = message.committed.partitions, tick()
         # Partitions without a known topic id go in a request of their own, or all would go by name.
@@ -87,7 +97,8 @@ class Committer:
                     and self._subscription.is_visible(one.topic)
                 ):
                     result.reason = ErrorCode.ILLEGAL_GENERATION.name
-                offset = one.topic, one.partition, one.offset, one.metadata
+                next_offset = one.offset if progress is None else progress.past_reset(one.offset)
+                offset = one.topic, one.partition, next_offset, one.metadata
                 if not result.reason and self._topic_id(one.topic, one.partition) is None:
                     by_name[at] = offset
                 yield None if result.reason or at in by_name else offset
@@ -99,13 +110,32 @@ class Committer:
                 yield
 
         async with self._turn:
-            await run(add_errors(iter(await self._send(own(), asked_at)), is_by_name=False))
+            errors = await self._send(own(), asked_at, give_up_s)
+            await run(add_errors(iter(errors), is_by_name=False))
             if by_name:
-                await run(add_errors(iter(await self._send(by_name.values(), asked_at)), is_by_name=True))
+                errors = await self._send(by_name.values(), asked_at, give_up_s)
+                await run(add_errors(iter(errors), is_by_name=True))
         return message
 
-    async def _send(self, offsets: Iterable[_Offset | None], asked_at: int) -> list[ErrorCode]:
-        """Send one OffsetCommit, and return each offset's error code. A None in `offsets` only yields to the loop."""
+    async def store_chosen(self, partitions: Sequence[ConsumeProgress]) -> list[ErrorCode]:
+        """Make one attempt to commit the offsets that the reset policy has chosen. Returns each one's error code."""
+        async with self._turn:
+            # Without a generation, an empty group would accept this commit over that of a later member.
+            if self._membership is not None and self._membership.was_lost:
+                return [ErrorCode.ILLEGAL_GENERATION] * len(partitions)
+            errors = await self._send_chosen(partitions)
+            for one, error in zip(partitions, errors, strict=True):
+                if error is ErrorCode.NONE:
+                    one.committed = one.chosen
+            return errors
+
+    async def _send_chosen(self, partitions: Sequence[ConsumeProgress]) -> list[ErrorCode]:
+        return await self._send(((one.topic, one.index, one.chosen, "") for one in partitions), tick())
+
+    async def _send(
+        self, offsets: Iterable[_Offset | None], asked_at: int, give_up_s: float = 0.0
+    ) -> list[ErrorCode]:
+        """Send an OffsetCommit, and return each offset's error code. A None in `offsets` only yields to the loop."""
         request = OffsetCommitRequest(group_id=self._subscription.group_id)
         if self._membership is not None:
             request.generation_id_or_member_epoch = min(self._generation, self._membership.generation)
@@ -117,13 +147,27 @@ class Committer:
         version = _WITH_TOPIC_IDS if await run(use_topic_ids(request.topics, self._topic_id)) else None
         if self._membership is not None and self._membership.is_incremental and self._membership.was_lost:
             return [ErrorCode.ILLEGAL_GENERATION] * len(held)
-        try:
-            response = await self._router.attempt(
-                self._context, request, after(REQUEST_TIMEOUT_S), version=version
-            )
-        except NoAnswerError:
+        response = await self._ask(request, version, give_up_s)
+        if response is None:
             return [ErrorCode.COORDINATOR_NOT_AVAILABLE] * len(held)
         return await run(_note_committed(held, asked_at, response))
+
+    async def _ask(
+        self, request: OffsetCommitRequest, version: int | None, give_up_s: float
+    ) -> OffsetCommitResponse | None:
+        """Return the coordinator's response, if any. While it moves, repeat the request until `give_up_s`.
+
+        The request keeps its generation, so the group rejects it if the partitions have changed hands meanwhile."""
+        while True:
+            response: OffsetCommitResponse | None = None
+            with suppress(NoAnswerError):
+                deadline = after(REQUEST_TIMEOUT_S)
+                response = await self._router.attempt(self._context, request, deadline, version=version)
+            if after(0) >= give_up_s or self._is_client_gone:
+                return response
+            if response is not None and not await run(with_errors(response, _MOVED)):
+                return response
+            await asyncio.sleep(RETRY_PAUSE_S)
 
     def _add(self, request: OffsetCommitRequest, offsets: Iterable[_Offset | None]) -> Steps[list[_Held]]:
         topics, held = request.topics, []
@@ -157,7 +201,8 @@ class Committer:
 
     def acknowledge(self, progress: ConsumeProgress, offset: int) -> None:
         """Note that the client has processed all records before `offset`, and schedule a commit."""
-        if (offset := progress.past_gap(offset)) > progress.acknowledged:
+        offset = progress.past_gap(progress.past_reset(offset))
+        if offset > progress.acknowledged:
             progress.acknowledged = offset
             self._commit_later()
 
@@ -172,6 +217,7 @@ class Committer:
     def on_client_gone(self) -> None:
         """Keep delayed commits from undoing those of the client's next stream. For a group member, its generation does
         that."""
+        self._is_client_gone = True
         if self._membership is None:
             self._liveness.end()
 
@@ -186,7 +232,8 @@ class Committer:
     async def commit_all(self, *, is_last: bool = False) -> bool:
         """Commit what is acknowledged, with retries while the coordinator moves. Returns whether that succeeded."""
         self._is_over |= is_last
-        deadline = after(RETRY_FOR_S)
+        is_awaited = is_last and not self._is_client_gone
+        deadline = after(COORDINATOR_WAIT_S if is_awaited else RETRY_FOR_S)
         while errors := await self._commit_acknowledged():
             if not any(error.retriable for error in errors) or after(0) > deadline:
                 return False

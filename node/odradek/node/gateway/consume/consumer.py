@@ -204,6 +204,7 @@ class StreamConsumer:
         """
         self._waking = waking
         await run(self._check_access())
+        await run(self._positions.note_first_topics())
         if self.subscription.assigned:
             await run(self._count_assigned())
             self._raise_failure()

@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 
 from odradek.common.slices import Steps, collect, run
 from odradek.node.gateway.consume.commits import Committer
-from odradek.node.gateway.consume.progress import tick
+from odradek.node.gateway.consume.progress import ConsumeProgress, tick
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S, ConsumeError
 from odradek.node.gateway.publish import PublishCommand, PublishError, PublishService
 from odradek.node.gateway.transactions import (
@@ -96,8 +96,16 @@ class TransactionalCommitter(Committer):
             raise ConsumeError(ErrorCode.ILLEGAL_GENERATION, "transact: some inputs are acknowledged already")
         return offsets
 
+    async def _send_chosen(self, partitions: Sequence[ConsumeProgress]) -> list[ErrorCode]:
+        offsets = [(one.topic, one.index, one.chosen) for one in partitions]
+        try:
+            await self._commit(self._member, offsets, (), tick())
+        except ConsumeError as failure:
+            return [failure.error] * len(partitions)
+        return [ErrorCode.NONE] * len(partitions)
+
     async def _send(
-        self, offsets: Iterable[tuple[str, int, int, str] | None], asked_at: int
+        self, offsets: Iterable[tuple[str, int, int, str] | None], asked_at: int, give_up_s: float = 0.0
     ) -> list[ErrorCode]:
         """Commit offsets that only advance past markers and aborted records. A failure is harmless, and is ignored."""
         member = self._member

@@ -1,8 +1,14 @@
-"""Finds the offset at which a Consume stream starts to read each partition."""
+"""Finds the offset at which a Consume stream starts to read each partition.
+
+An offset that the reset policy chooses is committed before the stream announces it or delivers a record. Otherwise
+the group's next stream would choose again, and skip what this one has delivered. Kafka's consumer leaves that to its
+next automatic commit.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
@@ -11,6 +17,7 @@ from odradek.node.controller.controller import Controller
 from odradek.node.gateway.consume.commits import Committer
 from odradek.node.gateway.consume.progress import ConsumeProgress
 from odradek.node.gateway.consume.subscription import (
+    EARLIEST,
     LATEST,
     REQUEST_TIMEOUT_S,
     RETRY_PAUSE_S,
@@ -30,6 +37,15 @@ from odradek.proto.kafka.messages.offsets import OffsetFetchRequest, OffsetFetch
 ELECTION_WAIT_S: Final = 15.0
 """How long to wait for a leader or coordinator. Then the stream ends, and its client tries another node."""
 _WITH_TOPIC_IDS: Final = 10
+_OUTDATED: Final = (
+    ErrorCode.REBALANCE_IN_PROGRESS,
+    ErrorCode.ILLEGAL_GENERATION,
+    ErrorCode.UNKNOWN_MEMBER_ID,
+    ErrorCode.FENCED_INSTANCE_ID,
+)
+"""A member whose commit gets one of these errors is about to rejoin its group, or to fail."""
+
+log = logging.getLogger(__name__)
 
 
 class PositionFinder:
@@ -49,6 +65,18 @@ class PositionFinder:
         self._context = context
         self._subscription = subscription
         self._is_any_missing = False
+        self._first_topics: dict[str, tuple[bytes, int]] = {}
+        """With the reset policy LATEST: the id and partition count of each subscribed topic when the stream began."""
+
+    def note_first_topics(self) -> Steps[None]:
+        if self._subscription.offset_reset != LATEST:
+            return
+        image = self._controller.image
+        # A topic is not new just because the client gets the permission to see it later.
+        for name in (yield from self._subscription._replace(is_visible=bool).matching(image)):
+            if (topic := image.topic(name)) is not None:
+                self._first_topics[name] = topic.topic_id, len(topic.partitions)
+            yield
 
     async def find(self, fresh: Sequence[ConsumeProgress]) -> None:
         """Set the positions of newly assigned partitions. Any whose leader is unavailable are retried later."""
@@ -78,37 +106,120 @@ class PositionFinder:
     async def find_missing(self, partitions: Iterable[ConsumeProgress]) -> list[ConsumeProgress]:
         """Apply `offset_reset` to the partitions without a position, and return those that got one.
 
-        Each leader is asked once, so that a partition without a leader does not hold up the others.
+        Each step is tried once, so that a partition without a leader does not hold up the others.
         """
-        timestamp = self._subscription.offset_reset
-        if timestamp is None or not self._is_any_missing:
+        if self._subscription.offset_reset is None or not self._is_any_missing:
             return []
-        now_s = after(0)
         missing = [
             one for one in await run(collect(one if one.position < 0 else None for one in partitions)) if one
         ]
-        found = await self._list_offsets((one.key, timestamp) for one in missing if one.retry_at_s <= now_s)
+        now_s = after(0)
+        due = [one for one in missing if one.retry_at_s <= now_s]
+        await self._choose([one for one in due if one.chosen == UNKNOWN_POSITION])
         positioned: list[ConsumeProgress] = []
+        for first in range(0, len(due), PARTITIONS_MAX):
+            positioned += await self._start_few(due[first : first + PARTITIONS_MAX])
+        self._is_any_missing = len(positioned) < len(missing)
+        return positioned
+
+    async def _choose(self, partitions: Sequence[ConsumeProgress]) -> None:
+        found = await self._list_offsets((one.key, self._edge_for(one)) for one in partitions)
 
         def apply() -> Steps[None]:
-            for one in missing:
-                if (listed := found.pop(one.key, None)) is not None:
-                    if _must_retry(listed):
-                        one.retry_at_s = after(RETRY_PAUSE_S)
-                    else:
-                        one.position = one.start = listed.offset
-                        positioned.append(one)
+            for one in partitions:
+                if not _must_retry(listed := found.pop(one.key)):
+                    one.choose(listed.offset)
                 yield
 
         await run(apply())
-        self._is_any_missing = len(positioned) < len(missing)
-        return positioned
+
+    def _edge_for(self, one: ConsumeProgress) -> int:
+        """Return EARLIEST or LATEST. A partition that is younger than the stream has only new records."""
+        if self._subscription.offset_reset == EARLIEST:
+            return EARLIEST
+        if self._subscription.assigned or one.out_of_range != UNKNOWN_POSITION:
+            return LATEST
+        topic_id, count = self._first_topics.get(one.topic, (None, 0))
+        return LATEST if one.topic_id == topic_id and one.index < count else EARLIEST
+
+    async def _start_few(self, partitions: Sequence[ConsumeProgress]) -> list[ConsumeProgress]:
+        """Move to the chosen offsets, once the group has those that it needs. Returns the partitions that moved."""
+        waiting = await self._store([one for one in partitions if self._may_need_storing(one)])
+
+        def apply() -> Steps[list[ConsumeProgress]]:
+            positioned = []
+            for one in partitions:
+                if one.chosen == UNKNOWN_POSITION or one.key in waiting:
+                    one.retry_at_s = after(RETRY_PAUSE_S)
+                else:
+                    one.position = one.start = one.chosen
+                    positioned.append(one)
+                    if one.out_of_range != UNKNOWN_POSITION:
+                        self._log_reset(one)
+                yield
+            return positioned
+
+        return await run(apply())
+
+    def _may_need_storing(self, one: ConsumeProgress) -> bool:
+        """Whether the group's next stream might begin after the chosen offset. It finds the oldest record again,
+        unless the partition has grown to a committed offset that was past its end."""
+        if not self._subscription.group_id or one.chosen == UNKNOWN_POSITION:
+            return False
+        return self._subscription.offset_reset == LATEST or one.chosen < one.out_of_range
+
+    async def _store(self, partitions: Sequence[ConsumeProgress]) -> set[TopicPartition]:
+        """Commit the chosen offsets where the group has no valid one. Returns the partitions to try again.
+
+        A valid offset stays: the records after it may be unprocessed, or another reader has just committed it."""
+        if not partitions:
+            return set()
+        committed = await self._committed(partitions)
+        starts = await self._list_offsets((key, EARLIEST) for key in committed)
+        ends = await self._list_offsets((key, LATEST) for key in committed)
+        waiting = {key for key in committed if _must_retry(starts[key]) or _must_retry(ends[key])}
+
+        def is_valid(one: ConsumeProgress) -> bool:
+            offset = committed.get(one.key)
+            if offset is None or offset == one.out_of_range:
+                return False
+            return starts[one.key].offset <= offset <= ends[one.key].offset
+
+        lacking = [one for one in partitions if one.key not in waiting and not is_valid(one)]
+        errors = await self._commits.store_chosen(lacking) if lacking else []
+        refusals = set()
+        for one, error in zip(lacking, errors, strict=True):
+            if error.retriable or (error in _OUTDATED and not self._subscription.assigned):
+                waiting.add(one.key)
+            elif error is not ErrorCode.NONE:
+                refusals.add(error.name)
+        if refusals:  # such a stream cannot commit at all, and may not want to
+            log.warning(
+                "group %s does not store where a stream starts to read: %s",
+                self._subscription.group_id,
+                ", ".join(sorted(refusals)),
+            )
+        return waiting
+
+    def _log_reset(self, one: ConsumeProgress) -> None:
+        group_id = self._subscription.group_id
+        log.warning(
+            "partition %d of topic %s has no offset %d: %s %s to offset %d",
+            one.index,
+            one.topic,
+            one.out_of_range,
+            f"group {group_id}" if group_id else "a stream without a group",
+            "skips" if one.chosen > one.out_of_range else "goes back",
+            one.chosen,
+        )
 
     def reset(self, one: ConsumeProgress, message: str) -> None:
         """Clear a position so that the offset reset policy applies. Raises OFFSET_OUT_OF_RANGE if that is NONE."""
         if self._subscription.offset_reset is None:
             raise ConsumeError(ErrorCode.OFFSET_OUT_OF_RANGE, f"{message}, and the offset reset is NONE")
+        out_of_range = one.position
         one.seek(UNKNOWN_POSITION)
+        one.out_of_range = out_of_range
         self._is_any_missing = True
 
     async def look_up(self, positions: Mapping[TopicPartition, SeekPosition]) -> dict[TopicPartition, int]:

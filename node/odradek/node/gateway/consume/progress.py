@@ -39,6 +39,10 @@ class ConsumeProgress:
     """The logical time (`tick`) of the last seek. The result of a commit from before it is ignored."""
     topic_id: bytes | None = None
     """None if this node did not know the topic yet."""
+    out_of_range: int = UNKNOWN_POSITION
+    """The offset that the partition did not have, if that caused a reset since the last seek."""
+    chosen: int = UNKNOWN_POSITION
+    """The offset that the reset policy chose since the last seek. It becomes the position once the group has it."""
 
     def is_of_deleted_topic(self, image: MetadataImage) -> bool:
         """Whether these offsets must not be used, because a new topic may have the name by now."""
@@ -57,6 +61,18 @@ class ConsumeProgress:
         """Advance `offset` to the fetch position if only markers, aborted records or gaps lie between them."""
         return self.position if 0 <= max(self.start, self.delivered) <= offset < self.position else offset
 
+    def past_reset(self, offset: int) -> int:
+        """Replace an offset that a reset has left behind. Committing it would cause a second reset, and a loss."""
+        if self.chosen == UNKNOWN_POSITION:
+            return offset
+        is_deleted = 0 <= offset <= self.out_of_range < self.chosen
+        is_truncated = max(self.chosen, self.delivered) < offset <= self.out_of_range
+        return self.chosen if is_deleted or is_truncated else offset
+
+    def choose(self, offset: int) -> None:
+        self.chosen = offset
+        self.acknowledged = self.past_reset(self.acknowledged)
+
     def seek(self, offset: int) -> None:
         self.position = self.start = offset
         if (
@@ -64,6 +80,7 @@ class ConsumeProgress:
         ):  # records before the new position stay acknowledged
             self.acknowledged = _NOTHING
         self.delivered = self.committed = _NOTHING
+        self.out_of_range = self.chosen = UNKNOWN_POSITION
         self.retry_at_s = 0.0
         self.moved_at = tick()
 

@@ -221,6 +221,39 @@ async def test_the_last_commit_waits_only_for_a_coordinator_that_moves(node, err
 
 
 @on_node
+async def test_a_commit_and_a_half_close_outlast_an_election(node):
+    client = await node.subscribe(group_id="g")
+    election = [E.NOT_COORDINATOR, TimeoutError(), *[E.COORDINATOR_LOAD_IN_PROGRESS] * 100]
+    node.errors["OffsetCommit"] = list(election)
+    await client.commit(7)
+    await sleep(11)
+    assert [one.partitions[0].reason for one in client.events("committed")] == [""]
+    node.errors["OffsetCommit"] = list(election)
+    await client.acknowledge(8)
+    assert await client.ending(None) is None and committed(node)[-1] == 9
+
+
+@pytest.mark.parametrize("error", [E.ILLEGAL_GENERATION, E.COORDINATOR_NOT_AVAILABLE])
+@on_node
+async def test_a_commit_fails_if_the_group_rejects_it_or_never_gets_a_coordinator(node, error):
+    client = await node.subscribe(group_id="g")
+    node.errors["OffsetCommit"] = [E.NOT_COORDINATOR, *[error] * 400]
+    await client.commit(7)
+    await sleep(31 if error.retriable else 1)
+    assert [one.partitions[0].reason for one in client.events("committed")] == [error.name]
+
+
+@on_node
+async def test_a_commit_is_not_repeated_after_its_stream_broke(node):
+    client = await node.subscribe(group_id="g")
+    node.errors["OffsetCommit"] = [E.NOT_COORDINATOR] * 5
+    await client.commit(7)
+    await client.ending(ConnectionError())
+    await sleep(1)
+    assert node.errors["OffsetCommit"]
+
+
+@on_node
 async def test_a_commit_from_before_a_seek_does_not_hide_later_acknowledgements(node):
     client = await node.subscribe(group_id="g")
     await client.commit(99)
