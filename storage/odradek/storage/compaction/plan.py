@@ -55,6 +55,8 @@ def _plan(log: PartitionLog, local: LocalLog, now_ms: int, may_purge: bool) -> S
             break
         if segment.next_offset > first_dirty:
             lag_ms = config.min_compaction_lag_ms
+            if lag_ms:
+                yield from local.segments.check_age(segment)
             if lag_ms and now_ms - local.summary(segment).max_timestamp < lag_ms:
                 break
             is_due |= not dirty_bytes and _is_overdue(log, local, segment, now_ms)

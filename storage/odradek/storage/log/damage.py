@@ -47,6 +47,7 @@ from odradek.proto.kafka.record_batch import (
 )
 from odradek.storage.directory.log_dir import LogDirectory
 from odradek.storage.segment.batch_positions import PREFIX_SIZE, measure
+from odradek.storage.segment.index_checks import is_true_position
 from odradek.storage.segment.segment import Chunk, Segment
 
 log = logging.getLogger(__name__)
@@ -124,9 +125,9 @@ def examine(segment: Segment, offset: int) -> tuple[list[tuple[int, BatchHeader]
     # Begin one index entry earlier, because a wrong leader epoch shows only between two other batches.
     entry = segment.offsets.lookup(offset)
     position = segment.offsets.position_before(entry - 1)
-    if not _is_indexed(segment, position):
+    if not is_true_position(segment.open(), segment.offsets, position):
         position = entry
-    if not _is_indexed(segment, position):
+    if not is_true_position(segment.open(), segment.offsets, position):
         segment.rebuild()
         position = segment.offsets.lookup(offset)
     end = measure(segment.open().pread(position, PREFIX_SIZE))[0] if position else segment.base_offset
@@ -148,14 +149,6 @@ def examine(segment: Segment, offset: int) -> tuple[list[tuple[int, BatchHeader]
             intact.append((position, header))
         position += header.size
     return intact, end if end < segment.next_offset else -1
-
-
-def _is_indexed(segment: Segment, position: int) -> bool:
-    """Whether the batch at the position of an index entry is the one that the entry names."""
-    data = segment.open().pread(position, PREFIX_SIZE)
-    return not position or (
-        len(data) == PREFIX_SIZE and segment.offsets.has_entry(measure(data)[1], position)
-    )
 
 
 def end_of_whole_batches(segment: Segment, position: int, limit: int = sys.maxsize) -> Steps[int]:

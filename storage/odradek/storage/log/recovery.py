@@ -383,7 +383,7 @@ class _Loader:
     def _store_indexes(self, closed: Segment) -> Steps[None]:
         closed.finish_indexes()
         closed.write_indexes()
-        if closed.size:  # retention trusts its last entry, and no later start checks this segment again
+        if closed.size:  # or every later load of this segment might have to rebuild it
             yield from self._sync(closed.index_paths[1])
 
     def _check_end(self, active: Segment) -> None:

@@ -160,7 +160,7 @@ def _scan(local: LocalLog, segment: Segment, offset: int) -> Iterator[tuple[int,
 def _find_in(
     local: LocalLog, segment: Segment, timestamp: int, start_offset: int
 ) -> Steps[TimestampOffset | None]:
-    first = max(start_offset, segment.base_offset, segment.times.lookup(timestamp))
+    first = max(start_offset, segment.offset_before_time(timestamp))
     for position, header in _scan(local, segment, first):
         if header.max_timestamp >= timestamp and header.last_offset >= start_offset:
             found = yield from _find_record(segment, position, header, timestamp, start_offset)

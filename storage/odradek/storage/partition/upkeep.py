@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -19,12 +19,15 @@ from odradek.storage.log.arrivals import summary_by_arrival
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.retention import NEVER, SegmentSummary, plan_retention
 from odradek.storage.partition.partition_log import PartitionLog
+from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.sizing import is_too_old
 
 logger = logging.getLogger(__name__)
 
 _TRUNCATION_MS: Final = 1000
 """How long retention stays away from a log that is being truncated."""
+
+_Summarize = Callable[[Segment], SegmentSummary]
 
 
 def maintain(log: PartitionLog, now_ms: int) -> Steps[int]:
@@ -61,7 +64,7 @@ def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[boo
     A failure or a crash between any two steps leaves a consistent log.
     """
     if log.is_retention_due:
-        config = None
+        config = log.config
         _close_old_segment(log, local, now_ms)
     elif log.offsets.log_start <= local.segments[0].base_offset:
         return True
@@ -69,12 +72,17 @@ def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[boo
         config = replace(log.config, retention_ms=-1, retention_bytes=-1)
     summaries: list[SegmentSummary] = []
     summary = partial(log.queue.summary, local, log.config, now_ms) if log.queue else local.summary
-    while len(summaries) < len(local.segments) - 1:  # the log may roll during a pause
-        summaries.append(summary(local.segments[len(summaries)]))
-        yield
-    summaries.append(summary(local.active))
+    retention_ms = config.retention_ms if config.is_deleted and not config.waits_for_queues else -1
+    while len(summaries) < len(local.segments):  # the log may roll during a pause
+        segment = local.segments[len(summaries)]
+        found = yield from _checked_summary(local, segment, summary, retention_ms, now_ms)
+        summaries.append(found)
+        if not found.is_overdue(retention_ms, now_ms):
+            retention_ms = -1  # no later segment goes by its age, so none needs the check
+        if segment is not local.active:
+            yield
     limit = local.end_offset if log.high_watermark < 0 else min(log.high_watermark, local.end_offset)
-    count = plan_retention(summaries, config or log.config, log.offsets.log_start, limit, now_ms)
+    count = plan_retention(summaries, config, log.offsets.log_start, limit, now_ms)
     if count == len(local.segments):
         local.drop_ahead()
         if local.prerequisites:
@@ -97,6 +105,22 @@ def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[boo
     return True
 
 
+def _checked_summary(
+    local: LocalLog, segment: Segment, summary: _Summarize, retention_ms: int, now_ms: int
+) -> Steps[SegmentSummary]:
+    """Describe a segment. If its time index makes it overdue, the batches must confirm that. Raises DiskError."""
+    found = summary(segment)
+    if segment.is_max_checked or not found.is_overdue(retention_ms, now_ms):
+        return found
+    yield from local.segments.check_age(segment)
+    found = summary(segment)
+    if segment.is_max_checked:
+        return found
+    # Damage hides some batches, but none of them was written after the file's last change.
+    modified_ms = local.log_dir.disk.stat(segment.log_path).modified_ms
+    return found._replace(max_timestamp=max(found.max_timestamp, modified_ms))
+
+
 def _close_old_segment(log: PartitionLog, local: LocalLog, now_ms: int) -> None:
     """Roll an active segment that has been open too long, so that newer records do not keep its first ones."""
     if local.ahead is not None or local.prerequisites:
@@ -112,9 +136,10 @@ def overdue_segments(log: PartitionLog, now_ms: int) -> Steps[list[SegmentSummar
     if local is None or index is None or not config.is_deleted:
         return []
     retention_ms = config.retention_ms if config.waits_for_queues else -1
-    summaries = (index.summary(local, config, now_ms, one) for one in local.segments if one.size)
-    committed = takewhile(lambda one: one.end_offset <= log.high_watermark, summaries)
-    return (yield from local.unless_changed(_beyond_limits(log, local, committed, retention_ms, now_ms), []))
+    committed = takewhile(lambda one: one.next_offset <= log.high_watermark, local.segments)
+    summary = partial(index.summary, local, config, now_ms)
+    finding = _beyond_limits(log, local, committed, summary, retention_ms, now_ms)
+    return (yield from local.unless_changed(finding, []))
 
 
 def retained_from(log: PartitionLog, now_ms: int) -> Steps[int]:
@@ -125,26 +150,33 @@ def retained_from(log: PartitionLog, now_ms: int) -> Steps[int]:
     config = log.config
     if local is None or log.queue is None or not config.is_deleted:
         return 0
-    summaries = (summary_by_arrival(local, one, config, now_ms) for one in local.segments if one.size)
-    old = yield from local.unless_changed(
-        _beyond_limits(log, local, summaries, config.retention_ms, now_ms), []
-    )
+    summary = partial(summary_by_arrival, local, config=config, now_ms=now_ms)
+    finding = _beyond_limits(log, local, local.segments, summary, config.retention_ms, now_ms)
+    old = yield from local.unless_changed(finding, [])
     return old[-1].end_offset if old else 0
 
 
 def _beyond_limits(
-    log: PartitionLog, local: LocalLog, summaries: Iterable[SegmentSummary], retention_ms: int, now_ms: int
+    log: PartitionLog,
+    local: LocalLog,
+    segments: Iterable[Segment],
+    summary: _Summarize,
+    retention_ms: int,
+    now_ms: int,
 ) -> Steps[list[SegmentSummary]]:
     """Return the first segments, as far as they are too old, or exceed a size limit that waits for queues."""
     config = log.config
     excess = local.segments.size - config.retention_bytes if config.size_waits_for_queues else 0
-    is_old = True
     found = []
-    for one in summaries:
+    for segment in segments:
+        if not segment.size:
+            continue
+        one = yield from _checked_summary(local, segment, summary, retention_ms, now_ms)
         excess -= one.size
-        is_old = is_old and one.is_overdue(retention_ms, now_ms)
-        if not is_old and excess < 0:
-            break
+        if not one.is_overdue(retention_ms, now_ms):
+            retention_ms = -1  # no later segment goes by its age
+            if excess < 0:
+                break
         found.append(one)
         yield
     return found

@@ -6,6 +6,7 @@ The data file holds batches as they were sent. To find the batch with an offset,
 3. the sparse index: headers are read from its entry on, for at most `index_interval_bytes` and one batch.
 
 A segment that is not used has no open file, and `size` and `max_timestamp` of a closed one are read when needed.
+An entry of an index file is checked before it is trusted (`index_checks`).
 `segments.must_roll` decides when a segment is full, `batch_validator` and `recovery` what is valid.
 Source: Kafka's LogSegment.
 """
@@ -16,6 +17,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
+from odradek.common.slices import Steps
 from odradek.proto.kafka.record_batch import (
     HEADER_SIZE,
     LOG_OVERHEAD,
@@ -39,6 +41,7 @@ from odradek.storage.segment import batch_positions
 from odradek.storage.segment.batch_order import BatchOrder
 from odradek.storage.segment.batch_positions import PREFIX_SIZE, WALK_BYTES, Read, measure
 from odradek.storage.segment.gaps import without_empty
+from odradek.storage.segment.index_checks import do_ends_match, is_false_time, is_newer, is_true_position
 from odradek.storage.segment.offset_index import ENTRY_SIZE as OFFSET_ENTRY_SIZE
 from odradek.storage.segment.offset_index import OffsetIndex
 from odradek.storage.segment.tail import MAX_BATCHES, Tail
@@ -116,6 +119,7 @@ class Segment:
         "first_timestamp",
         "is_irregular",
         "is_just_indexed",
+        "is_max_checked",
         "max_timestamp_offset",
         "next_offset",
         "path",
@@ -134,6 +138,8 @@ class Segment:
         self.weight: SegmentWeight | None = None
         self._size = -1  # not looked up yet
         self._max_timestamp = _UNKNOWN
+        self.is_max_checked = False
+        """Whether the largest timestamp is known from the batches, and not only from the time index."""
         self.max_timestamp_offset = base_offset
         self.first_timestamp: int | None = None
         self.created_ms: int | None = None
@@ -155,6 +161,7 @@ class Segment:
         segment = cls(disk, directory, base_offset, base_offset)
         segment._size = 0
         segment._max_timestamp = NO_TIMESTAMP
+        segment.is_max_checked = True
         segment.created_ms = now_ms
         segment.reset_indexes()
         return segment
@@ -182,16 +189,35 @@ class Segment:
         return self._max_timestamp
 
     def _look_up_max_timestamp(self) -> None:
-        _, times_path = self.index_paths
-        data = self._read_or_empty(times_path)
-        entry = TimeIndex.decode_entry(self.base_offset, data[-TIME_ENTRY_SIZE:])
-        if entry is None:  # the index file is lost or damaged
-            was_loaded = self.is_loaded
-            self.rebuild()
-            if not was_loaded:
-                self.unload()
-        else:
-            self._max_timestamp, self.max_timestamp_offset = entry
+        """Take a closed segment's largest timestamp from its time index, and check it against the last batches."""
+        was_loaded = self.is_loaded
+        entry = self.times.last_entry  # a load that has to rebuild the indexes finds the timestamp itself
+        if self._max_timestamp == _UNKNOWN:
+            self._max_timestamp, self.max_timestamp_offset = entry or (NO_TIMESTAMP, self.base_offset)
+            unindexed = self.scan(self.offsets.position_before(self.size))
+            if any(is_newer(header, self._max_timestamp) for _, header in unindexed):
+                self.rebuild()
+        if not was_loaded:
+            self.unload()
+
+    def check_max_timestamp(self) -> Steps[None]:
+        """Make sure that no batch is newer than `max_timestamp`, before its age deletes records. Raises DiskError.
+
+        A time index that has lost its last entries looks intact, so this reads the headers behind its last entry. With
+        ascending timestamps those are few. `is_max_checked` stays False if damage hides some of them."""
+        newest_ms = self.max_timestamp
+        end = self.offsets.lookup(self.max_timestamp_offset)
+        if not is_true_position(self.open(), self.offsets, end):
+            end = 0
+        for chunk in self.scan_chunks(end):
+            if any(is_newer(header, newest_ms) for header in map(BatchHeader._make, chunk.headers)):
+                self.rebuild()
+                yield from self.check_max_timestamp()
+                return
+            end = chunk.stop
+            yield
+            newest_ms = self.max_timestamp  # an active segment may have grown
+        self.is_max_checked = end == self.size
 
     @property
     def offsets(self) -> OffsetIndex:
@@ -232,8 +258,7 @@ class Segment:
         """Read both indexes, or rebuild them from the batches if they are missing or invalid. Raises DiskError."""
         self.open()
         offsets, times = self._read_indexes(self.size)
-        lacks_times = self.size > 0 and not times
-        if offsets is None or times is None or not self._matches_data(offsets) or lacks_times:
+        if offsets is None or times is None or not self._match_data(offsets, times):
             self.rebuild()
         else:
             self._offsets, self._times = offsets, times
@@ -249,17 +274,13 @@ class Segment:
         except MissingFileError:
             return _EMPTY
 
-    def _matches_data(self, offsets: OffsetIndex) -> bool:
-        """Whether the newest entry of the offset index leads to the batch that it names."""
-        entry = offsets.last_entry
-        if entry is None:
-            return self.size <= _SCAN_BYTES or self.next_offset == self.base_offset
-        indexed_offset, position = entry
-        data = self.open().pread(position, PREFIX_SIZE)
-        if len(data) < PREFIX_SIZE:
+    def _match_data(self, offsets: OffsetIndex, times: TimeIndex) -> bool:
+        """Whether the indexes have entries where they must, and the last ones name the right batches."""
+        if self.size and not times:
             return False
-        _, last_offset, _ = measure(data)
-        return last_offset == indexed_offset
+        if not offsets and self.size > _SCAN_BYTES and self.next_offset != self.base_offset:
+            return False
+        return do_ends_match(self.open(), self.size, offsets, times)
 
     def rebuild(self, index_interval_bytes: int = WALK_BYTES) -> None:
         """Build the indexes from the headers in the data file. Raises DiskError."""
@@ -296,15 +317,18 @@ class Segment:
         position = 0
         if offsets is not None and times is not None and recovery_point > self.base_offset:
             position = offsets.lookup(recovery_point - 1)
-        if not position or offsets is None or times is None:
+        if position and offsets is not None and times is not None:
+            offsets.truncate_positions(position + 1)
+            times.truncate_offsets(offsets.offset_before(recovery_point - 1) + 1)
+        if (
+            not position
+            or offsets is None
+            or times is None
+            or not do_ends_match(self.open(), self.size, offsets, times)
+        ):
             self.reset_indexes()
             self._max_timestamp = NO_TIMESTAMP
             return 0
-        offsets.truncate_positions(position + 1)
-        entry = offsets.last_entry
-        assert entry is not None, f"{self.path}: no index entry at {position}"
-        indexed_offset, _ = entry
-        times.truncate_offsets(indexed_offset + 1)
         self._max_timestamp, self.max_timestamp_offset = times.last_entry or (NO_TIMESTAMP, self.base_offset)
         self._offsets, self._times = offsets, times
         self._since_entry = 0
@@ -421,11 +445,16 @@ class Segment:
 
     def truncate(self, offset: int) -> None:
         """Drop the batch that holds `offset` and all after it. Raises DiskError."""
+        if not is_true_position(self.open(), self.offsets, self.offsets.lookup(offset)):
+            self.rebuild()
         position = self.locate(offset)
         if position < self.size:
             self.offsets.truncate_positions(position)
+            self.times.truncate_offsets(offset)
             self._size = position
             self.open().truncate(position)
+            if not do_ends_match(self.open(), position, self.offsets, self.times):
+                self.rebuild()
         self.open_end()
         with suppress(DiskFullError):  # as after a power cut, recovery does not trust the old entries
             self.write_indexes()
@@ -442,6 +471,7 @@ class Segment:
             NO_TIMESTAMP,
             self.base_offset,
         )
+        self.is_max_checked = False
         self._since_entry = self.size - start
         for position, header in headers:
             if header.max_timestamp > self.max_timestamp and header.record_count:
@@ -502,6 +532,14 @@ class Segment:
         if not is_found:
             raise self._no_batch(position, offset)
         return position
+
+    def offset_before_time(self, timestamp: int) -> int:
+        """Return an offset at or before the first record with `timestamp` or a newer one. Raises DiskError."""
+        entry = self.times.entry_before(timestamp)
+        if entry is not None and is_false_time(self.open(), self.size, self.offsets, entry):
+            self.rebuild()
+            entry = self.times.entry_before(timestamp)
+        return self.base_offset if entry is None else entry[1]
 
     def _no_batch(self, position: int, offset: int) -> CorruptSegmentError:
         return CorruptSegmentError(self.log_path, f"no batch with offset {offset} at byte {position}")

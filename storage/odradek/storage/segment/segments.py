@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from operator import attrgetter
 from typing import Final
 
+from odradek.common.slices import Steps
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.port import Disk
 from odradek.storage.log_config import LogConfig
@@ -163,6 +164,12 @@ class Segments:
             oldest = self._loaded.pop(0)
             if oldest is not self.active:
                 oldest.unload()
+
+    def check_age(self, segment: Segment) -> Steps[None]:
+        """Check a segment's largest timestamp against its batches, unless that was done. Raises DiskError."""
+        if not segment.is_max_checked:
+            self.use(segment)
+            yield from segment.check_max_timestamp()
 
     def roll(self, base_offset: int, now_ms: int) -> Segment:
         """Begin a new active segment; the old one stays loaded for readers just behind the end."""

@@ -43,10 +43,12 @@ class TimeIndex:
             self._timestamps.append(timestamp)
             self._offsets.append(last_offset - self.base_offset)
 
-    def lookup(self, timestamp: int) -> int:
-        """An offset at or before the first record with `timestamp` or a newer one."""
+    def entry_before(self, timestamp: int) -> tuple[int, int] | None:
+        """Return the last entry that is older than `timestamp`. No record up to its offset is as new."""
         found = bisect_left(self._timestamps, timestamp) - 1
-        return self.base_offset + self._offsets[found] if found >= 0 else self.base_offset
+        if found < 0:
+            return None
+        return self._timestamps[found], self.base_offset + self._offsets[found]
 
     def largest_before(self, end_offset: int) -> int:
         """Return the largest indexed timestamp among batches that end before `end_offset`, or -2 if there is none."""
@@ -87,11 +89,3 @@ class TimeIndex:
             index._timestamps.byteswap()
         index.written = len(index)
         return index
-
-    @staticmethod
-    def decode_entry(base_offset: int, data: bytes) -> tuple[int, int] | None:
-        """Parse one entry into (timestamp, offset). Returns None if it is incomplete."""
-        if len(data) != ENTRY_SIZE:
-            return None
-        timestamp, offset = _ENTRY.unpack(data)
-        return timestamp, base_offset + offset

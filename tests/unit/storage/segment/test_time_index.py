@@ -18,11 +18,13 @@ def _index():
 
 def test_lookup_begins_before_the_time():
     index = _index()
-    assert index.lookup(500) == 100
-    assert index.lookup(1000) == 100, "the entry's own batch may hold the first such record, or one before it"
-    assert index.lookup(1001) == 109
-    assert index.lookup(2001) == 129
-    assert index.lookup(9999) == 149
+    assert index.entry_before(500) is None
+    assert index.entry_before(1000) is None, (
+        "the entry's own batch may hold the first such record, or one before it"
+    )
+    assert index.entry_before(1001) == (1000, 109)
+    assert index.entry_before(2001) == (2000, 129)
+    assert index.entry_before(9999) == (3000, 149)
 
 
 def test_only_newer_times_make_entries():
@@ -46,8 +48,6 @@ def test_the_file_is_kafkas():
     assert index.encode(2).hex() == "0000000000000bb800000031"
     decoded = TimeIndex.decode(100, index.encode())
     assert decoded is not None and decoded.encode() == index.encode() and decoded.written == 3
-    assert TimeIndex.decode_entry(100, index.encode(2)) == (3000, 149)
-    assert TimeIndex.decode_entry(100, b"") is None
 
 
 def test_damage_is_noticed():
