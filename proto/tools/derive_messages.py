@@ -198,6 +198,10 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
     "ProduceRequest": [
         {"name": "CanDivide", "type": "bool", "versions": "9+", "taggedVersions": "9+", "tag": 10_000},
     ],
+    # Only for a node, or a gRPC call: see `gateway/repeated_batches` in the node.
+    "ProduceResponse.PartitionProduceResponse": [
+        {"name": "IsDuplicate", "type": "bool", "versions": "9+", "taggedVersions": "9+", "tag": 10_000},
+    ],
     # The numbers of transactions: see `transactions/states` in the node.
     "AddPartitionsToTxnRequest": [
         {"name": "IncludeNumbers", "type": "bool", "versions": "4+", "taggedVersions": "4+", "tag": 10_000},

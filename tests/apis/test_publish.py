@@ -150,6 +150,15 @@ async def test_a_request_that_is_sent_again_is_written_once(
     assert sum(ends) == 21
 
 
+async def test_another_record_under_a_used_name_and_sequence_is_refused(
+    carrier: GrpcCarrier, new_topic: NewTopic, new_name: Callable[[], str]
+) -> None:
+    topic, name = await new_topic(3), new_name()
+    await publish(carrier, topic, Record(value=b"Monday"), producer_name=name)
+    found = await refusal(carrier, topic, Record(value=b"Tuesday"), producer_name=name)
+    assert (found.status, found.reason) == ("ABORTED", "OUT_OF_ORDER_SEQUENCE_NUMBER")
+
+
 async def test_a_number_that_was_passed_long_ago_is_refused(
     carrier: GrpcCarrier, new_topic: NewTopic, new_name: Callable[[], str]
 ) -> None:

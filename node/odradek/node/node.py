@@ -381,7 +381,13 @@ class Node:
 
     def _make_gateway(self, ports: NodePorts) -> None:
         self.publish = PublishService(
-            self.router, self.access, self.controller, self.auto_topics, self.log_config, ports.random
+            self.router,
+            self.access,
+            self.controller,
+            self.auto_topics,
+            self.log_config,
+            self.memory,
+            ports.random,
         )
         self.consume = ConsumeService()
         self._schemas: SchemaRegistry | None = None

@@ -17,6 +17,7 @@ from odradek.common.native import COMPILED, twin
 from odradek.common.slices import Steps
 from odradek.proto import queue_headers
 from odradek.proto.kafka.partitioner import murmur2
+from odradek.proto.kafka.record_batch import NO_TIMESTAMP
 from odradek.proto.kafka.records import SCAN_RECORDS, Record, encode_records, read_record, wrap
 from odradek.proto.kafka.schema import Buffer
 
@@ -102,6 +103,10 @@ class PublishedRecords(NamedTuple):
     def row(self, index: int) -> PublishedRow:
         return PublishedRow(*_ROW.unpack_from(self.rows, index * _ROW.size))
 
+    def as_sent(self, index: int) -> Record:
+        """Return one record as its client gave it: the timestamp is -1 if it has none."""
+        return _record_at(self.data, self.row(index).start)
+
     def size_of(self, indexes: list[int]) -> int:
         sizes = memoryview(self.rows).cast("q")[1 :: len(PublishedRow._fields)]
         return sum(map(sizes.__getitem__, indexes))
@@ -186,6 +191,17 @@ def _published(data: Buffer, pos: int) -> Iterator[tuple[dict[int, Any], list[tu
             yield fields, headers, end
 
 
+def _record_at(data: Buffer, pos: int) -> Record:
+    """Return the next record from `pos` on, with the offset 0. Raises ValueError."""
+    found = next(_published(data, pos), None)
+    if found is None:
+        raise ValueError(f"no record from the position {pos} on")
+    fields, encoded_headers, _ = found
+    headers = [(name.decode("utf-8", "surrogateescape"), value) for name, value in encoded_headers]
+    timestamp = fields.get(_TIMESTAMP, NO_TIMESTAMP)
+    return Record(0, timestamp, fields.get(_KEY), fields.get(_VALUE), headers)
+
+
 @twin
 def scan_published(data: Buffer, pos: int, stop: int, now_ms: int, /) -> tuple[bytes, bool, bool, int]:
     """Scan the records from `pos` on until `stop` is passed. Raises ValueError.
@@ -246,10 +262,7 @@ def encode_published(
     records = []
     for delta, index in enumerate(indexes, first):
         start, _, timestamp, _, _ = _ROW.unpack_from(rows, index * _ROW.size)
-        if (found := next(_published(data, start), None)) is None:
-            raise ValueError(f"no record for the index {index}")
-        headers = [(name.decode("utf-8", "surrogateescape"), value) for name, value in found[1]]
-        records.append(Record(delta, timestamp, found[0].get(_KEY), found[0].get(_VALUE), headers))
+        records.append(_record_at(data, start)._replace(offset=delta, timestamp=timestamp))
     newest = max([base_timestamp, *(record.timestamp for record in records)])
     return bytes(encode_records(records, 0, base_timestamp)), newest
 

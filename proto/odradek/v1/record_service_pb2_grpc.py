@@ -59,7 +59,7 @@ class RecordServiceServicer:
         INVALID_ARGUMENT means that the request lacks a topic or records, names an unknown partition, or contains an
         invalid record, such as a record without a key for a compacted topic. NOT_FOUND means that the topic does not exist
         and `auto.create.topics.enable` is false. ABORTED (OUT_OF_ORDER_SEQUENCE_NUMBER) means that the cluster has already
-        stored records with a higher `sequence` under this `producer_name`.
+        stored other records with this `sequence`, or with a higher one, under this `producer_name`.
 
         After UNAVAILABLE (NOT_ENOUGH_REPLICAS, LEADER_NOT_AVAILABLE), no record was written, and you can retry. After a
         timeout, a broken connection or another error, some or all records may have been written. Retry with the same

@@ -52,7 +52,8 @@ class Run(PartitionWrite):
         produce.deadlines_ms.pop(self, None)
         if produce.drained is not None:
             produce.drained.set()
-        if (result := self.result).error:
+        result = self.result
+        if result.error or result.duplicate:  # the prepared response has no room to say either
             for request, _ in requests:
                 request.errors = {**(request.errors or {}), self.key: result}
         append_ms, log_start = result.log_append_time_ms, result.log_start_offset

@@ -3,7 +3,9 @@
 A named producer is idempotent (`gateway/named_producers`), and any leader recognises a repeated batch from its log
 alone. So the same request must always become the same batches: partitions and batch boundaries depend only on the
 request and the topic, and a partition gets no more batches than its log remembers of a producer. In a transaction, the
-producer id and each partition's sequence come with the request.
+producer id and each partition's sequence come with the request. `gateway/repeated_batches` checks that a repeated batch
+has the same records.
+
 A request succeeds for all records or fails. It may fail after some records were written, and a lasting error names
 those. If it is unknown whether any were, the error is REQUEST_TIMED_OUT.
 """
@@ -27,13 +29,15 @@ from odradek.node.cluster.auto_topics import AutoTopicCreation
 from odradek.node.controller.controller import Controller
 from odradek.node.gateway.named_producers import NamedProducer, ProducerPool, producer_id_of
 from odradek.node.gateway.partition_requests import PARTITIONS_MAX
+from odradek.node.gateway.repeated_batches import Comparison, RepeatedBatch, compare_with_log
 from odradek.node.gateway.transactions import ProducerTransaction
 from odradek.node.metadata.awaited_topics import awaited_configs
-from odradek.node.metadata.image import TopicImage
+from odradek.node.metadata.image import NO_LEADER, TopicImage
 from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS, name_error
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, Router, after
+from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.node.security.authorization.access import Access
 from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
@@ -61,6 +65,26 @@ NO_QUEUE_TOPIC: Final = (
     "topic {} is not a queue topic, so delay, expiry, priority, tenant and route would have no effect:"
     " create a queue on it first (odradek queue create), or set odradek.queue.enable=true for it"
 )
+
+_USED_SEQUENCE: Final = {
+    Comparison.DIFFERENT: "other records are stored with this sequence, from offset {} of partition {} on",
+    Comparison.GONE: (
+        "records with this sequence were stored from offset {} of partition {} on. They are deleted since,"
+        " so the node cannot tell whether this request is their retry"
+    ),
+}
+_OUTDATED_SEQUENCE: Final = "records with this sequence or a higher one are stored already"
+_CHOOSE_NEW_NAME: Final = (
+    "For new records, choose a new producer_name, and do so at each start of the program"
+)
+_OUTDATED_TRANSACTION: Final = "the sequences in the transaction do not follow the stored ones"
+_PASS_NEWEST_TRANSACTION: Final = "Abort, and always pass the transaction of the last response"
+_NAMED_WITHOUT_LEADER: Final = (
+    "partition {} has no leader. With a producer_name, even records without a key cannot go to another partition,"
+    " because an earlier attempt may be stored there: retry, or choose the partition of new records yourself"
+)
+
+_Answer = ProduceResponse.PartitionProduceResponse
 
 _NAMED_RECORDS_MAX: Final = 5
 """The most invalid records that an error names. gRPC limits the size of its message."""
@@ -126,6 +150,7 @@ class PublishService:
         controller: Controller,
         auto_topics: AutoTopicCreation,
         log_config: Callable[[str], LogConfig],
+        memory: MemoryLimit,
         random: Random,
     ) -> None:
         self._router = router
@@ -133,6 +158,7 @@ class PublishService:
         self._controller = controller
         self._auto_topics = auto_topics
         self._log_config = log_config
+        self._memory = memory
         self._random = random
         self._pool = ProducerPool(f"odradek-node-{controller.node_id}-{random.getrandbits(64):x}")
         self._senders: WeakValueDictionary[tuple[str, str], asyncio.Lock] = WeakValueDictionary()
@@ -164,7 +190,7 @@ class PublishService:
             context, command.topic, deadline
         )
         is_short = command.records.record_count == 1 and len(command.records.data) <= SHORT_BYTES
-        planning = self._plan(command, len(topic.partitions))
+        planning = self._plan(command, topic)
         chosen, writes = finish(planning) if is_short else await run(planning)
         name = command.producer_name
         identity = None
@@ -212,19 +238,30 @@ class PublishService:
             await self._pause(left_s)
         return topic
 
-    def _without_key(self, command: PublishCommand, count: int) -> int:
-        """Choose one partition for all records of a request that have no key. A repeated request gets the same."""
-        if not command.producer_name:
-            return self._random.randrange(count)
-        text = f"{command.producer_name}\0{command.sequence}".encode()
-        return int.from_bytes(blake2b(text, digest_size=8).digest(), "big") % count
+    def _without_key(self, command: PublishCommand, topic: TopicImage) -> int:
+        """Choose one partition for all records of a request that have no key, if possible one that has a leader.
 
-    def _plan(self, command: PublishCommand, count: int) -> Steps[tuple[list[int], list[_PartitionWrite]]]:
+        A named producer's choice cannot depend on the leaders. Its request may be a retry, and only the partition of
+        the first attempt can know whether that was written."""
+        partitions = topic.partitions
+        if command.producer_name:
+            text = f"{command.producer_name}\0{command.sequence}".encode()
+            return int.from_bytes(blake2b(text, digest_size=8).digest(), "big") % len(partitions)
+        chosen = self._random.randrange(len(partitions))
+        if partitions[chosen].leader != NO_LEADER:
+            return chosen
+        available = [index for index, partition in enumerate(partitions) if partition.leader != NO_LEADER]
+        return self._random.choice(available) if available else chosen
+
+    def _plan(
+        self, command: PublishCommand, topic: TopicImage
+    ) -> Steps[tuple[list[int], list[_PartitionWrite]]]:
         """Return the partition of each record, and the batches of each partition."""
+        count = len(topic.partitions)
         limit = min(self._log_config(command.topic).max_message_bytes, BATCH_BYTES_MAX) - BATCH_SLACK_BYTES
         records = command.records
         try:
-            chosen, batches = plan_published(records.rows, count, self._without_key(command, count), limit)
+            chosen, batches = plan_published(records.rows, count, self._without_key(command, topic), limit)
         except IndexError:  # find the first record that names a missing partition
             for index in range(records.record_count):
                 asked = records.row(index).partition
@@ -262,10 +299,32 @@ class PublishService:
                 response = await run(error_response_steps(request, failure.error))
             answers = {one.index: one for one in response.responses[0].partition_responses}
             for write in writes:
-                _settle(job, write, answers[write.partition])
+                answer = answers[write.partition]
+                if answer.is_duplicate and job.command.producer_name and not answer.error_code:
+                    await self._check_duplicate(job, write, answer)
+                _settle(job, write, answer)
             writes = [write for write in writes if write.batches and write.failure is None]
             if writes and all(answers[write.partition].error_code for write in writes):
                 await self._pause(job.deadline - after(0))
+
+    async def _check_duplicate(self, job: _PublishJob, write: _PartitionWrite, answer: _Answer) -> None:
+        """Put an error into the answer to a duplicate batch, unless the log has the same records."""
+        command = job.command
+        repeated = RepeatedBatch(
+            topic=command.topic,
+            partition=write.partition,
+            base_offset=answer.base_offset,
+            log_start_offset=answer.log_start_offset,
+            producer=_producer_of(job, write),
+            records=command.records,
+            indexes=write.batches[0],
+        )
+        comparison = await compare_with_log(self._router, self._memory, repeated, job.deadline + GRACE_S)
+        if comparison is Comparison.UNAVAILABLE:
+            answer.error_code = ErrorCode.REQUEST_TIMED_OUT
+        elif comparison is not Comparison.SAME:
+            answer.error_code = ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+            answer.error_message = _USED_SEQUENCE[comparison].format(answer.base_offset, write.partition)
 
     def _divide(
         self, command: PublishCommand, writes: list[_PartitionWrite]
@@ -292,12 +351,10 @@ def _request(job: _PublishJob, writes: list[_PartitionWrite]) -> Steps[ProduceRe
     """Build a Produce with each partition's next batch. A retry builds it anew, as the log sets offsets in place."""
     records, topic = job.command.records, ProduceRequest.TopicProduceData(name=job.command.topic)
     transaction = job.command.transaction
+    attributes = 0 if transaction is None else TRANSACTIONAL
     for write in writes:
         indexes = write.batches[0]
-        producer, attributes = (-1, -1, -1) if job.identity is None else job.identity.at(indexes[0]), 0
-        if transaction is not None:
-            sequence = transaction.sequences.get((topic.name, write.partition), 0)
-            producer, attributes = (*transaction.producer, sequence), TRANSACTIONAL
+        producer = _producer_of(job, write)
         area, base_ms, newest_ms = yield from records.encode(indexes)
         batch = yield from assemble_steps(
             new_header(len(indexes), attributes, base_ms, newest_ms, producer), area
@@ -311,9 +368,18 @@ def _request(job: _PublishJob, writes: list[_PartitionWrite]) -> Steps[ProduceRe
     )
 
 
-def _settle(
-    job: _PublishJob, write: _PartitionWrite, answer: ProduceResponse.PartitionProduceResponse
-) -> None:
+def _producer_of(job: _PublishJob, write: _PartitionWrite) -> tuple[int, int, int]:
+    """Return the producer id, epoch and sequence of a partition's next batch."""
+    transaction = job.command.transaction
+    if transaction is not None:
+        sequence = transaction.sequences.get((job.command.topic, write.partition), 0)
+        return (*transaction.producer, sequence)
+    if job.identity is None:
+        return -1, -1, -1
+    return job.identity.at(write.batches[0][0])
+
+
+def _settle(job: _PublishJob, write: _PartitionWrite, answer: _Answer) -> None:
     """Record the Produce result of a batch. If its outcome is unknown, it is retried only if it has a producer id."""
     transaction = job.command.transaction
     if not answer.error_code:
@@ -345,7 +411,21 @@ def _settle(
         )
         if (unnamed := len(answer.record_errors) - _NAMED_RECORDS_MAX) > 0:
             faults += f"; and at least {unnamed} more"
-        write.failure = PublishError(error, faults or answer.error_message)
+        write.failure = PublishError(error, faults or _explained(job.command, answer))
+
+
+def _explained(command: PublishCommand, answer: _Answer) -> str | None:
+    """Return the message of a partition's error, with advice if the request's own sequence numbers are the cause."""
+    if not command.producer_name:
+        return answer.error_message
+    is_in_transaction = command.transaction is not None
+    if answer.error_code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:
+        if is_in_transaction:
+            return f"{answer.error_message or _OUTDATED_TRANSACTION}. {_PASS_NEWEST_TRANSACTION}"
+        return f"{answer.error_message or _OUTDATED_SEQUENCE}. {_CHOOSE_NEW_NAME}"
+    if answer.error_code == ErrorCode.LEADER_NOT_AVAILABLE and not is_in_transaction:
+        return _NAMED_WITHOUT_LEADER.format(answer.index)
+    return answer.error_message
 
 
 def _failed(

@@ -54,6 +54,11 @@ class RequestContext:
         """Whether a node's schema registry made the request. Nodes also write for clients, such as those of AMQP."""
         return self.is_node and self.client_id == REGISTRY_CLIENT_ID
 
+    @property
+    def is_of_kafka_client(self) -> bool:
+        """Whether a Kafka client sent the request, so that the response should have only Kafka's own fields."""
+        return self.connected_ms is not None and self.handshake_id is None
+
     def is_waiting(self) -> bool:
         """Whether this node may retry the request: it was not forwarded here, and its client is still connected."""
         return self.stamp is None and (self.liveness is None or self.liveness.is_connected())

@@ -67,6 +67,7 @@ class ProduceResponse(Message, key=0, versions="3-13", flexible="9+"):
         )
         error_message: str | None = string("8+", nullable="8+", default=None)
         current_leader: ProduceResponse.LeaderIdAndEpoch = struct("LeaderIdAndEpoch", "10+", tag=0)
+        is_duplicate: bool = boolean("9+", tag=10000)
 
     class BatchIndexAndErrorMessage(Struct):
         batch_index: int = int32("8+")

@@ -318,6 +318,7 @@ def _outcome(
         answers = []
         for index, result in zip(indexes, remaining):
             answer = _answer(index, result)
+            answer.is_duplicate = result.duplicate and not context.is_of_kafka_client
             answers.append(answer)
             yield
             if not result.error:
@@ -418,7 +419,7 @@ class _ProduceReply(Reply):
             self.resolve(self._failure(node, self.errors))
 
     def _failure(self, node: Node, errors: dict[PartitionKey, AppendResult]) -> Outcome:
-        """Build the response anew from the prepared one, with the errors."""
+        """Build the response anew from the prepared one, with the errors and the duplicates."""
         version, frame = self.route.version, bytes(self.response[4:])
         self.correlation_id, body_at = decode_response_header(frame, ApiKey.PRODUCE, version)
         topics: list[_Topic] = []
