@@ -178,6 +178,39 @@ def test_names_that_protoc_refuses_are_read_and_written_as_the_schema_has_them()
     assert stored(Schema("PROTOBUF", text), line) == line
 
 
+@pytest.mark.parametrize(
+    ("kind", "name", "cell", "expected"),
+    [
+        ("int", "date", "2026-01-31", "2026-01-31"),
+        ("int", "date", "20260131", None),
+        ("int", "date", "46053", None),
+        ("int", "date", "46053.0", None),
+        ("int", "time-millis", "143000", None),
+        ("int", "time-millis", "28800000", "08:00:00"),
+        ("long", "time-micros", "830", None),
+        ("long", "timestamp-millis", "1769846400000", "2026-01-31T08:00:00"),
+        ("long", "timestamp-millis", "-315619200000", "1960-01-01T00:00:00"),
+        ("long", "timestamp-millis", "1769846400", None),
+        ("long", "timestamp-millis", "1769846400000000", None),
+        ("long", "timestamp-millis", "20260131", None),
+        ("long", "timestamp-millis", "202601310800", None),
+        ("long", "local-timestamp-millis", "20260131080000", None),
+        ("long", "timestamp-micros", "1769846400000", None),
+        ("long", "timestamp-micros", "20260131080000123", None),
+    ],
+)
+def test_a_number_in_a_cell_is_no_count_if_it_may_mean_another_time(kind, name, cell, expected):
+    in_row = stored(avro(record(at=["null", logical(kind, name)])), json.dumps({"at": cell}), InputForm.ROW)
+    alone = stored(avro(logical(kind, name)), cell, InputForm.CELL)
+    for result in (in_row, alone):
+        assert expected in result if expected else "must be a" in result and result.endswith(f"not {cell}")
+
+
+def test_json_may_count_days_unless_the_number_spells_a_date():
+    assert stored(avro(logical("int", "date")), "20484") == '"2026-01-31"'
+    assert "must be a date such as 2026-01-31" in stored(avro(logical("int", "date")), "20260131")
+
+
 def test_cells_and_keys_are_read_as_their_types_demand():
     schema = avro(
         record(zip=["long", "string"], n="int", ok="boolean", note=["null", "string"], s="string", p=PRICE)

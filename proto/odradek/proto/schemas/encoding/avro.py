@@ -22,12 +22,12 @@ _RANGES: Final = {"int": range(-(2**31), 2**31), "long": range(-(2**63), 2**63)}
 _LAYOUTS: Final = {"float": "<f", "double": "<d"}
 
 
-def writer(schema: Schema) -> Write:
+def writer(schema: Schema, *, for_cells: bool = False) -> Write:
     """Return a function from a JSON value to its payload, which raises Misfit. Raises SchemaError."""
     parsed = parse(schema)
     if parsed.type == "bytes":  # Confluent's serializers write these without a length.
         return partial(avro_logical.bytes_of, schema=parsed)
-    return partial(_whole, _Writers().of(parsed))
+    return partial(_whole, _Writers(for_cells=for_cells).of(parsed))
 
 
 def _whole(write: Write, value: Any) -> bytes:
@@ -39,9 +39,11 @@ def _whole(write: Write, value: Any) -> bytes:
 
 class _Writers:
     """Builds the function that writes a type. With `for_defaults` it reads the JSON of a schema's defaults, which
-    knows no logical types, and has a character for each byte."""
+    knows no logical types, and has a character for each byte. With `for_cells` it reads what a spreadsheet has
+    saved, where a number may be a date or a time without its punctuation."""
 
-    def __init__(self, for_defaults: bool = False) -> None:
+    def __init__(self, *, for_defaults: bool = False, for_cells: bool = False) -> None:
+        self._for_cells = for_cells
         self.for_defaults = for_defaults
         self.defaults: _Writers = self if for_defaults else _Writers(for_defaults=True)
         self._records: dict[str, _Record] = {}
@@ -62,7 +64,7 @@ class _Writers:
             case "string":
                 return _uuid_string if logical == "uuid" else _string
             case "int" | "long":
-                return partial(_integer, _RANGES[schema.type], logical)
+                return partial(_integer, _RANGES[schema.type], logical, self._for_cells)
             case "float" | "double":
                 return partial(_float, _LAYOUTS[schema.type])
             case "bytes" | "fixed":
@@ -240,7 +242,9 @@ def _uuid_string(value: Any) -> bytes:
     return _string(value)
 
 
-def _integer(allowed: range, logical: str, value: Any) -> bytes:
+def _integer(allowed: range, logical: str, is_cell: bool, value: Any) -> bytes:
+    if is_cell and values.is_number(value):
+        avro_logical.check_count_in_cell(value, logical)
     return zigzag(values.as_integer(avro_logical.number_of(value, logical), allowed))
 
 

@@ -6,6 +6,7 @@ import re
 import struct
 from contextlib import suppress
 from datetime import date, datetime, timedelta
+from decimal import Decimal
 from typing import Any, Final
 from uuid import UUID
 
@@ -17,16 +18,25 @@ _TIME: Final = re.compile(
     r"(?P<clock>\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d(?P<seconds>:\d\d)?)(?(seconds)(?:\.(?P<fraction>\d+))?)"
     r"(?P<zone>[Zz]|[+-]\d\d(?::?\d\d)?)?"
 )
+_A_DATE: Final = "a date such as 2026-01-31"
 _EXAMPLES: Final = {
     "timestamp": "a time with its zone, such as 2026-01-31T08:00:00Z",
     "local-timestamp": "a time without a zone, such as 2026-01-31T08:00:00",
     "time": "a time of day, such as 08:00:00",
 }
 _DURATION: Final = ("months", "days", "milliseconds")
+_BARE_DATE: Final = re.compile(
+    r"(19|20|21)\d\d(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])(([01]\d|2[0-3])[0-5]\d([0-5]\d(\d{3})?)?)?"
+)
+_LAST_BARE_TIME: Final = 23_59_59
+_YEAR_S: Final = 365 * 86_400
+_YEAR_10000_S: Final = 253_402_300_800
 
 
 def number_of(value: Any, logical: str) -> Any:
     """Convert a date or a time in ISO 8601. Any other value is returned as it is."""
+    if logical == "date" and type(value) is int and _spells_a_date(value):
+        raise wrong(_A_DATE, value)  # as a count of days, it is 50,000 years away
     if type(value) is not str:
         return value
     if logical == "date":
@@ -35,11 +45,34 @@ def number_of(value: Any, logical: str) -> Any:
     return _ticks(value, kind, DIGITS[unit]) if kind in _EXAMPLES and unit in DIGITS else value
 
 
+def check_count_in_cell(number: int | Decimal, logical: str) -> None:
+    """Raise Misfit if a number in a cell may mean something else than the count that its logical type stores."""
+    if logical == "date":  # each spreadsheet counts days from another day
+        raise wrong(_A_DATE, number)
+    kind, _, unit = logical.rpartition("-")
+    if kind not in _EXAMPLES or unit not in DIGITS or number == 0:
+        return
+    if kind == "time":
+        is_count = number > _LAST_BARE_TIME
+    else:
+        # A count in a larger unit is a time near 1970, and one in a smaller unit is after the year 9999.
+        per_second = 10 ** DIGITS[unit]
+        is_plausible = _YEAR_S * per_second < abs(number) < _YEAR_10000_S * per_second
+        is_count = is_plausible and not _spells_a_date(int(number))
+    if not is_count:
+        raise wrong(_EXAMPLES[kind], number)
+
+
+def _spells_a_date(number: int) -> bool:
+    """Return whether a number reads as 20260131, with or without a time such as 0800, 080000 or 080000123."""
+    return _BARE_DATE.fullmatch(str(number)) is not None
+
+
 def _days(text: str) -> int:
     if re.fullmatch(r"\d{4}-\d\d-\d\d", text):
         with suppress(ValueError):
             return (date.fromisoformat(text) - EPOCH.date()).days
-    raise wrong("a date such as 2026-01-31", text)
+    raise wrong(_A_DATE, text)
 
 
 def _ticks(text: str, kind: str, digits: int) -> int:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum, auto
 from functools import lru_cache, partial
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from odradek.proto.schemas import exact_json
 from odradek.proto.schemas.encoding.values import Misfit, as_utf8, parsed
@@ -29,6 +29,9 @@ class InputForm(Enum):
     """A string, or else the JSON that it spells, such as a number."""
     ROW = auto()
     """A JSON object of cells. An empty cell is a missing field, or else null, or else an empty string."""
+
+
+_CELL_FORMS: Final = (InputForm.CELL, InputForm.ROW)
 
 
 class Unencoded(NamedTuple):
@@ -69,10 +72,11 @@ async def encode_all(target: WriterSchema, texts: list[Unencoded], worker: Schem
 
 def from_json(target: WriterSchema, texts: list[Unencoded]) -> list[Encoded]:
     """Do the work of `encode_all` in this process."""
-    write = _writer(target.schema, target.message)
+    _writer(target.schema, target.message, for_cells=False)  # raises for the schema, also without any text
     header = b"\0" + target.id.to_bytes(4)
     results = []
     for one in texts:
+        write = _writer(target.schema, target.message, for_cells=one.form in _CELL_FORMS)
         try:
             results.append(Encoded(header + _payload(write, one.text.decode(), one.form)))
         except Misfit as misfit:
@@ -85,7 +89,7 @@ def from_json(target: WriterSchema, texts: list[Unencoded]) -> list[Encoded]:
 
 
 @lru_cache(CACHED_SCHEMAS)
-def _writer(schema: Schema, message: str) -> _WriteText:
+def _writer(schema: Schema, message: str, *, for_cells: bool) -> _WriteText:
     # Only the worker loads the libraries.
     from odradek.proto.schemas.encoding import avro, json_schema, protobuf
     from odradek.proto.schemas.json_schema.parsing import parse
@@ -94,7 +98,10 @@ def _writer(schema: Schema, message: str) -> _WriteText:
         raise SchemaError('only a Protobuf schema has messages to choose: name an Avro record in "@type"')
     if schema.format == "JSON":
         return partial(_checked, partial(json_schema.validate, parse(schema).root))
-    write = avro.writer(schema) if schema.format == "AVRO" else protobuf.ProtobufWriter(schema, message).write
+    if schema.format == "AVRO":
+        write = avro.writer(schema, for_cells=for_cells)
+    else:
+        write = protobuf.ProtobufWriter(schema, message).write
     return lambda text: write(parsed(text))
 
 
