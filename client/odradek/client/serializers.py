@@ -5,15 +5,15 @@ None never reaches a serializer or a deserializer, so that a tombstone stays a t
 
 from __future__ import annotations
 
-import dataclasses
 import inspect
 import json
-import sys
 from collections.abc import Callable, Mapping
-from enum import Enum
+from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
 from odradek.client.errors import DeserializationError
+from odradek.client.json_framing import without_schema_id
+from odradek.client.json_writing import CACHED_CLASSES, Check, JsonWriter
 from odradek.client.records import ConsumerRecord
 
 Convert: TypeAlias = Callable[[Any], Any]
@@ -25,64 +25,27 @@ def json_serializer(value: Any) -> bytes:
     The value may contain dataclasses, pydantic models, enums, sets and Django's lazy strings. A datetime, date, time,
     timedelta, UUID or Decimal becomes the string that pydantic writes, also as the key of a dict.
 
-    Raises TypeError or ValueError for a value that JSON cannot represent, such as bytes or NaN."""
-    try:
-        return _JSON.encode(value).encode()
-    except TypeError:  # the encoder does not ask `_plain` about keys
-        return _JSON.encode(_with_plain_keys(value, "value")).encode()
+    Raises TypeError or ValueError for a value that JSON cannot represent, such as bytes or NaN. Raises TypeError, with
+    the class and the field, for an object that its own class would read back changed, such as a model with a
+    `SecretStr`."""
+    return _CHECKING_WRITER.write(value)
 
 
-def _plain(value: Any) -> Any:
-    """Convert a value that the module `json` does not know. The result may contain more of them."""
-    if not isinstance(value, type):
-        if hasattr(value, "model_dump"):
-            return value.model_dump(mode="json", by_alias=True)
-        if dataclasses.is_dataclass(value):
-            return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-        if isinstance(value, Enum):
-            return value.value
-    if isinstance(value, set | frozenset):
-        return sorted(value, key=json_serializer)  # equal keys must be equal bytes in every process
-    if (django := sys.modules.get("django.utils.functional")) and isinstance(value, django.Promise):
-        return str(value)
-    from odradek.client.json_text import string_form_of  # its imports would slow the start of every program
+@lru_cache(CACHED_CLASSES)
+def _check_of(kind: type) -> Check | None:
+    # Its imports would slow the start of every program.
+    from odradek.client.json_types.round_trip import check_of
 
-    if form := string_form_of(type(value)):
-        return form.write(value)
-    raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+    return check_of(kind)
 
 
-_JSON: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_plain)
-
-
-def _with_plain_keys(value: Any, at: str) -> Any:
-    """Convert a value and all its parts, including keys. A TypeError names the path `at` of the part."""
-    if isinstance(value, str | int | float | None):
-        return value
-    if isinstance(value, list | tuple):
-        return [_with_plain_keys(one, f"{at}[{index}]") for index, one in enumerate(value)]
-    if isinstance(value, dict):
-        plain = {_plain_key(key, at): _with_plain_keys(one, f"{at}.{key}") for key, one in value.items()}
-        if len(plain) < len(value):
-            raise ValueError(f"{at} has two keys that are the same in JSON")
-        return plain
-    try:
-        converted = _plain(value)
-    except TypeError as error:
-        raise TypeError(f"{at}: {error}") from None
-    return _with_plain_keys(converted, at)
-
-
-def _plain_key(key: Any, at: str) -> Any:
-    plain = _with_plain_keys(key, f"a key of {at}")
-    if isinstance(plain, list | dict):
-        raise TypeError(f"a key of {at}: JSON cannot have a {type(key).__name__} as a key")
-    return plain
+_CHECKING_WRITER: Final = JsonWriter(_check_of)
 
 
 def json_deserializer(data: bytes) -> Any:
-    """Decode JSON into dicts, lists and other plain values. Raises ValueError for invalid JSON."""
-    return json.loads(data)
+    """Decode JSON into dicts, lists and other plain values. The id of a JSON Schema before it, as in Confluent's wire
+    format, is skipped. Raises ValueError for invalid JSON, and for Avro or Protobuf."""
+    return json.loads(without_schema_id(data))
 
 
 def converter_of(settings: Mapping[str, Any], name: str) -> Convert | None:

@@ -6,6 +6,7 @@ import json
 from typing import Any, Literal, get_origin
 
 from odradek.client.json_types.fit import Fit, with_floats
+from odradek.client.json_types.model_schemas import model_reader
 from odradek.client.json_types.objects import note_fields
 
 
@@ -16,7 +17,7 @@ def is_model(kind: Any) -> bool:
 def read_model(kind: Any, value: Any, at: str, fit: Fit) -> Any:
     given = with_floats(value)
     try:
-        model = kind.model_validate_json(json.dumps(given))
+        model = model_reader(kind)(json.dumps(given))
     except ValueError as error:
         if not fit.is_compared:
             error.add_note(f"while reading {at}")

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from odradek.client.json_types.fit import Fit, Reader
+
+_LEFT_OUT: Final = object()
 
 
 class ObjectField(NamedTuple):
@@ -16,8 +18,6 @@ class ObjectField(NamedTuple):
     is_required: bool
     is_tag: bool = False
     """Whether its type is a `Literal`."""
-    is_argument: bool = True
-    """Whether the constructor takes it. The other fields are written too, so they help to tell classes apart."""
 
 
 class ObjectReader:
@@ -39,7 +39,7 @@ class ObjectReader:
             path = f"{at}.{field.name}"
             if field.name in value:
                 made = field.read(value[field.name], path, fit)
-                if field.is_argument:
+                if made is not _LEFT_OUT:
                     arguments[field.name] = made
             elif field.is_required:
                 fit.missing.add(path)
@@ -62,6 +62,15 @@ def note_fields(declared: set[str], given: set[str], at: str, fit: Fit) -> None:
     fit.used.update(f"{at}.{name}" for name in declared & given)
     fit.ignored.update(f"{at}.{name}" for name in given - declared)
     fit.defaulted.update(f"{at}.{name}" for name in declared - given)
+
+
+def read_or_leave_out(read: Reader | None, value: Any, at: str, fit: Fit) -> Any:
+    """Read a field that its class can also set by itself. The class does so if the value does not fit."""
+    if read is None:
+        return _LEFT_OUT
+    own = Fit(is_compared=True, choices=fit.choices)
+    made = read(value, at, own)
+    return _LEFT_OUT if own.problems or own.doubt else made
 
 
 def read_named_tuple(names: Sequence[str], read: ObjectReader, value: Any, at: str, fit: Fit) -> Any:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import inspect
 import json
 import logging
 from collections.abc import Callable, Mapping, Sequence, Set
@@ -14,14 +13,17 @@ from functools import lru_cache, partial
 from types import NoneType
 from typing import Any, Final, Literal, NotRequired, Required, TypeVar, get_args, get_origin, overload
 
+from odradek.client.json_framing import without_schema_id
 from odradek.client.json_text import string_form_of
 from odradek.client.json_types import values
+from odradek.client.json_types.constructors import DataclassConstructor
 from odradek.client.json_types.fit import Fit, Reader, with_floats
 from odradek.client.json_types.hints import field_hints, members_of, name_of, unwrapped
+from odradek.client.json_types.model_schemas import model_reader
 from odradek.client.json_types.models import is_model, read_model
-from odradek.client.json_types.objects import ObjectField, ObjectReader, read_named_tuple
+from odradek.client.json_types.objects import ObjectField, ObjectReader, read_named_tuple, read_or_leave_out
 from odradek.client.json_types.unions import UnionMember, read_union
-from odradek.client.serializers import json_serializer
+from odradek.client.json_writing import unchecked_json
 
 T = TypeVar("T")
 _COLLECTIONS: Final[Mapping[Any, type]] = {
@@ -50,9 +52,11 @@ def json_as(kind: Any) -> Callable[[bytes], Any]:
     The deserializer ignores unknown fields. It raises ValueError, with the path of the field, for a missing field or a
     value of the wrong type. Of a union it takes the member whose fields fit best, and raises ValueError if several
     write the same fields: give each of them a `Literal` field then. Inside a model, pydantic's own rules apply.
+
+    The id of a JSON Schema before the JSON, as in Confluent's wire format, is skipped.
     """
     if is_model(kind):
-        return kind.model_validate_json  # type: ignore[no-any-return]
+        return partial(_deserialize_model, kind)
     readers = _Readers()
     read = readers.of(kind)
     parse_float = _exact_number if readers.has_decimals else None
@@ -60,7 +64,7 @@ def json_as(kind: Any) -> Callable[[bytes], Any]:
 
     def deserialize(data: bytes) -> Any:
         fit = Fit()
-        made = read(json.loads(data, parse_float=parse_float), name, fit)
+        made = read(json.loads(without_schema_id(data), parse_float=parse_float), name, fit)
         if fit.problems:
             _, message = fit.problems[0]
             raise ValueError(message)
@@ -71,6 +75,10 @@ def json_as(kind: Any) -> Callable[[bytes], Any]:
         return made
 
     return deserialize
+
+
+def _deserialize_model(kind: Any, data: bytes) -> Any:
+    return model_reader(kind)(without_schema_id(data))
 
 
 @lru_cache(maxsize=_WARNINGS_REMEMBERED)
@@ -170,12 +178,12 @@ class _Readers:
             return partial(read_model, kind)
         if dataclasses.is_dataclass(kind):
             hints = field_hints(hint)
-            needed = _required_arguments(kind)
+            constructor = DataclassConstructor(kind)
             fields = [
-                self._dataclass_field(one, hints[one.name], one.name in needed)
+                self._dataclass_field(one, hints[one.name], one.name in constructor.required)
                 for one in dataclasses.fields(kind)
             ]
-            return ObjectReader(get_origin(hint) or hint, fields)
+            return ObjectReader(constructor.make, fields)
         if hasattr(kind, "__required_keys__"):
             hints = field_hints(hint)
             fields = [
@@ -195,16 +203,19 @@ class _Readers:
         return ObjectField(name, self.of(hint), is_required, is_tag=_is_tag(hint))
 
     def _dataclass_field(self, field: dataclasses.Field[Any], hint: Any, is_required: bool) -> ObjectField:
-        if not field.init:  # the class sets it, so only a tag is checked
-            read = self._field(field.name, hint if _is_tag(hint) else Any, is_required=False)
-            return read._replace(is_argument=False)
-        return self._field(field.name, hint, is_required)
+        if field.init or _is_tag(hint):
+            return self._field(field.name, hint, is_required)
+        return ObjectField(field.name, partial(read_or_leave_out, self._of_any_class(hint)), is_required)
 
-
-def _required_arguments(kind: Any) -> set[str]:
-    """Ask the constructor instead of the fields, because a dataclass may have its own, with other defaults."""
-    parameters = inspect.signature(kind).parameters
-    return {name for name, one in parameters.items() if one.default is one.empty}
+    def _of_any_class(self, hint: Any) -> Reader | None:
+        """Return the reader of a type, or None if JSON cannot hold the type."""
+        known = len(self._begun)
+        try:
+            return self.of(hint)
+        except (TypeError, NameError):
+            del self._begun[known:]
+            self._built = {index: read for index, read in self._built.items() if index < known}
+            return None
 
 
 def _is_tag(hint: Any) -> bool:
@@ -222,5 +233,5 @@ def _choice_reader(meant: Sequence[Any]) -> Reader:
     choices = []
     for one in meant:
         with suppress(TypeError, ValueError):  # no message can have a value that JSON cannot represent
-            choices.append(values.NamedValue(json.loads(json_serializer(one)), one))
+            choices.append(values.NamedValue(json.loads(unchecked_json(one)), one))
     return partial(values.read_choice, choices)

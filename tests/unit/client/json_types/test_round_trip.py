@@ -1,0 +1,308 @@
+import itertools
+import threading
+import traceback
+from dataclasses import InitVar, dataclass, field
+from datetime import date
+from functools import cached_property
+from typing import Annotated, Any, Generic, Literal, TypeVar
+from uuid import UUID, uuid4
+
+import pydantic
+import pytest
+from pydantic import AliasChoices, AliasGenerator, AliasPath, BaseModel, ConfigDict, Field, Json, SecretStr
+from pydantic.alias_generators import to_camel
+
+from odradek.client import json_as, json_deserializer, json_serializer
+
+T = TypeVar("T")
+DAY = date(2026, 1, 31)
+SECRET = "hunter2"
+
+
+def model(name, config=None, **fields):
+    return pydantic.create_model(name, __config__=config, **fields)
+
+
+@dataclass(frozen=True, slots=True)
+class Paid:
+    cents: int
+    event_id: UUID = field(init=False, default_factory=uuid4)
+
+
+@dataclass(frozen=True)
+class PaidLate(Paid):
+    days: int = 1
+
+
+@dataclass
+class Signup:
+    password: InitVar[str]
+    digest: str = field(init=False)
+    tags: list[str] = field(default_factory=list)
+
+    def __post_init__(self, password):
+        self.digest = password[::-1]
+
+
+@dataclass
+class Mail:
+    to: str
+    sent_on: Any = field(init=False)
+
+    def __post_init__(self):
+        self.to = self.to.lower()
+        self.sent_on = DAY
+
+
+@pydantic.dataclasses.dataclass
+class Page:
+    page_id: int = Field(0, alias="pageId")
+
+
+class Purge(BaseModel):
+    dry_run: bool = Field(False, serialization_alias="dryRun")
+
+
+class Square(BaseModel, extra="forbid", strict=True):
+    day: date
+    side: int = Field(serialization_alias="Side")
+
+    @pydantic.computed_field(alias="Area")
+    def area(self) -> int:
+        return self.side**2
+
+
+class OpenSquare(Square, extra="allow"):
+    pass
+
+
+class Guarded(BaseModel):
+    name: str
+    _lock = pydantic.PrivateAttr(default_factory=threading.Lock)
+    _seen: int = 0
+
+    @cached_property
+    def upper(self):
+        return self.name.upper()
+
+
+class Tree(BaseModel):
+    type: str = Field("", serialization_alias="Type")
+    default: list["Tree"] = []
+
+
+class Box(BaseModel, Generic[T]):
+    item: T
+
+
+CAMEL = ConfigDict(alias_generator=AliasGenerator(serialization_alias=to_camel))
+ARRIVING = [
+    Paid(950),
+    PaidLate(950),
+    Signup("abc"),
+    Mail("Ann@example.org"),
+    Page(pageId=3),
+    Purge(dry_run=True),
+    Square(day=DAY, side=2),
+    OpenSquare(day=DAY, side=2, colour="red"),
+    Tree(type="a", default=[Tree(type="b")]),
+    Box[Purge](item=Purge(dry_run=True)),
+    model("Read", size=(int, Field(0, validation_alias="Size")))(Size=3),
+    model("Path", size=(int, Field(0, validation_alias=AliasPath("box", 0))))(box=[3]),
+    model("Choice", size=(int, Field(0, validation_alias=AliasChoices("a", "b"))))(b=3),
+    model("Camel", CAMEL, page_size=(int, 0))(page_size=3),
+    model("Nested", all=(dict[str, list[Purge | int]], ...))(all={"a": [Purge(dry_run=True), 1]}),
+    model("Parsed", numbers=(Json[list[int]], ...))(numbers="[1]"),
+]
+
+
+@pytest.mark.parametrize("sent", ARRIVING, ids=lambda one: type(one).__name__)
+def test_an_object_arrives_as_it_was_sent(sent):
+    kind = type(sent)
+    assert json_as(kind)(json_serializer(sent)) == sent
+    nested = {"all": [sent, 1]}
+    assert json_as(dict[str, list[kind | int]])(json_serializer(nested)) == nested
+
+
+def test_the_bytes_of_an_alias_stay_and_both_names_are_read():
+    assert json_serializer(Purge(dry_run=True)) == b'{"dryRun":true}'
+    assert json_as(Purge)(b'{"dry_run":true}').dry_run
+    assert not Purge.model_validate_json(b'{"dryRun":true}').dry_run, "the class itself is unchanged"
+
+
+def test_other_extra_fields_stay_forbidden():
+    with pytest.raises(pydantic.ValidationError, match="for Square\ncolour"):
+        json_as(Square)(b'{"day":"2026-01-31","side":1,"colour":"red"}')
+
+
+def test_a_class_still_sets_the_field_that_a_message_lacks_or_has_with_another_type():
+    @dataclass
+    class Job:
+        lock: threading.Event = field(init=False, default_factory=threading.Event)
+        tries: int = field(init=False, default=0)
+
+    for data in (b"{}", b'{"lock":1,"tries":"many"}'):
+        job = json_as(Job)(data)
+        assert (job.tries, type(job.lock)) == (0, threading.Event)
+    assert json_as(Mail)(b'{"to":"ANN"}').to == "ann"
+
+
+@dataclass
+class Price:
+    cents: int
+
+    def __post_init__(self):
+        self.cents *= 100
+
+
+@dataclass
+class Tagged:
+    tags: list[str]
+
+    def __post_init__(self):
+        self.tags.append("new")
+
+
+@dataclass
+class Scaled:
+    factor: InitVar[int]
+
+    def __post_init__(self, factor):
+        self.scale = factor
+
+
+@dataclass
+class Stamped:
+    stamp: UUID | str = field(init=False, default_factory=uuid4)
+
+
+class Express(Purge):
+    hours: int
+
+
+def guarded(seen):
+    made = Guarded(name="a")
+    made._seen = seen
+    assert made.upper == "A"
+    return made
+
+
+Login = model("Login", token=(SecretStr | None, None))
+Shipped, Lost = model("Shipped", order=(int, ...)), model("Lost", order=(int, ...))
+Dotted = Annotated[date, pydantic.PlainSerializer(lambda day: day.strftime("%d.%m.%Y"))]
+Doubled = Annotated[str, pydantic.AfterValidator(lambda text: text * 2)]
+Masked = Annotated[str, Field(min_length=5), pydantic.PlainSerializer(lambda text: text[:2])]
+REFUSED = {
+    "Price.cents": Price(3),
+    "Tagged.tags": Tagged([]),
+    "Scaled.scale": Scaled(2),
+    "Stamped.stamp": Stamped(),
+    "Login.token": Login(token=SECRET),
+    "Key.data": model("Key", data=(pydantic.SecretBytes, ...))(data=SECRET.encode()),
+    "Pin.code": model("Pin", code=(pydantic.Secret[int], ...))(code=1234),
+    "Keys.all": model("Keys", all=(set[SecretStr], ...))(all={SECRET}),
+    "Free.data": model("Free", data=(dict[str, Any], ...))(data={SECRET: [SecretStr(SECRET)]}),
+    "Box[Any].item": Box[Any](item=SecretStr(SECRET)),
+    "Login.token ": Box[Any](item=Login(token=SECRET)),
+    "Users.all[1].token": model("Users", all=(list[Login], ...))(all=[Login(), Login(token=SECRET)]),
+    "Hidden.pin": model("Hidden", pin=(str, Field("", exclude=True)))(pin=SECRET),
+    "Needed.pin": model("Needed", pin=(str, Field(exclude=True)), note=(str, SECRET))(pin=SECRET),
+    "Guarded._seen": guarded(seen=1),
+    "Sale.day": model("Sale", day=(Dotted, Field(serialization_alias="Day")))(day=DAY),
+    "Twice.text": model("Twice", text=(Doubled, ...))(text=SECRET),
+    "Card.number": model("Card", number=(Masked, ...))(number=SECRET),
+    "Plan.step": model("Plan", step=(Purge, ...))(step=Express(hours=1)),
+    "News.event": model("News", event=(Shipped | Lost, ...))(event=Lost(order=1)),
+    "Order.paid.event_id": model("Order", paid=(Paid, ...))(paid=Paid(950)),
+}
+
+
+@pytest.mark.parametrize("name", REFUSED)
+def test_an_object_that_would_change_is_refused_by_name_and_without_its_values(name):
+    sent = REFUSED[name]
+    before = repr(sent)
+    for value in (sent, {"all": [sent]}):
+        with pytest.raises(TypeError, match="would not arrive as it was sent") as raised:
+            json_serializer(value)
+        assert name in str(raised.value)
+        assert SECRET not in "".join(traceback.format_exception(raised.value))
+    assert repr(sent) == before
+
+
+def test_a_harmless_first_value_does_not_hide_a_change():
+    @dataclass
+    class Fee(Price):
+        pass
+
+    for harmless, changed in ((Fee(0), Fee(3)), (Login(), Login(token=SECRET))):
+        json_serializer(harmless)
+        with pytest.raises(TypeError, match="would not arrive"):
+            json_serializer(changed)
+
+
+def test_the_constructor_of_a_dataclass_does_not_run_at_each_send():
+    calls = itertools.count()
+
+    @dataclass
+    class Counted:
+        name: str
+        note: str | None = None
+
+        def __post_init__(self):
+            next(calls)
+
+    sent = Counted("a")
+    for _ in range(5):
+        json_serializer(sent)
+    assert next(calls) == 2
+
+
+@dataclass
+class Envelope(Generic[T]):
+    event: T
+    paid: Paid
+    kind: Literal["envelope"] = field(init=False, default="envelope")
+
+
+@pytest.mark.parametrize(
+    "sent",
+    [
+        guarded(seen=0),
+        Box[Any](item={1: (DAY, uuid4(), {2, 3}), "purge": Purge(), "price": Mail("a")}),
+        model("Boxed", box=(Box[int], ...))(box=Box[int](item=1)),
+        model("Loose", note=(str, None))(),
+        model("Unused", pin=(str, Field("", exclude=True)))(),
+        Envelope(DAY, PaidLate(1)),
+    ],
+    ids=lambda one: type(one).__name__,
+)
+def test_an_object_whose_json_has_all_its_data_is_sent(sent):
+    assert isinstance(json_deserializer(json_serializer(sent)), dict)
+
+
+FRAME = b"\0\0\0\0\7"
+
+
+@pytest.mark.parametrize(
+    ("read", "payload", "expected"),
+    [
+        (json_deserializer, b'{"a": 1}', {"a": 1}),
+        (json_as(str), b'"key"', "key"),
+        (json_as(int), b"42", 42),
+        (json_as(Purge), b'{"dryRun":true}', Purge(dry_run=True)),
+    ],
+)
+def test_the_id_of_a_json_schema_is_skipped(read, payload, expected):
+    assert read(FRAME + payload) == expected
+
+
+@pytest.mark.parametrize("read", [json_deserializer, json_as(int), json_as(Purge)])
+@pytest.mark.parametrize("payload", [b"\6tea\2", b"\n12345", b"\0\x08\x01", b"\0" + b"1", b""])
+def test_avro_and_protobuf_are_named(read, payload):
+    with pytest.raises(ValueError, match=r"schema 7, and is not JSON: for Avro or Protobuf"):
+        read(FRAME + payload)
+
+
+@pytest.mark.parametrize("encoding", ["utf-16-be", "utf-32-be"])
+def test_json_that_begins_with_a_zero_byte_is_still_read(encoding):
+    assert json_deserializer('{"a":1}'.encode(encoding)) == {"a": 1}
