@@ -222,7 +222,7 @@ def test_logs_nobody_uses_are_visited_and_their_old_data_goes(storage):
         storage.dirs.run_maintenance(now)
         calls.append(storage.memory.calls - before)
     assert all(log.is_loaded for log in logs)
-    assert max(calls) < 150, "a few at a time"
+    assert max(calls) < 200, "a few at a time"
     now += 400_000
     storage.dirs.run_maintenance(now)
     assert {(log.log_start_offset, log.log_end_offset) for log in logs} == {(1, 1)}

@@ -640,8 +640,10 @@ def test_a_queue_gets_nothing_from_a_topic_that_is_being_restored(target):
 
 @pytest.mark.ci
 def test_only_a_producer_name_with_a_recent_record_is_remembered(source, target, backups):
+    now_ms = round(time.time() * 1000)
+
     def publish(broker, name, days_ago):
-        record = {"value": name.encode(), "timestamp_ms": round(time.time() * 1000) - days_ago * 86_400_000}
+        record = {"value": name.encode(), "timestamp_ms": now_ms - days_ago * 86_400_000}
         call(broker, PublishRequest(topic="t", records=[record], producer_name=name, sequence=0))
 
     source.create_topic("t")
