@@ -6,7 +6,7 @@
     async def test_orders_arrive():
         async with Broker() as broker:                       # in memory, on free ports, in a few milliseconds
             await broker.create_topic("orders", partitions=3)
-            with broker.faults.fail("RecordService/Publish", error="NOT_ENOUGH_REPLICAS", times=2):
+            with broker.faults.fail("Produce", error="NOT_ENOUGH_REPLICAS", times=2):
                 ...
             async with broker.producer() as producer:
                 await producer.publish("orders", b"one", key=b"k")

@@ -1,12 +1,13 @@
 """Validates the API names and error names that a test gives for a fault.
 
 An unknown name is rejected with similar names as soon as the test sets the fault. Kafka's
-APIs are named as in Kafka ("Produce"), calls of gRPC by service and method ("RecordService/Publish").
+APIs are named as in Kafka ("Produce"), calls of gRPC by service and method ("RecordService/Publish"). Kafka's
+name also stands for the gRPC calls that do the same work.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from difflib import get_close_matches
 from functools import cache
 from importlib import import_module
@@ -28,6 +29,54 @@ _SERVICES: Final = (
     "backup_service",
 )
 _PACKAGE: Final = "odradek.v1."
+
+KAFKA_NAMES: Final[Mapping[str, str]] = {
+    "LogService/Produce": "Produce",
+    "RecordService/Publish": "Produce",
+    "RecordService/PublishStream": "Produce",
+    "LogService/Fetch": "Fetch",
+    "RecordService/Consume": "Fetch",
+    "QueueService/Receive": "ShareFetch",
+    "LogService/Metadata": "Metadata",
+    "LogService/ListOffsets": "ListOffsets",
+    "LogService/InitProducerId": "InitProducerId",
+    "TransactionService/InitTransactions": "InitProducerId",
+    "TransactionService/SendOffsets": "TxnOffsetCommit",
+    "TransactionService/CommitTransaction": "EndTxn",
+    "TransactionService/AbortTransaction": "EndTxn",
+    "TransactionService/ListTransactions": "ListTransactions",
+    "TransactionService/GetTransaction": "DescribeTransactions",
+    "TopicService/CreateTopic": "CreateTopics",
+    "TopicService/DeleteTopic": "DeleteTopics",
+    "TopicService/CreatePartitions": "CreatePartitions",
+    "TopicService/DeleteRecords": "DeleteRecords",
+    "GroupService/ListGroups": "ListGroups",
+    "GroupService/GetGroup": "DescribeGroups",
+    "GroupService/DeleteGroup": "DeleteGroups",
+    "GroupService/ListGroupOffsets": "OffsetFetch",
+    "GroupService/SetGroupOffsets": "OffsetCommit",
+    "GroupService/DeleteGroupOffsets": "OffsetDelete",
+    "ConfigService/ListConfigs": "DescribeConfigs",
+    "ConfigService/UpdateConfigs": "IncrementalAlterConfigs",
+    "ClusterService/GetQuorum": "DescribeQuorum",
+    "ClusterService/ListLogDirs": "DescribeLogDirs",
+    "ClusterService/ElectLeaders": "ElectLeaders",
+    "ClusterService/ListReassignments": "ListPartitionReassignments",
+    "ClusterService/AlterReassignments": "AlterPartitionReassignments",
+    "SecurityService/ListAcls": "DescribeAcls",
+    "SecurityService/CreateAcls": "CreateAcls",
+    "SecurityService/DeleteAcls": "DeleteAcls",
+    "SecurityService/ListQuotas": "DescribeClientQuotas",
+    "SecurityService/UpdateQuotas": "AlterClientQuotas",
+    "SecurityService/ListUsers": "DescribeUserScramCredentials",
+    "SecurityService/SetUser": "AlterUserScramCredentials",
+    "SecurityService/DeleteUser": "AlterUserScramCredentials",
+    "SecurityService/CreateToken": "CreateDelegationToken",
+    "SecurityService/ListTokens": "DescribeDelegationToken",
+    "SecurityService/RenewToken": "RenewDelegationToken",
+    "SecurityService/DeleteToken": "ExpireDelegationToken",
+}
+"""The Kafka API whose faults also affect a gRPC method. `grpc_faults` adds those of the requests inside a stream."""
 
 
 def api_named(name: str, *, has_grpc: bool, takes_topic: bool = False) -> str:

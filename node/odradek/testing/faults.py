@@ -105,8 +105,9 @@ class Faults:
 
     The methods share these arguments:
 
-    * `api`: a Kafka request type such as "Produce", or a gRPC method such as "LogService/Produce". An unknown name
-      raises ValueError, which suggests similar names.
+    * `api`: a Kafka request type such as "Produce", which also affects the gRPC calls that do the same work. A gRPC
+      method such as "LogService/Produce" affects only that method. A call that meets such a fault is spared those with
+      Kafka's name. An unknown name raises ValueError, which suggests similar names.
     * `times`: how many requests the fault affects. By default the fault lasts until you clear it.
     * `topic`: limits the fault to one topic.
     * `when`: whether the fault happens "before" or "after" the broker carries out the request.

@@ -123,6 +123,7 @@ async def test_a_restart_keeps_data_in_memory_addresses_and_faults():
             assert addresses == (broker.bootstrap_servers, broker.grpc_servers)
             assert broker.faults.is_armed("Fetch")
             await producer.publish("orders", b"two")
+        broker.faults.clear()
         assert await read(broker, "orders", 2) == [b"one", b"two"]
 
 

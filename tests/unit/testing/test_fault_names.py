@@ -2,7 +2,10 @@
 
 import pytest
 
-from odradek.testing.fault_names import api_named, error_named, grpc_methods
+from odradek.testing.fault_names import KAFKA_NAMES, api_named, error_named, grpc_methods
+from odradek.testing.kafka_topics import CLIENT_APIS, TOPICS
+
+NAME_THEIR_TOPIC_OTHERWISE = ("TopicService/CreateTopic", "TopicService/DeleteTopic")
 
 
 @pytest.mark.parametrize(
@@ -75,3 +78,9 @@ def test_no_error_is_no_error():
 def test_what_clients_cannot_call_is_refused(given, said):
     with pytest.raises(ValueError, match=said):
         api_named(given, has_grpc=False)
+
+
+def test_each_pair_of_names_exists_and_both_can_be_limited_to_a_topic():
+    for method, kafka_name in KAFKA_NAMES.items():
+        assert method in grpc_methods() and kafka_name in CLIENT_APIS
+        assert grpc_methods()[method] or kafka_name not in TOPICS or method in NAME_THEIR_TOPIC_OTHERWISE

@@ -1,6 +1,7 @@
 """Faults at the gRPC door: on servicers of the test, and under the Python client."""
 
 import asyncio
+from contextlib import suppress
 
 import grpc.aio
 import pytest
@@ -16,6 +17,7 @@ from odradek.testing.grpc_faults import GrpcFaults, topics_of
 from odradek.v1 import log_service_pb2, queue_service_pb2, topic_service_pb2
 from odradek.v1 import record_service_pb2 as pb
 from odradek.v1.queue_service_pb2_grpc import QueueServiceStub
+from odradek.v1.record_service_pb2_grpc import RecordServiceStub
 
 WAIT_S = 20
 
@@ -233,3 +235,79 @@ async def test_a_receive_stream_is_cut_at_its_messages(broker):
         await producer.publish("mails", b"one")
         with pytest.raises(grpc.aio.AioRpcError, match="breaks before"):
             await stream.read()
+
+
+# -- by Kafka's names
+
+
+async def test_produce_is_each_message_of_a_stream_once():
+    door = Door()
+    fault = door.faults.delay("Produce", seconds=0.001)
+    await door.call("Publish", pb.PublishRequest(topic="orders"))
+    await door.call("PublishStream", Requests(*[pb.PublishStreamRequest(topic="orders")] * 2))
+    assert fault.fired == 3 and door.faults.fired == {"Produce": 3}
+
+
+async def test_a_call_that_meets_a_fault_of_its_own_name_is_spared_that_of_kafkas():
+    door = Door()
+    door.faults.delay("Produce", seconds=0.001)
+    door.faults.delay("RecordService/Publish", seconds=0.001, topic="orders")
+    for topic in ("orders", "orders", "clicks"):
+        await door.call("Publish", pb.PublishRequest(topic=topic))
+    assert door.faults.fired == {"RecordService/Publish": 2, "Produce": 1}
+
+
+async def test_produce_and_fetch_reach_the_python_client(broker):
+    await broker.create_topic("orders")
+    broker.faults.fail("Produce", error="NOT_ENOUGH_REPLICAS", times=1)
+    broker.faults.delay("Produce", seconds=0.001)
+    broker.faults.drop_connection("Fetch", when="after", times=1)
+    async with broker.producer() as producer, broker.consumer("orders") as consumer:
+        await producer.publish("orders", b"one")
+        assert (await asyncio.wait_for(anext(aiter(consumer)), WAIT_S)).value == b"one"
+    assert broker.faults.fired == {"Produce": 2, "Fetch": 1}
+
+
+async def test_an_error_for_one_topic_spares_the_others_of_the_call(broker):
+    topics = ("audit", "orders", "clicks")
+    async with broker.producer(linger_ms=60_000) as producer:
+        for topic in topics:
+            await producer.send(await broker.create_topic(topic), b"first")
+        await producer.flush()
+        broker.faults.fail("Produce", error="TOPIC_AUTHORIZATION_FAILED", topic="orders")
+        sent = [await producer.send(topic, b"second") for topic in topics]
+        with suppress(OdradekError):
+            await producer.flush()
+        audit, orders, clicks = await asyncio.gather(*sent, return_exceptions=True)
+    assert (audit.offset, orders.reason, clicks.offset) == (1, "TOPIC_AUTHORIZATION_FAILED", 1)
+    assert len(await broker.records("orders")) == 1
+
+
+async def test_create_topics_reaches_the_admin_for_one_topic(broker):
+    broker.faults.fail("CreateTopics", error="POLICY_VIOLATION", topic="orders")
+    async with broker.admin() as admin:
+        await admin.create_topic("clicks")
+        with pytest.raises(OdradekError, match="set by the test"):
+            await admin.create_topic("orders")
+
+
+@pytest.mark.parametrize("when", ["after", pytest.param("before", marks=pytest.mark.ci)])
+async def test_a_commit_and_a_settlement_in_a_stream_have_kafkas_names(broker, when):
+    await broker.create_queue("mails")
+    async with broker.producer() as producer:
+        await producer.publish("mails", b"one")
+    async with grpc.aio.insecure_channel(broker.grpc_servers) as channel:
+        broker.faults.drop_connection("OffsetCommit", when=when)
+        stream = RecordServiceStub(channel).Consume()
+        await stream.write(
+            pb.ConsumeRequest(subscribe={"topics": ["mails"], "group_id": "readers"}, credit=1)
+        )
+        assert (await stream.read()).HasField("assigned")
+        await stream.write(pb.ConsumeRequest(commit={"offsets": [{"topic": "mails"}], "request_id": 1}))
+        with pytest.raises(grpc.aio.AioRpcError, match=f"breaks {when} OffsetCommit"):
+            while True:
+                assert not (await stream.read()).HasField("committed")
+    async with broker.queue_consumer("mails") as consumer:
+        fault = broker.faults.drop_connection("ShareAcknowledge", when=when, times=1)
+        await consumer.accept(await consumer.receive(timeout_ms=WAIT_S * 1000))
+        assert fault.fired == 1
