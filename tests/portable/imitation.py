@@ -17,6 +17,7 @@ import subprocess
 import tempfile
 import termios
 import time
+from importlib import import_module
 from pathlib import Path
 from types import ModuleType, SimpleNamespace
 from typing import Any
@@ -68,6 +69,8 @@ def as_on_windows() -> None:
         "msvcrt": {"get_osfhandle": lambda descriptor: descriptor or os.dup(0)},
     }
     _install(MODULES_OF_UNIX, LACKS_ON_WINDOWS, changes)
+    # It reads a private instance of `time`, which the changes do not reach.
+    vars(import_module("odradek.common.clock"))["monotonic_ns"] = changes["time"]["monotonic_ns"]
 
 
 def as_on_macos() -> None:
