@@ -14,7 +14,8 @@ from odradek.client import admin_calls
 from odradek.client.cli import exits
 from odradek.client.descriptions import Acl
 from odradek.client.doctor.queue_rules import queue_findings
-from odradek.node.api.grpc.queues import aws_descriptions
+from odradek.client.errors import AccessDeniedError, InvalidRequestError
+from odradek.node.api.grpc.queues import aws_descriptions, sqs_redrive
 from odradek.node.cli import main
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
 from odradek.proto.aws.names import queue_arn
@@ -103,12 +104,60 @@ def test_a_command_that_does_not_fit_says_what_to_do(odradek):
         ("topic describe sns.events", exits.NOT_FOUND, "odradek queue sns-topics"),
         ("queue peek sqs.jobs --dead", exits.OK, "odradek queue peek sqs.failed"),
         ("queue purge sqs.jobs --dead -y", exits.OK, "odradek queue purge sqs.failed"),
-        ("queue redrive sqs.jobs", exits.FAILED, "start-message-move-task"),
-        ("queue drop sqs.jobs sqs.jobs/0@0", exits.FAILED, "start-message-move-task"),
+        ("queue redrive sqs.jobs --limit 1", exits.USAGE, "--limit does not apply"),
+        ("queue redrive sqs.failed --copy", exits.USAGE, "--copy does not apply"),
+        ("queue redrive sqs.jobs sqs.jobs/0@0", exits.FAILED, "and no ids"),
+        ("queue drop sqs.jobs sqs.jobs/0@0", exits.FAILED, "purge that queue"),
         ("queue create sqs.jobs", exits.OK, "SetQueueAttributes"),
         ("queue create sqs.other", exits.OK, "CreateQueue"),
     ):
         assert advice in odradek(line, code), line
+
+
+@pytest.mark.parametrize("name", ["sqs.jobs", "sqs.failed"])
+def test_a_redrive_moves_the_dead_letters_back(shop, odradek, name):
+    assert odradek(f"queue redrive {name}") == "sqs.failed: 1 sent back"
+    (task,) = shop.sqs.list_message_move_tasks(SourceArn=arn("failed"))["Results"]
+    assert task["Status"] == "COMPLETED"
+    received = shop.sqs.receive_message(QueueUrl=shop.jobs, MaxNumberOfMessages=10)["Messages"]
+    assert [one["Body"] for one in received] == ["third", "first"]
+    assert odradek(f"queue redrive {name}") == "sqs.failed: 0 sent back"
+
+
+def test_a_redrive_says_why_it_cannot_start_or_end(shop, odradek):
+    with shop.broker.admin() as admin:
+        for option in {"limit": 1}, {"copy": True}:
+            with pytest.raises(InvalidRequestError, match=f"{next(iter(option))} does not apply"):
+                admin.redrive_queue("sqs.jobs", **option)
+    other = shop.sqs.create_queue(QueueName="other")["QueueUrl"]
+    assert "has no dead-letter queue" in odradek("queue redrive sqs.other", exits.FAILED)
+    redrive = json.dumps({"deadLetterTargetArn": arn("failed"), "maxReceiveCount": 1})
+    shop.sqs.set_queue_attributes(QueueUrl=other, Attributes={"RedrivePolicy": redrive})
+    assert "redrive 'sqs.failed' to return" in odradek("queue redrive sqs.other", exits.FAILED)
+    shop.sqs.send_message(QueueUrl="failed", MessageBody="sent directly")
+    said = odradek("queue redrive sqs.failed", exits.FAILED)
+    assert "after 1 of 2 messages: the next message is no dead letter" in said
+
+
+def test_a_redrive_leaves_a_task_running_that_waits_for_a_received_message(shop, odradek, monkeypatch):
+    monkeypatch.setattr(sqs_redrive, "_WAIT_S_MAX", 0.1)
+    shop.sqs.receive_message(QueueUrl="failed", VisibilityTimeout=3600)
+    assert "0 sent back a move task goes on with 1 more" in odradek("queue redrive sqs.jobs")
+    assert "another task moves" in odradek("queue redrive sqs.jobs", exits.FAILED)
+
+
+@pytest.mark.parametrize(
+    ("operation", "kind", "name"),
+    [("read", "topic", "sqs.failed"), ("read", "group", "sqs.failed"), ("write", "topic", "sqs.jobs")],
+)
+def test_a_redrive_needs_the_permissions_of_a_move_task(shop, operation, kind, name):
+    everything = Acl(principal="User:*", operation="all", resource_type=kind, resource_name=name)
+    with shop.broker.admin() as admin:
+        admin.create_acls([everything, everything._replace(operation=operation, deny=True)])
+        for queue in "sqs.jobs", "sqs.failed":
+            with pytest.raises(AccessDeniedError, match=name):
+                admin.redrive_queue(queue)
+    assert not shop.sqs.list_message_move_tasks(SourceArn=arn("failed")).get("Results")
 
 
 def test_a_producer_is_warned_when_it_creates_a_topic_with_the_name_of_a_queue(

@@ -504,7 +504,9 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         """Return all dead letters, or at most `limit`, to this queue for another attempt.
 
         The queue normally redelivers the original record, and skips a dead letter whose original is no longer in the
-        topic. `copy=True` publishes such a message again, so every group and queue that reads the topic receives it."""
+        topic. `copy=True` publishes such a message again, so every group and queue that reads the topic receives it.
+        For an SQS queue, the call takes neither option, and starts a move task that goes on while any are `remaining`.
+        """
         most = 0 if limit is None else check_int("limit", limit, 1)
         request = queue_pb.RedriveQueueRequest(queue=name, limit=most, copy=copy)
         return value_of(RedriveOutcome, await self._call_once(request))

@@ -271,8 +271,10 @@ class QueueServiceServicer:
         """Puts a queue's dead messages back into the queue, each with a full set of new delivery attempts. Other queues on
         the same topic do not receive the messages again. You can repeat a failed call.
 
-        For a queue that an SQS client created, this call, RedriveMessage and DropMessage fail with the reason
-        POLICY_VIOLATION, because its dead letters are in another queue. Use SQS's action StartMessageMoveTask.
+        For a queue that an SQS client created, this call starts the task of SQS's action StartMessageMoveTask, and needs
+        the same permissions. Name a dead-letter queue, or the only queue whose dead letters it gets. `limit` and `copy`
+        are refused. The call waits up to 10 seconds for the task's end. If `remaining` is not 0, the task goes on.
+        RedriveMessage and DropMessage fail for such a queue with the reason POLICY_VIOLATION.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

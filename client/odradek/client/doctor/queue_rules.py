@@ -88,7 +88,7 @@ def _sqs_backlog(queue: Queue, sqs: SqsQueue) -> Iterator[DoctorFinding]:
 def _advice_on_letter_queue(name: str) -> str:
     return (
         f"{command_for('queue peek', name)} shows them. Then move them back with"
-        f" `aws sqs start-message-move-task --endpoint-url URL`, or drop them with {command_for('queue purge', name)}."
+        f" {command_for('queue redrive', name)}, or drop them with {command_for('queue purge', name)}."
     )
 
 

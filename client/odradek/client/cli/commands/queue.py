@@ -33,6 +33,7 @@ from odradek.proto.queue_configs import DECLARED_PREFIXES, MAX_BYTES
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
+    from odradek.client.aws_descriptions import SqsQueue
     from odradek.client.queue_descriptions import CreatedQueue, Queue
 
 _REDRIVE_MS_PER_LETTER: Final = 20
@@ -73,7 +74,10 @@ The records stay in the topic, so other queues and consumers still receive them.
 that an SQS client created also loses the messages that are in progress.""",
     "redrive": """\
 If some of the requested messages cannot be retried, the command explains why. The exit code is then
-5 if the command retried some messages, and 1 if it retried none.""",
+5 if the command retried some messages, and 1 if it retried none.
+
+For a queue of SQS, the command starts a move task, as StartMessageMoveTask does. Name the
+dead-letter queue, or the only queue whose dead letters it gets. Ids, --limit and --copy are refused.""",
     "delete": """\
 The command deletes the queue's settings, but keeps the queue's topics with their records.
 
@@ -678,7 +682,10 @@ async def _redrive(options: argparse.Namespace) -> int:
     if options.ids:
         return await queue_messages.redrive(options)
     async with open_admin(options) as admin:
-        dead = (await admin.describe_queue(options.queue)).counts.dead
+        queue = await admin.describe_queue(options.queue)
+        if queue.sqs:
+            return await _redrive_sqs(admin, options, queue.sqs)
+    dead = queue.counts.dead
     # One long call, because a second one would also send back what has died again.
     async with open_admin(options, min(dead * _REDRIVE_MS_PER_LETTER, _REDRIVE_MS_MAX)) as admin:
         done = await admin.redrive_queue(options.queue, limit=options.limit, copy=options.copy)
@@ -698,6 +705,24 @@ async def _redrive(options: argparse.Namespace) -> int:
     if not (is_cut_short or done.missing or is_stuck):
         return exits.OK
     return exits.PARTLY if done.redriven else exits.FAILED
+
+
+async def _redrive_sqs(admin: Admin, options: argparse.Namespace, sqs: SqsQueue) -> int:
+    for option, is_given in ("--limit", options.limit), ("--copy", options.copy):
+        if is_given:
+            raise exits.usage(
+                f"{option} does not apply to an SQS queue, whose move task returns all dead letters"
+            )
+    done = await admin.redrive_queue(options.queue)
+    letter_queue = options.queue if sqs.dead_letter_sources else sqs.dead_letter_queue
+    say(printable(f"{letter_queue}: {done.redriven} sent back"))
+    if done.remaining:
+        say(
+            printable(
+                f"a move task goes on with {done.remaining} more: see `odradek queue describe {letter_queue}`"
+            )
+        )
+    return exits.OK
 
 
 async def _delete(options: argparse.Namespace) -> int:

@@ -36,11 +36,11 @@ def sqs_queue_of(call: GrpcCall, key: str) -> AmqpQueueRecord | None:
 
 
 def refuse_letters_of_sqs(call: GrpcCall, key: str) -> None:
-    """Refuse to redrive or drop the dead letters of an SQS queue, because it keeps none."""
+    """Refuse to redrive or drop a single dead letter of an SQS queue, because it keeps none."""
     if sqs_queue_of(call, key) is not None:
         message = (
             f"'{key}' is an SQS queue, whose dead letters are ordinary messages of its dead-letter queue:"
-            " move them back with `aws sqs start-message-move-task --endpoint-url URL`, or purge that queue"
+            " move all of them back with `odradek queue redrive` and no ids, or purge that queue"
         )
         raise refused(ErrorCode.POLICY_VIOLATION, message, queue=key)
 

@@ -14,7 +14,13 @@ from odradek.common.slices import Steps, run
 from odradek.node.api.grpc.admin.group_service import list_groups
 from odradek.node.api.grpc.arguments import one_of, optional
 from odradek.node.api.grpc.methods import GrpcCall
-from odradek.node.api.grpc.queues import amqp_descriptions, amqp_policies, aws_descriptions, queue_stream
+from odradek.node.api.grpc.queues import (
+    amqp_descriptions,
+    amqp_policies,
+    aws_descriptions,
+    queue_stream,
+    sqs_redrive,
+)
 from odradek.node.api.grpc.queues.queue_descriptions import (
     authorized_queue,
     describe,
@@ -241,10 +247,12 @@ async def purge_queue(call: GrpcCall, request: pb.PurgeQueueRequest) -> pb.Purge
 async def redrive_queue(call: GrpcCall, request: pb.RedriveQueueRequest) -> pb.RedriveQueueResponse:
     if request.limit < 0:
         raise invalid(f"limit {request.limit}: must not be negative", field="limit")
+    details = {"queue": request.queue, "limit": request.limit, "copy": request.copy}
+    if sqs_queue := sqs_redrive.visible_queue(call, request.queue):
+        with _audited(call, "RedriveQueue", details):
+            return await sqs_redrive.redrive(call, request, sqs_queue)
     operations = (Operation.READ, Operation.WRITE) if request.copy else (Operation.READ,)
     partitions = await _partitions(call, "RedriveQueue", request.queue, *operations)
-    aws_descriptions.refuse_letters_of_sqs(call, request.queue)
-    details = {"queue": request.queue, "limit": request.limit, "copy": request.copy}
     with _audited(call, "RedriveQueue", details):
         counts = await _catalog(call).redrive(partitions, request.limit, copies=request.copy)
     return pb.RedriveQueueResponse(
