@@ -344,6 +344,7 @@ OPEN_FILES = {
     "client/odradek/client/cli/commands/definitions.py": "a file that the node decodes",
     "client/odradek/client/definitions.py": "a file that the node decodes",
     "client/odradek/client/security.py": "whether OpenSSL can read a file as it is",
+    "node/odradek/node/config/temporary_dirs.py": "a file of the kernel",
     "node/odradek/node/runtime/machine_limits.py": "files of the kernel",
     "node/odradek/node/security/tls/make_secrets.py": "the key that it wrote itself",
     "node/odradek/node/security/tls/stores.py": "stores, which may be binary; PEM goes to text_files.decode",

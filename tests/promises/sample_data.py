@@ -23,6 +23,7 @@ from odradek.client.descriptions import Acl, ConfigChange, ConfigResource, Quota
 from odradek.client.filling.calls import Calls
 from odradek.client.policies import AmqpPolicy
 from odradek.node.cli import main
+from odradek.node.controller.default_replicas import has_one_rule
 from odradek.proto.kafka.record_batch import Record, build_batch
 from odradek.testing import BrokerThread
 from odradek.v1.backup_service_pb2 import (
@@ -441,6 +442,7 @@ def fill_format_23(broker):
 
 
 def check_format_23(broker):
+    assert has_one_rule(broker.broker._server._node.image)  # the cluster has stored that when it began
     with broker.admin() as admin:
         counts = admin.describe_queue("thrown").counts
         assert (counts.ready, counts.discards) == (1, {"purged": 1, "rejected": 1})

@@ -40,6 +40,7 @@ from tests.support.waiting import wait_until
 from odradek.common.clock import wall_ms
 from odradek.common.slices import finish
 from odradek.node.cli import main
+from odradek.node.controller.default_replicas import has_one_rule
 from odradek.node.controller.features import DATA_VERSION
 from odradek.node.dataplane.internal_topics import InternalTopics
 from odradek.node.groups.shard import GroupShard
@@ -84,6 +85,8 @@ def test_the_data_of_a_release_comes_back(release, form, tmp_path, monkeypatch):
         if form == "stopped":  # without its snapshots, the node would just replay the Raft log
             assert all(group.snapshot_index for group in broker.broker._server._node.quorum.groups)
         sample_data.check(broker)
+        began_before_0_6 = release in ("release-0.3.0", "release-0.4.0", "release-0.5.0") and form != "backup"
+        assert has_one_rule(broker.broker._server._node.image) != began_before_0_6
         if release != "release-0.3.0":
             sample_data.check_format_11(broker, has_deletions=form != "backup")
             sample_data.check_format_14(broker)

@@ -28,7 +28,7 @@ from odradek.proto.kafka.errors import ErrorCode
 
 NAMES = st.sampled_from(["a", "b", "a.b", "a_b", "c", "c.c", "bad name", ""])
 EFFECTIVE = EffectiveConfigs(NodeConfig())
-DEFAULTS = topics.TopicDefaults(2, 1)
+DEFAULTS = topics.TopicDefaults(2)
 
 
 class Metadata(RuleBasedStateMachine):
@@ -141,7 +141,10 @@ class Metadata(RuleBasedStateMachine):
         by_name = {name: len(topic.partitions) for name, topic in image.topics_by_name.items()}
         assert by_name == self.partitions
         assert {topic.topic_id: topic for topic in image.topics_by_name.values()} == dict(image.topics_by_id)
-        assert {name: dict(values) for (_, name), values in image.configs.items()} == self.configs
+        of_topics = {
+            name: dict(own) for (kind, name), own in image.configs.items() if kind == ResourceType.TOPIC
+        }
+        assert of_topics == self.configs
         assert image.partition_count == sum(self.partitions.values())
         assert image.next_producer_id == self.ids_given
         assert self.followed == {topic_id: topic.name for topic_id, topic in image.topics_by_id.items()}

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 async def warning_of_one_replica(admin: Admin, topic: str) -> str:
     """Return a warning if a queue's topic has one replica in a cluster of several hosts, else "".
 
-    A publisher may have created the topic before the queue, with the defaults of a plain topic."""
+    A publisher may have created the topic before the queue, with one replica."""
     with suppress(OdradekError):  # the queue exists, so its creation must not seem to fail
         if (await admin.get_topic(topic)).replication_factor > 1:
             return ""

@@ -30,7 +30,7 @@ PROGRAM = Path(sys.executable).parent / "odradek"
 
 
 class Diagnosis(NamedTuple):
-    """What the doctor says, without how full the disk of this machine is, and whether it has a compiler."""
+    """What the doctor says, without how full the disk is, that the folder is temporary, and a missing compiler."""
 
     code: int
     """That of the program, which looks at the disk too."""
@@ -80,7 +80,7 @@ class CommandLine:
     def doctor(self, *arguments: str, watch: str = "0") -> Diagnosis:
         code, out, errors = self.ended("doctor", "--watch", watch, *arguments, "-o", "json")
         assert code in (exits.OK, exits.FAILED, exits.PARTLY), (code, out, errors)
-        told = [one for one in json.loads(out)["findings"] if one["check"] != "core"]
+        told = [one for one in json.loads(out)["findings"] if one["check"] not in ("core", "temporary-data")]
         findings = [one for one in told if one["check"] != "disk" or " are left in " not in one["problem"]]
         problems: dict[str, list[str]] = {}
         for finding in findings:

@@ -17,7 +17,13 @@ from dataclasses import replace
 from itertools import chain, pairwise
 from typing import TYPE_CHECKING, Final
 
-from odradek.client.doctor.disk_rules import filling_disks, refusing_disks, slow_disks, slow_fsyncs
+from odradek.client.doctor.disk_rules import (
+    filling_disks,
+    refusing_disks,
+    slow_disks,
+    slow_fsyncs,
+    temporary_directories,
+)
 from odradek.client.doctor.facts import DoctorFinding, Facts, GroupSample, Severity, command_for
 from odradek.client.doctor.link_rules import (
     controller_elsewhere,
@@ -85,12 +91,14 @@ def diagnose_in_steps(facts: Facts) -> Steps[list[DoctorFinding]]:
         _listeners(facts),
         _partitions(facts),
         _replication(facts),
+        _default_replicas(facts),
         _unfinished(facts),
         progress_findings(facts),
         _groups(facts),
         _lags(facts),
         _queues(facts),
         _transactions(facts),
+        temporary_directories(facts),
         filling_disks(facts),
         _storage(facts),
         slow_fsyncs(facts),
@@ -419,6 +427,17 @@ def _unfinished(facts: Facts) -> Iterator[DoctorFinding]:
         )  # fmt: skip
 
 
+def _default_replicas(facts: Facts) -> Iterator[DoctorFinding]:
+    """Find a cluster of several hosts that has kept the default of the releases before 0.6.0."""
+    hosts = {min((node.node_id, *node.same_host_ids)) for node in facts.nodes}
+    if facts.defaults_to_one_replica and len(hosts) > 1:
+        yield DoctorFinding(  # only a note, because `_replication` warns as soon as there is such a topic
+            "note", "replication", "cluster",
+            f"A new topic gets one replica by default, although the cluster has {len(hosts)} hosts.",
+            f"Set default.replication.factor={min(len(hosts), 3)} on all nodes, the controllers too.",
+        )  # fmt: skip
+
+
 def _replication(facts: Facts) -> _Found:
     """Find topics with too few replicas to survive the loss of a node. A single host is not checked."""
     hosts = {node.node_id: min((node.node_id, *node.same_host_ids)) for node in facts.nodes}
@@ -442,8 +461,7 @@ def _replication(facts: Facts) -> _Found:
             "warning", "replication", few(single),
             f"{_topics(single)} partitions with one replica: they are offline while its node is down, and lost with"
             " its disk.",
-            "Give them more replicas with `odradek topic set-replicas TOPIC N`, and new topics with"
-            " default.replication.factor.",
+            "Give them more replicas with `odradek topic set-replicas TOPIC N`.",
         )  # fmt: skip
     if tight := sorted(topics["tight"]):
         yield DoctorFinding(

@@ -7,11 +7,14 @@ from typing import Final
 
 from odradek.client.doctor.facts import DoctorFinding, Facts
 from odradek.client.quantities import format_size
+from odradek.common.addresses import is_loopback
 
 SLOW_FSYNC_MS: Final = 20.0
 VERY_SLOW_FSYNC_MS: Final = 100.0
 LITTLE_SPACE: Final = 0.10
 NO_SPACE: Final = 0.03
+_KAFKAS_FOLDERS: Final = ("/tmp/kafka-logs", "/tmp/kraft-")
+"""How the default of `log.dirs` begins, and its values in Kafka's sample files."""
 
 
 def refusing_disks(facts: Facts) -> Iterator[DoctorFinding]:
@@ -52,6 +55,20 @@ def slow_disks(facts: Facts) -> Iterator[DoctorFinding]:
                 "Look for another program that uses the disk, a throttled volume, or disk errors in the kernel's log."
                 " The node needs no restart.",
                 "OdradekDiskSlow",
+            )  # fmt: skip
+
+
+def temporary_directories(facts: Facts) -> Iterator[DoctorFinding]:
+    """Find data that a reboot may erase. It is only a note in a trial on one machine, in a folder chosen for that."""
+    is_trial = all(is_loopback(one.host) for node in facts.nodes for one in node.listeners)
+    for node in facts.storage:
+        for path in node.temporary:
+            yield DoctorFinding(
+                "note" if is_trial and not path.startswith(_KAFKAS_FOLDERS) else "warning",
+                "temporary-data", f"node {node.node_id} {path}",
+                f"Node {node.node_id} stores data in {path}, which a reboot or the system's cleaning may erase.",
+                "Stop the node, move the directory to a place such as /var/lib/odradek, and name that in log.dirs or"
+                " metadata.log.dir.",
             )  # fmt: skip
 
 

@@ -75,6 +75,7 @@ async def find_facts(seen: NodeSurvey, watch_ms: int = 0, groups: Sequence[str] 
         finder.of_shards(),
         finder.of_roles(),
         finder.of_topics(),
+        finder.of_default_replicas(),
         finder.of_groups(watch_ms, groups),
         finder.of_queues(),
         finder.of_transactions(),
@@ -216,6 +217,15 @@ class _FactFinder:
             growing_letter_topics=growing,
         )
 
+    async def of_default_replicas(self) -> None:
+        if self._cluster.controller_id < 0:
+            return
+        controller = ConfigResource.node(self._cluster.controller_id)
+        with suppress(OdradekError):  # `_security` meets the same error, and the user is told of it
+            async for config in self._admin.list_configs(controller, ["default.replication.factor"]):
+                is_one = config.source == "default" and config.value == "1"
+                self._facts = replace(self._facts, defaults_to_one_replica=is_one)
+
     async def of_groups(self, watch_ms: int, only: Sequence[str]) -> None:
         names = only or await self._asked("the groups", _group_names(self._admin), [])
         watching = _watch(
@@ -290,6 +300,7 @@ def _storage_in(node_id: int, report: str | None) -> StorageFact | None:
         unwritable_raft=found.get("unwritable_raft", {}),
         slow_ms=found.get("slow", {}),
         left_isrs=found.get("left_isrs", ()),
+        temporary=found.get("temporary", ()),
     )
 
 

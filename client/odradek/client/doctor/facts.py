@@ -130,6 +130,8 @@ class StorageFact:
     slow_ms: Mapping[str, int] = field(default_factory=dict)
     #: The log directories whose replicas the controller keeps out of the ISRs.
     left_isrs: Sequence[str] = ()
+    #: The data and metadata directories that a reboot may erase.
+    temporary: Sequence[str] = ()
 
 
 @dataclass(frozen=True)
@@ -155,6 +157,8 @@ class Facts:
     nodes: tuple[ClusterNode, ...] = ()
     listeners: tuple[DialedListener, ...] = ()
     partitions: tuple[PartitionFact, ...] = ()
+    #: Whether the active controller gives a new topic one replica, although its settings do not ask for that.
+    defaults_to_one_replica: bool = False
     #: The topics that a restore has not finished.
     restoring: tuple[str, ...] = ()
     #: The topics that a migration has not finished.

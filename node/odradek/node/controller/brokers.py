@@ -26,6 +26,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from odradek.common.slices import Steps
+from odradek.node.controller.default_replicas import note_of_new_cluster
 from odradek.node.controller.elections import (
     EligibleBrokers,
     PartitionTarget,
@@ -147,6 +148,7 @@ def bootstrap_cluster(
     records += [
         FeatureLevelRecord(name=name, feature_level=level) for name, level in sorted(features.items())
     ]
+    records.append(note_of_new_cluster())
     return ControllerResult(records, cluster_id)
 
 

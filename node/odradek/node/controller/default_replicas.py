@@ -1,20 +1,22 @@
-"""Chooses the replicas of queues and of the schema registry's topic where no setting names a number. Pure.
+"""Chooses the replicas of topics, queues and the schema registry's topic where no setting names a number. Pure.
 
 They get one replica on each host, and at most three. Brokers that are down count, and get their replica when they
 return. Cordoned brokers do not count. The processes of one host count once, because they share its disks.
+
+In a cluster that began before release 0.6.0, a plain topic gets the controller's `default.replication.factor` instead,
+which is 1 unless it is set. An upgrade must not triple the disk use of the topics that its programs create.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
 from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.node.config import NodeConfig
 from odradek.node.controller.elections import RulesOf
 from odradek.node.controller.reassignment import NewReassignment, alter_reassignments
-from odradek.node.controller.topics import TopicDefaults
+from odradek.node.controller.topics import DefaultReplicas, TopicDefaults
 from odradek.node.metadata.image import BrokerImage, MetadataImage, PartitionImage, ResourceType
 from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record
 from odradek.proto.schemas import SCHEMAS_TOPIC
@@ -25,6 +27,8 @@ _MIN_IN_SYNC: Final = "min.insync.replicas"
 _NOTES: Final = (95, "")
 """A config resource that no request can name. It stores for how many hosts the schemas were last replicated, so that
 an operator who lowers the number afterwards is obeyed. An earlier release keeps it without using it."""
+_PLAIN_TOPICS: Final = "plain.topics"
+"""The note of a cluster whose plain topics are replicated like its queues (data format 23)."""
 
 log = logging.getLogger(__name__)
 
@@ -35,29 +39,36 @@ def safe_replica_count(image: MetadataImage) -> int:
     return max(1, min(len(hosts), _REPLICAS_MAX))
 
 
+def note_of_new_cluster() -> ConfigRecord:
+    """Return the record with which a cluster begins, so that one rule applies to all its topics."""
+    return ConfigRecord.of(*_NOTES, {_PLAIN_TOPICS: "like queues"})
+
+
+def has_one_rule(image: MetadataImage) -> bool:
+    """Whether plain topics are replicated like queues."""
+    return _PLAIN_TOPICS in image.config(*_NOTES)
+
+
 def topic_defaults(image: MetadataImage, config: NodeConfig) -> TopicDefaults:
     """Return what a new topic gets where its creator names nothing. `config` is the controller's."""
-    queue_replicas, queue_configs = _queue_replication(image, config)
-    return TopicDefaults(
-        config.num_partitions, config.default_replication_factor, queue_replicas, queue_configs
-    )
+    of_queues = _replication(image, config)
+    of_plain = of_queues if has_one_rule(image) else DefaultReplicas(config.default_replication_factor)
+    return TopicDefaults(config.num_partitions, of_plain, of_queues)
 
 
-def _queue_replication(image: MetadataImage, config: NodeConfig) -> tuple[int, Mapping[str, str]]:
-    """Return the replication factor of a queue's topics, and the configs that go with it.
-
-    A number in the file of any broker counts too, whichever node is the controller."""
+def _replication(image: MetadataImage, config: NodeConfig) -> DefaultReplicas:
+    """Apply the rule. A number in the file of any broker counts too, whichever node is the controller."""
     if config.is_set(_FACTOR):
-        return config.default_replication_factor, {}
+        return DefaultReplicas(config.default_replication_factor)
     of_brokers = max((broker.default_replication_factor for broker in image.brokers.values()), default=0)
     if of_brokers > 0:
-        return of_brokers, {}
+        return DefaultReplicas(of_brokers)
     count = safe_replica_count(image)
     # With a minimum of one, a leader that is left alone would acknowledge messages that only its disk has.
-    # Two replicas keep that minimum, or every restart would stop the queue.
+    # Two replicas keep that minimum, or every restart would stop the writes.
     if count < _REPLICAS_MAX or config.is_set(_MIN_IN_SYNC) or _has_broker_with_minimum(image):
-        return count, {}
-    return count, {_MIN_IN_SYNC: "2"}
+        return DefaultReplicas(count)
+    return DefaultReplicas(count, {_MIN_IN_SYNC: "2"})
 
 
 def _has_broker_with_minimum(image: MetadataImage) -> bool:

@@ -81,16 +81,21 @@ class TopicOutcome:
 
 
 @dataclass(frozen=True, slots=True)
-class TopicDefaults:
-    """The broker's defaults for the number of partitions and the replication factor of a new topic.
+class DefaultReplicas:
+    """A default replication factor, and the topic configs that go with it."""
 
-    A queue's topic or dead-letter topic without a replication factor gets that for queues, and with it `queue_configs`.
-    """
+    factor: int
+    configs: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class TopicDefaults:
+    """What a new topic gets if its creator names no number of partitions, or no replicas."""
 
     num_partitions: int
-    replication_factor: int
-    queue_replication_factor: int = 1
-    queue_configs: Mapping[str, str] = field(default_factory=dict)
+    of_plain_topics: DefaultReplicas = DefaultReplicas(1)
+    of_queues: DefaultReplicas = DefaultReplicas(1)
+    """For a queue's topic or dead-letter topic."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -283,9 +288,10 @@ def _create(
     configs = _configs(topic, check_configs)
     if refusal := guards.topic_creation(image, configs.get(RESTORE_ID, "")):
         raise ItemError(refusal.error, refusal.message)
-    if topic.replication_factor == -1 and not topic.assignments and _is_for_queues(configs):
-        topic = replace(topic, replication_factor=defaults.queue_replication_factor)
-        configs = {**defaults.queue_configs, **configs}
+    if topic.replication_factor == -1 and not topic.assignments:
+        replication = defaults.of_queues if _is_for_queues(configs) else defaults.of_plain_topics
+        topic = replace(topic, replication_factor=replication.factor)
+        configs = {**replication.configs, **configs}
     placements = yield from _placements(image, topic, defaults, random, load)
     for placement, count in Counter(placements).items():
         load.add(placement, count)
@@ -344,8 +350,9 @@ def _placements(
             f"the replication factor is {topic.replication_factor}: expected 1 or more, or -1",
         )
     count = defaults.num_partitions if topic.num_partitions == -1 else topic.num_partitions
-    factor = defaults.replication_factor if topic.replication_factor == -1 else topic.replication_factor
-    return (yield from _placed(image, count, factor, random, None, load, topic.preferred_leader))
+    return (
+        yield from _placed(image, count, topic.replication_factor, random, None, load, topic.preferred_leader)
+    )
 
 
 def _placed(

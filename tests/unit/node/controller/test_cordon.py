@@ -21,7 +21,7 @@ def world():
 
 
 def create(world, topic):
-    defaults = topics.TopicDefaults(1, 1)
+    defaults = topics.TopicDefaults(1)
     (outcome,) = world.run(
         lambda image: topics.create_topics(image, [topic], defaults, lambda _: None, Random(1))
     )

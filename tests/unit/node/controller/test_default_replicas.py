@@ -1,4 +1,4 @@
-"""The replicas of queues and of the schema registry's topic where no setting names a number."""
+"""The replicas of topics, queues and the schema registry's topic where no setting names a number."""
 
 from dataclasses import replace
 from random import Random
@@ -7,7 +7,7 @@ import pytest
 from tests.support.in_process.image_world import ImageWorld, broker
 
 from odradek.node.config import NodeConfig
-from odradek.node.controller import topics
+from odradek.node.controller import brokers, topics
 from odradek.node.controller.default_replicas import do_schemas_lag, replicate_schemas, topic_defaults
 from odradek.node.controller.effective_configs import EffectiveConfigs
 from odradek.node.controller.reassignment import NewReassignment, alter_reassignments
@@ -41,16 +41,30 @@ def created(world, configs=QUEUE, replicas=-1, settings=None):
 @pytest.mark.parametrize(
     ("hosts", "expected"), [(1, (1, None)), (2, (2, None)), (3, (3, "2")), (5, (3, "2"))]
 )
-def test_a_queue_gets_a_replica_on_each_host_up_to_three(hosts, expected):
-    assert created(ImageWorld(range(1, hosts + 1))) == expected
+@pytest.mark.parametrize("configs", [QUEUE, {}])
+def test_a_topic_gets_a_replica_on_each_host_up_to_three(hosts, configs, expected):
+    assert created(ImageWorld(range(1, hosts + 1)), configs) == expected
 
 
 @pytest.mark.parametrize(
     ("asked", "expected"),
     [
+        ({"configs": QUEUE}, (3, "2")),
         ({"configs": {"errors.deadletterqueue.group.enable": " TRUE"}}, (3, "2")),
         ({"configs": {}}, (1, None)),
         ({"configs": {"odradek.queue.enable": "false"}}, (1, None)),
+        ({"configs": {}, "settings": {"default.replication.factor": "2"}}, (2, None)),
+    ],
+)
+def test_in_an_upgraded_cluster_only_the_topics_of_queues_get_them(asked, expected, monkeypatch):
+    monkeypatch.setattr(brokers, "note_of_new_cluster", lambda: ConfigRecord.of(ResourceType.BROKER, "", {}))
+    assert created(ImageWorld(), **asked) == expected
+
+
+@pytest.mark.parametrize(
+    ("asked", "expected"),
+    [
+        ({"configs": {}, "settings": {"default.replication.factor": "1"}}, (1, None)),
         ({"replicas": 1}, (1, None)),
         ({"settings": {"default.replication.factor": "1"}}, (1, None)),
         ({"settings": {"default.replication.factor": "3"}}, (3, None)),
@@ -58,7 +72,7 @@ def test_a_queue_gets_a_replica_on_each_host_up_to_three(hosts, expected):
         ({"configs": QUEUE | {MINIMUM: "1"}}, (3, "1")),
     ],
 )
-def test_only_the_topics_of_queues_get_them_and_a_named_number_is_obeyed(asked, expected):
+def test_a_named_number_is_obeyed(asked, expected):
     assert created(ImageWorld(), **asked) == expected
 
 
@@ -99,8 +113,8 @@ def test_the_processes_of_a_host_count_once():
     assert created(world) == (1, None)
 
 
-def with_schemas(brokers, replicas):
-    world = ImageWorld(brokers)
+def with_schemas(broker_ids, replicas):
+    world = ImageWorld(broker_ids)
     world.create(SCHEMAS_TOPIC, replicas)
     world.commit([ConfigRecord.of(ResourceType.TOPIC, SCHEMAS_TOPIC, SCHEMAS_CONFIGS)])
     return world
@@ -128,6 +142,7 @@ def test_the_schemas_follow_a_cluster_that_grows_up_to_three_hosts():
         join(world, broker_id)
         assert follow(world) == expected
         assert not do_schemas_lag(world.image)
+    assert created(world, {}) == (3, "2")
 
 
 def test_the_schemas_wait_for_a_broker_that_is_down_and_for_a_move():

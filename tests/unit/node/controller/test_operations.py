@@ -169,4 +169,4 @@ async def test_an_operation_that_was_evaluated_in_an_earlier_term_is_not_propose
     await turn()
     log.commit()
     await following
-    assert not controller.image.configs
+    assert not controller.image.config(ResourceType.GROUP, "g")

@@ -17,7 +17,7 @@ def check(configs):
 
 
 def create(image, *new, seed=1):
-    result = finish(topics.create_topics(image, new, TopicDefaults(3, 1), check, Random(seed)))
+    result = finish(topics.create_topics(image, new, TopicDefaults(3), check, Random(seed)))
     return list(result.records), result.response
 
 

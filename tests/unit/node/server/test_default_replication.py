@@ -1,4 +1,4 @@
-"""Queues and schemas on nodes whose settings say nothing of replicas, through real clients."""
+"""Topics, queues and schemas on nodes whose settings say nothing of replicas, through real clients."""
 
 import asyncio
 
@@ -11,9 +11,15 @@ from tests.support.processes.servers import HOST
 from tests.support.waiting import until
 
 from odradek.client import Admin, Producer
+from odradek.client.descriptions import ConfigResource
+from odradek.client.doctor.diagnosis import diagnose
+from odradek.client.doctor.fact_finding import find_facts
+from odradek.client.doctor.survey import survey
 from odradek.client.patterns import WorkQueue
 from odradek.client.queue_replicas import warning_of_one_replica
 from odradek.common.addresses import split_address
+from odradek.node.config import temporary_dirs
+from odradek.node.controller import default_replicas
 from odradek.proto.schemas import SCHEMAS_TOPIC
 
 SETTINGS = LONG_TIMEOUTS | {
@@ -43,7 +49,7 @@ def declare(address, name):
 
 
 @pytest.mark.ci
-async def test_each_kind_of_queue_gets_three_replicas_while_a_broker_is_down(cluster):
+async def test_each_kind_of_topic_gets_three_replicas_while_a_broker_is_down(cluster):
     await cluster.launch(2, {})
     await cluster.launch(3, {"controlled.shutdown.enable": "true"})
     await cluster.stop(3)
@@ -57,10 +63,39 @@ async def test_each_kind_of_queue_gets_three_replicas_while_a_broker_is_down(clu
             await producer.publish(topic, b"hello")
         worker = WorkQueue(address, topic="mails", handler=print, group_id="old")
         await worker._retries._create_topics()
-        topics = "mails", "dlq.mails", "amqp.tasks", "again", worker.retry_topic, worker.dead_letter_topic
+        await admin.create_topic("named")
+        await admin.create_topic("thin", replication_factor=1)
+        topics = (
+            "plain",
+            "named",
+            "mails",
+            "dlq.mails",
+            "amqp.tasks",
+            "again",
+            worker.retry_topic,
+            worker.dead_letter_topic,
+        )
         assert {topic: replicas(cluster, topic) for topic in topics} == dict.fromkeys(topics, 3)
         assert await warning_of_one_replica(admin, "mails") == ""
-        assert "set-replicas plain 3" in await warning_of_one_replica(admin, "plain")
+        assert "set-replicas thin 3" in await warning_of_one_replica(admin, "thin")
+        described = admin.list_configs(ConfigResource.node(2), ["default.replication.factor"])
+        assert [(one.value, one.source) async for one in described] == [("3", "default")]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("is_upgraded", [False, True])
+async def test_the_doctor_names_the_default_of_an_upgraded_cluster_and_temporary_data(
+    is_upgraded, monkeypatch
+):
+    if is_upgraded:
+        monkeypatch.setattr(default_replicas, "has_one_rule", lambda image: False)
+    monkeypatch.setattr(temporary_dirs, "is_temporary", lambda directory, mounts: is_upgraded)
+    async with Cluster("controller", "broker", "broker", settings=SETTINGS) as cluster:
+        await cluster.start((1, 2, 3), {})
+        async with Admin(cluster.servers[2].grpc_address) as admin:
+            findings = diagnose(await find_facts(await survey(admin)))
+    assert any("default.replication.factor=2" in one.advice for one in findings) == is_upgraded
+    assert sum(one.check == "temporary-data" for one in findings) == (3 if is_upgraded else 0)
 
 
 async def test_a_number_in_the_file_of_another_broker_is_obeyed(cluster):

@@ -161,7 +161,8 @@ def _fill_create(verbs: Verbs) -> None:
         "--replication-factor",
         type=int,
         metavar="N",
-        help="replicas of each partition; default: default.replication.factor",
+        help="replicas of each partition; default: default.replication.factor if it is set,"
+        " else one on each host, up to 3",
     )
     create.add_argument(
         "-c",

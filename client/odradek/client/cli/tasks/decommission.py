@@ -153,7 +153,7 @@ async def _too_few(admin: Admin, survey: Survey, leaving: set[int]) -> list[str]
         f"default.replication.factor={one.value} is more than the number of brokers left, {len(left)}: lower it, or new"
         " topics need --replicas"
         async for one in admin.list_configs(asked, ["default.replication.factor"])
-        if int(one.value or 1) > len(left)
+        if one.source != "default" and int(one.value or 1) > len(left)
     ]
 
 

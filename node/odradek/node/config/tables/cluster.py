@@ -62,7 +62,8 @@ ROWS = (
     Row("create.topic.policy.class.name", "CLASS", None, "", ONLY_DEFAULT),
     Row("default.replication.factor", "INT", "1", "", SUPPORTED,
         doc="Number of replicas (copies) of each partition of a new topic, unless the client specifies a number."
-        " If this is not set, a queue and its dead-letter topic get a replica on each host, up to three."),
+        " If this is not set, a topic gets a replica on each host, up to three. In a cluster that began before release"
+        " 0.6.0, only the topics of queues do."),
     Row("delete.topic.enable", "BOOLEAN", "true", "", SUPPORTED,
         doc="Whether topics can be deleted."),
     Row("initial.broker.registration.timeout.ms", "INT", "60000", "", SUPPORTED,

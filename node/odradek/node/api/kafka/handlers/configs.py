@@ -28,7 +28,9 @@ from odradek.node.config.describe import (
 )
 from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.config.node_config import OFFSETS_PARTITIONS, SHARDS, ConfigSource, NodeConfig
+from odradek.node.config.temporary_dirs import temporary_dirs
 from odradek.node.controller.configs import AlterConfigOp, ConfigAlteration, ConfigOperation, ConfigOutcome
+from odradek.node.controller.default_replicas import topic_defaults
 from odradek.node.controller.features import RULES_LEVEL, VALIDATION_LEVEL
 from odradek.node.controller.resource_definitions import client_metrics_definitions
 from odradek.node.gateway.call import CallError
@@ -164,10 +166,11 @@ def _node_entries(node: Node, wanted: set[str]) -> list[ConfigEntry]:
 
 
 def _broker_entries(node: Node) -> list[ConfigEntry]:
-    """Describe the node's settings. Those that count only for a new cluster get the value that is in effect."""
+    """Describe the node's settings. Those that the cluster decides get the value that is in effect."""
     of_shards = SHARDS, OFFSETS_PARTITIONS, "transaction.state.log.num.partitions"
     actual = dict.fromkeys(of_shards, str(node.coordinators.shard_count))
     actual["odradek.cluster.id"] = node.image.cluster_id
+    actual["default.replication.factor"] = str(topic_defaults(node.image, node.config).of_plain_topics.factor)
     return [
         one._replace(value=actual[one.name]) if one.name in actual else one
         for one in broker_entries(node.node_config)
@@ -196,6 +199,7 @@ def _storage_problems(node: Node) -> ConfigEntry:
         "slow": node.slow_disks.slow_ms(),
         "left_isrs": [path for path, directory_id in node.directory_ids.items() if directory_id in marked],
         "uncompacted": [log.name for log, retry_ms in node.log_dirs.schedule.compacted.items() if retry_ms],
+        "temporary": temporary_dirs(node.config),
         "crc": google_crc32c.implementation,
     }
     return _report(STORAGE_PROBLEMS, json.dumps(problems))

@@ -25,7 +25,7 @@ async def test_each_topic_is_created_alone_and_described_from_version_5(start, v
     assert kafka.node.image.partition("placed", 0).replicas == (2, 1)
     assert made.topic_id == (kafka.node.image.topic("t").topic_id if version >= 7 else NO_ID)
     if version >= 5:
-        assert pick([made, placed, far], "num_partitions replication_factor") == [(4, 1), (1, 2), (-1, -1)]
+        assert pick([made, placed, far], "num_partitions replication_factor") == [(4, 2), (1, 2), (-1, -1)]
         expected = {("flush.ms", "9", 1), ("retention.ms", "7", 4), ("cleanup.policy", "delete", 5)}
         assert expected < set(pick(made.configs, "name value config_source"))
 
