@@ -214,7 +214,14 @@ def _whereabouts(queue: Queue) -> str:
 def _advice_on_failures(queue: Queue) -> str:
     if queue.sqs and queue.sqs.dead_letter_queue:
         return _advice_on_letter_queue(queue.sqs.dead_letter_queue)
-    return _advice_on_letters(queue) if queue.dead_letter_topic else "The logs of its workers say why."
+    advice = _advice_on_letters(queue) if queue.dead_letter_topic else "The logs of its workers say why."
+    is_native = not (queue.amqp or queue.sqs)
+    if is_native and queue.max_deliveries > 1 and not queue.backoff_ms:
+        advice += (
+            " The queue has no backoff, so a short outage can use up all attempts:"
+            f" {command_for('queue create --backoff 1s', queue.name)} adds one."
+        )
+    return advice
 
 
 def _advice_on_letters(queue: Queue) -> str:

@@ -30,3 +30,10 @@ def test_locks_are_a_note_until_messages_have_waited_long():
     backlog, stopped = findings(stop, oldest_ready_age_ms=600_001)
     assert stopped.severity == "warning"
     assert "workers" not in backlog.advice
+
+
+def test_failures_in_a_queue_without_a_backoff_lead_to_one():
+    counts = QueueCounts(**dict.fromkeys(QueueCounts._fields, 0) | {"last_failure_ms": 1})
+    for backoff_ms in 0, 1000:
+        (failed,) = queue_findings(Queue("q", {}, counts, (), (), 5, backoff_ms, 0, 0, "dlq.q", {}), 2)
+        assert ("`odradek queue create --backoff 1s q`" in failed.advice) == (backoff_ms == 0)
