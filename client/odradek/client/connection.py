@@ -218,7 +218,7 @@ class ClusterConnection:
                 is_refused = error.status == "UNAVAILABLE" and error.reason != "UNAVAILABLE"
                 if not (is_refused or (error.status in _BROKEN and is_repeatable)):
                     raise
-                if self.is_replaced(cluster_id) or self._has_only_wrong_ports():
+                if self.is_replaced(cluster_id) or self.has_only_wrong_ports():
                     raise
                 if error.status != "DEADLINE_EXCEEDED":
                     met = error
@@ -470,7 +470,7 @@ class ClusterConnection:
 
     def _why_none_is_ready(self, links: list[NodeLink]) -> OdradekError:
         """Return the most telling error of links that were tried."""
-        if self._has_only_wrong_ports():
+        if self.has_only_wrong_ports():
             return unavailable("; ".join(self._links[address].fault for address in self.addresses))
         # An advertised address that has never answered may lead anywhere, so its refusal must not end the client.
         known = [link for link in links if link.is_given or link.has_answered] or links
@@ -485,7 +485,7 @@ class ClusterConnection:
         text = f"{', '.join(link.address for link in links)}: no connection in time"
         return CallTimeoutError("DEADLINE_EXCEEDED", text, is_retriable=True, status="DEADLINE_EXCEEDED")
 
-    def _has_only_wrong_ports(self) -> bool:
+    def has_only_wrong_ports(self) -> bool:
         return all(one in self._links and self._links[one].is_wrong_port for one in self.addresses)
 
     def _on_fault(self, link: NodeLink, why: str) -> None:

@@ -22,7 +22,7 @@ from odradek.client import (
     sync,
 )
 from odradek.client.descriptions import Acl
-from odradek.client.patterns import Cluster, WorkQueue, running
+from odradek.client.patterns import Cluster, RetryPolicy, WorkQueue, running
 from odradek.testing import Broker
 
 pytestmark = pytest.mark.timeout(25)
@@ -225,7 +225,11 @@ async def test_a_queue_that_exists_needs_only_the_rights_to_write_and_to_read(ca
             with pytest.raises(AccessDeniedError, match="no queue jobs, and this user may not create it"):
                 await WorkQueue(Cluster(servers, security=alice), queue="jobs", handler=len).run()
             await admin.create_queue("jobs")
-        worker = WorkQueue(Cluster(servers, security=alice), queue="jobs", handler=len)
+        stranger = Security(tls_ca=ca.file, username="alice", password="wrong")
+        with pytest.raises(AuthenticationError):
+            await WorkQueue(Cluster(servers, security=stranger), queue="jobs", handler=len).run()
+        more = RetryPolicy(max_attempts=9)  # than the queue's limit, which this user may not raise
+        worker = WorkQueue(Cluster(servers, security=alice), queue="jobs", handler=len, retry=more)
         async with running(worker), Producer(servers, security=alice) as producer:
             await producer.publish("jobs", b"a", priority=7)
             await until(lambda: worker.counts.done)

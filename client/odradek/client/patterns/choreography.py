@@ -56,6 +56,7 @@ from odradek.client.patterns.header_fields import field, text_of
 from odradek.client.patterns.log_access import Log, Writer, log_of
 from odradek.client.patterns.plain_json import plain_json
 from odradek.client.patterns.retry_policy import RetryPolicy, policy_of
+from odradek.client.patterns.runs import ServiceRuns
 from odradek.client.patterns.worker.handlers import HandlerRunner, error_text, from_any_handler
 from odradek.client.patterns.worker.worker_lane import WorkerLane
 from odradek.client.records import ConsumerRecord
@@ -157,6 +158,8 @@ class Participant:
     saved. The attribute `skipped_count` counts the duplicated events that the participant recognized.
     """
 
+    skipped_count: int
+
     def __init__(
         self,
         servers: str | Log,
@@ -180,11 +183,17 @@ class Participant:
         self._retry = policy_of("retry", retry)
         self._clock = clock_of(clock)
         self._random = Random()
+        self._runs = ServiceRuns(self._log, self._prepare)
+        self._prepare()
+
+    def _prepare(self) -> None:
         self._runner = HandlerRunner(1)
         self._seen = DedupWindow()
         self._stopping = asyncio.Event()
         self._writer: Writer | None = None
-        self._lane = WorkerLane(self._log, self._on_record, 1, {"topics": (topic,), "group_id": name})
+        self._lane = WorkerLane(
+            self._log, self._on_record, 1, {"topics": (self._topic,), "group_id": self._name}
+        )
         self.skipped_count = 0
 
     async def run(self) -> None:
@@ -192,16 +201,21 @@ class Participant:
 
         If a reaction fails at every attempt, the participant publishes the event that `Reaction.failure` names. If
         `failure` is None, `run` raises the reaction's error instead."""
+        await self._runs.run(self._work)
+
+    async def _work(self) -> None:
         async with self._log.writer() as self._writer:
             await self._lane.run()
 
     async def ready(self) -> None:
         """Wait until the participant is receiving events, or has stopped."""
+        await self._runs.before_ready()
         await self._lane.ready()
 
     @from_any_handler
     def stop(self) -> None:
         """Take no new events. `run` returns when the running reaction has finished."""
+        self._runs.before_stop()
         self._stopping.set()
         self._lane.stop()
 

@@ -120,6 +120,7 @@ class EventStore(Generic[S]):
     async def __aenter__(self) -> Self:
         await self._log.create_topic(self._topic, configs=KEEP_ALL)
         self._partition_count = len(await self._log.bounds(self._topic))
+        self._fold = EventFold(self._aggregate)  # the cluster may be another one than at the last opening
         starts = await self._restore()
         async with AsyncExitStack() as stack:
             self._follower = TopicFollower(

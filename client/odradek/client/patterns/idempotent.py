@@ -58,7 +58,8 @@ from odradek.client.records import ConsumerRecord, Position
 from odradek.client.timeouts import TimeLimit
 
 MESSAGE_ID: Final = "message_id"
-Handler: TypeAlias = Callable[[ConsumerRecord[Any, Any]], Awaitable[None] | None]
+Handler: TypeAlias = Callable[[Any], Awaitable[None] | None]
+"""Takes the `ConsumerRecord` of a `Subscriber`, or the `WorkMessage` of a `WorkQueue`."""
 
 
 class StoreNotOpenError(ClosedError):
@@ -124,17 +125,15 @@ class IdempotentHandler:
 
     async def attempt(self, record: ConsumerRecord, timeout_ms: int | None) -> None:
         """Handle a record for a `WorkQueue`, unless it is a duplicate. Raises TimeoutError after `timeout_ms`."""
-        await self._attempt(record, timeout_ms, self._runner, attempt=1)
+        await self._attempt(record, timeout_ms, self._runner)
 
-    async def _attempt(
-        self, record: ConsumerRecord, timeout_ms: int | None, runner: HandlerRunner, attempt: int
-    ) -> None:
+    async def _attempt(self, record: ConsumerRecord, timeout_ms: int | None, runner: HandlerRunner) -> None:
         """Handle a record inside the middleware of `runner`. The key is stored only if that succeeds too."""
         if is_async(self._handler):
             async with TimeLimit(None if timeout_ms is None else timeout_ms / 1000):
-                await self._once(record, partial(runner.call_inline, self._handler, attempt=attempt))
+                await self._once(record, partial(runner.call_inline, self._handler))
             return
-        call = partial(runner.call, self._handler, timeout_ms=timeout_ms, attempt=attempt)
+        call = partial(runner.call, self._handler, timeout_ms=timeout_ms)
         work = asyncio.create_task(outcome_of(self._once(record, call, timeout_ms)))
         try:
             (await asyncio.shield(work)).result()
@@ -240,6 +239,7 @@ class TopicSeenStore:
 
     async def __aenter__(self) -> Self:
         max_age_ms = self._window.max_age_ms
+        self._window = DedupWindow(self._window.max_count, max_age_ms)  # the cluster may be another one now
         await self._log.create_topic(self._topic, configs={"retention.ms": str(max_age_ms)})
         start = Position.at_time(max(0, self._clock.now_ms() - max_age_ms))
         async with AsyncExitStack() as stack:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, Unpack, cast
 
 from odradek.client.connecting import defaults
 from odradek.client.errors import OdradekError, TopicExistsError, UnknownTopicError
+from odradek.client.forking import disable_grpc_fork_handlers
 from odradek.client.patterns.argument_checks import check_like
 from odradek.client.patterns.worker.handlers import result_of
 from odradek.client.records import ConsumerRecord, Headers, Position, RecordMetadata, TopicPartition
@@ -191,6 +192,16 @@ class Cluster:
         from odradek.client.admin import Admin
 
         return Admin(self._servers, security=self._security)
+
+    async def _wait_for_node(self) -> None:
+        from odradek.client.connection import DEFAULT_CLIENT_ID, ClusterConnection
+        from odradek.client.patterns.first_contact import wait_for_node
+
+        disable_grpc_fork_handlers()  # this is the first connection of a service
+        client_id = self._consumer.get("client_id", DEFAULT_CLIENT_ID)
+        security = self._consumer.get("security")
+        async with ClusterConnection(self._servers, client_id=client_id, security=security) as connection:
+            await wait_for_node(connection)
 
     async def create_topic(
         self,

@@ -37,6 +37,7 @@ from odradek.client import tracing
 from odradek.client.errors import DeserializationError
 from odradek.client.patterns.argument_checks import check_function, check_name, check_topic
 from odradek.client.patterns.log_access import Log, Writer, log_of
+from odradek.client.patterns.runs import ServiceRuns
 from odradek.client.patterns.worker import dead_letters
 from odradek.client.patterns.worker.handlers import HandlerRunner, from_any_handler
 from odradek.client.patterns.worker.worker_lane import WorkerLane
@@ -68,6 +69,8 @@ class Subscriber:
     The attribute `handled_count` is the number of records that the handler has processed.
     """
 
+    handled_count: int
+
     def __init__(
         self,
         servers: str | Log,
@@ -98,30 +101,39 @@ class Subscriber:
             {"key_deserializer": key_deserializer, "value_deserializer": value_deserializer}
         )
         self._writer: Writer | None = None
-        self._dead_letter_topics: set[str] = set()
         self._handler = handler
-        self._runner = HandlerRunner(1)
-        self.handled_count = 0
-        settings: ConsumerSettings = {
+        self._settings: ConsumerSettings = {
             "topics": topics,
             "topic_pattern": topic_pattern,
             "group_id": name,
             "offset_reset": start,
         }
-        self._lane = WorkerLane(self._log, self._handle, 1, settings)
+        self._runs = ServiceRuns(self._log, self._prepare)
+        self._prepare()
+
+    def _prepare(self) -> None:
+        self._dead_letter_topics: set[str] = set()
+        self._runner = HandlerRunner(1)
+        self._lane = WorkerLane(self._log, self._handle, 1, self._settings)
+        self.handled_count = 0
 
     async def run(self) -> None:
         """Handle records until `stop`. Raises the handler's error, or OdradekError if the consumer fails."""
+        await self._runs.run(self._work)
+
+    async def _work(self) -> None:
         async with self._log.writer() as self._writer:
             await self._lane.run()
 
     async def ready(self) -> None:
         """Wait until the subscriber is receiving records, or has stopped."""
+        await self._runs.before_ready()
         await self._lane.ready()
 
     @from_any_handler
     def stop(self) -> None:
         """Take no new records. `run` returns when the running handler has finished."""
+        self._runs.before_stop()
         self._lane.stop()
 
     async def _handle(self, record: ConsumerRecord) -> bool:

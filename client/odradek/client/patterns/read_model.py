@@ -25,7 +25,7 @@ store the version of the aggregate in the same transaction, and skip events that
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Protocol, Self
+from typing import Any, NamedTuple, Protocol, Self
 
 from odradek.client.patterns.argument_checks import check_plain_function, check_topic
 from odradek.client.patterns.event_fold import Aggregate, Event, EventFold, StoredEvent
@@ -42,6 +42,13 @@ class RecordLocation(Protocol):
     def partition(self) -> int: ...
     @property
     def offset(self) -> int: ...
+
+
+class _History(NamedTuple):
+    """The first record of a partition, and the versions of its aggregates."""
+
+    first: ConsumerRecord
+    fold: EventFold[Any]
 
 
 class ReadModel:
@@ -61,7 +68,7 @@ class ReadModel:
         self._topic = check_topic("topic", topic)
         self._project = project
         self._runner = HandlerRunner(1)
-        self._fold: EventFold[Any] = EventFold(Aggregate(None, _no_state))
+        self._histories: dict[int, _History] = {}
         self._follower = TopicFollower(self._log, topic, self._on_record)
 
     async def __aenter__(self) -> Self:
@@ -91,9 +98,18 @@ class ReadModel:
         return sum(max(0, bounds[tp].end - self.position(tp.partition)) for tp in self._follower.partitions)
 
     def _on_record(self, record: ConsumerRecord) -> None:
-        found = self._fold.apply(record)
+        found = self._fold_of(record).apply(record)
         for stored in (found and found[1]) or ():
             self._runner.call_inline(self._project, stored)
+
+    def _fold_of(self, record: ConsumerRecord) -> EventFold[Any]:
+        """Return what was projected of a record's partition. A model that is opened again skips those events, unless
+        the partition begins with another record, as in the broker of the next test."""
+        known = self._histories.get(record.partition)
+        if known is None or (record.offset <= known.first.offset and record != known.first):
+            known = _History(record, EventFold(Aggregate(None, _no_state)))
+            self._histories[record.partition] = known
+        return known.fold
 
 
 def _no_state(state: None, _: Event) -> None:

@@ -36,7 +36,7 @@ from collections.abc import Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, Self, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias
 
 from odradek.client import tracing
 from odradek.client.errors import (
@@ -51,12 +51,16 @@ from odradek.client.patterns.clock import Clock, clock_of
 from odradek.client.patterns.correlation import Arrival, CorrelationTable
 from odradek.client.patterns.header_fields import field, number_of, text_of
 from odradek.client.patterns.log_access import Log, Reader, Writer, log_of
+from odradek.client.patterns.runs import ServiceRuns
 from odradek.client.patterns.worker.handlers import HandlerRunner, from_any_handler
 from odradek.client.patterns.worker.worker_lane import WorkerLane
 from odradek.client.record_checks import checked_headers
 from odradek.client.records import ConsumerRecord, Header, Headers, HeadersLike, Position
 from odradek.client.serializers import converter_of, decoder_of, serialized
 from odradek.client.timeouts import TimeLimit
+
+if TYPE_CHECKING:
+    from odradek.client.consumer import ConsumerSettings
 
 REPLY_TO: Final = "reply_to"
 REPLY_PARTITION: Final = "reply_partition"
@@ -264,6 +268,8 @@ class Responder:
     the reply cannot be written there.
     """
 
+    counts: ResponderCounts
+
     def __init__(
         self,
         servers: str | Log,
@@ -287,27 +293,37 @@ class Responder:
         self._of_value = converter_of({"value_serializer": value_serializer}, "value_serializer")
         self._log = log_of(servers)
         self._handler = handler
-        self._runner = HandlerRunner(concurrency)
+        self._concurrency = concurrency
+        self._topic = topic
         self._clock = clock_of(clock)
         self._writer: Writer | None = None
         self._group_id = group_id
-        self._lane = WorkerLane(
-            self._log, self._on_request, concurrency, {"topics": (topic,), "group_id": group_id}
-        )
+        self._runs = ServiceRuns(self._log, self._prepare)
+        self._prepare()
+
+    def _prepare(self) -> None:
+        reading: ConsumerSettings = {"topics": (self._topic,), "group_id": self._group_id}
+        self._runner = HandlerRunner(self._concurrency)
+        self._lane = WorkerLane(self._log, self._on_request, self._concurrency, reading)
         self.counts = ResponderCounts()
 
     async def run(self) -> None:
         """Handle requests until `stop` is called."""
+        await self._runs.run(self._work)
+
+    async def _work(self) -> None:
         async with self._log.writer() as self._writer:
             await self._lane.run()
 
     async def ready(self) -> None:
         """Wait until the responder is receiving requests, or has stopped."""
+        await self._runs.before_ready()
         await self._lane.ready()
 
     @from_any_handler
     def stop(self) -> None:
         """Take no new requests. `run` returns when the running handlers have finished."""
+        self._runs.before_stop()
         self._lane.stop()
 
     async def _on_request(self, request: ConsumerRecord) -> bool:

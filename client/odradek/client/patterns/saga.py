@@ -57,6 +57,7 @@ from odradek.client.patterns.finished_sagas import FinishedSagas
 from odradek.client.patterns.foreign_sagas import ForeignSagas
 from odradek.client.patterns.log_access import KEEP_ALL, Log, Reader, Writer, log_of
 from odradek.client.patterns.retry_policy import RetryPolicy, policy_of
+from odradek.client.patterns.runs import ServiceRuns
 from odradek.client.patterns.saga_state import (
     CompensateStep,
     EndSaga,
@@ -178,8 +179,14 @@ class SagaRunner:
         )
         self._clock = clock_of(clock)
         self._random = Random()
-        self._runner = HandlerRunner(check_number("concurrency", concurrency, 1))
-        self._slots = asyncio.Semaphore(concurrency)
+        self._concurrency = check_number("concurrency", concurrency, 1)
+        self._asked: dict[str, list[asyncio.Future[Outcome]]] = {}
+        self._runs = ServiceRuns(self._log, self._prepare)
+        self._prepare()
+
+    def _prepare(self) -> None:
+        self._runner = HandlerRunner(self._concurrency)
+        self._slots = asyncio.Semaphore(self._concurrency)
         self._stable = asyncio.Event()
         """Cleared during a rebalance, in which no attempt starts."""
         self._attempt_count = 0
@@ -191,7 +198,6 @@ class SagaRunner:
         self._loading: dict[TopicPartition, int] = {}
         """The partitions whose history is still being replayed, with the offset at which it ends."""
         self._assigned: frozenset[TopicPartition] | None = None
-        self._asked: dict[str, list[asyncio.Future[Outcome]]] = {}
         self._ready = asyncio.Event()
         self._stopping = asyncio.Event()
         self._writer: Writer | None = None
@@ -204,6 +210,14 @@ class SagaRunner:
     async def run(self) -> None:
         """Run sagas until you call `stop`, and then finish the steps in progress. Another runner on the same topic,
         running now or started later, continues the unfinished sagas."""
+        try:
+            await self._runs.run(self._work)
+        finally:
+            for asked in self._asked.values():
+                for promise in asked:
+                    promise.cancel()
+
+    async def _work(self) -> None:
         await self._log.create_topic(self._topic, configs=KEEP_ALL)
         # Offsets are never committed: the runner that gets a partition reads its sagas from the beginning.
         reader_of_group = self._log.reader(
@@ -228,17 +242,16 @@ class SagaRunner:
         finally:
             self._writer = None
             self._group = None
-            for asked in self._asked.values():
-                for promise in asked:
-                    promise.cancel()
 
     async def ready(self) -> None:
         """Wait until the runner has loaded its sagas from the topic, or has stopped."""
+        await self._runs.before_ready()
         await self._ready.wait()
 
     @from_any_handler
     def stop(self) -> None:
         """Start no new steps. `run` returns when the running steps have finished."""
+        self._runs.before_stop()
         self._stopping.set()
         self._stable.set()
         self._ready.set()

@@ -37,22 +37,27 @@ async def running(*services: Service) -> AsyncIterator[None]:
     when the block ends.
 
     The block starts when all services are ready. If a service fails, `running` cancels the block and raises the error.
+    A service waits for a node without a time limit. After the block you can run it again, also on another event loop.
     """
     for service in services:
         check_like("each argument of running", service, "WorkQueue(...)", "run", "ready", "stop")
     try:
         async with asyncio.TaskGroup() as group:
-            for service in services:
-                group.create_task(service.run())
+            runs = [group.create_task(service.run()) for service in services]
             try:
                 for service in services:
                     await service.ready()
                 yield
             finally:
-                for service in services:
-                    service.stop()
+                for service, run in zip(services, runs, strict=True):
+                    if not _has_failed(run):  # or its next run would take this `stop` for its own
+                        service.stop()
     except BaseExceptionGroup as failed:
         raise first_of(failed) from None
+
+
+def _has_failed(run: asyncio.Task[None]) -> bool:
+    return run.done() and not run.cancelled() and run.exception() is not None
 
 
 def first_of(failed: BaseExceptionGroup[BaseException]) -> BaseException:

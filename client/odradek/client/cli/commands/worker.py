@@ -40,9 +40,9 @@ A Producer, Consumer, QueueConsumer or Admin without an address uses the command
 credentials too. If you give such a client an address, also give it credentials.
 
 The first SIGTERM or Ctrl-C lets the running handlers finish. A second signal exits immediately, and
-unfinished messages are redelivered. A worker that reaches no node within 30 seconds of starting
-exits with an error. Once a worker has joined its queue, it keeps reconnecting however long the
-cluster is down. Windows has no SIGTERM: there, Ctrl-Break acts like Ctrl-C.
+unfinished messages are redelivered. A worker waits for a node however long the cluster is down,
+also at its start. It exits with an error if its login or TLS fails, or if the address is that of
+another kind of listener. Windows has no SIGTERM: there, Ctrl-Break acts like Ctrl-C.
 
 With --processes, a handler that crashes or exceeds the WorkQueue's time limit (attempt_timeout_ms)
 fails only its own message. The worker then replaces that handler's process. Each process imports

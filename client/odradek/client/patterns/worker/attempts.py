@@ -23,6 +23,7 @@ from odradek.client.errors import DeserializationError
 from odradek.client.patterns.idempotent import Handler, IdempotentHandler, StoreNotOpenError
 from odradek.client.patterns.retry_policy import RetryPolicy
 from odradek.client.patterns.worker.handlers import HandlerRunner, ThreadTimeoutError, abandoned
+from odradek.client.patterns.worker.middleware import work_message
 from odradek.client.records import ConsumerRecord
 
 Handle: TypeAlias = Callable[[ConsumerRecord, int], Awaitable[Exception | None]]
@@ -60,7 +61,7 @@ class RecordHandler:
         decode: Callable[[ConsumerRecord], ConsumerRecord[Any, Any]],
         runner: HandlerRunner,
         timeout_ms: int | None,
-        queue: str | None,
+        queue: str,
     ) -> None:
         self._once = handler if type(handler) is IdempotentHandler else None
         self._handler = inner_handler(handler)
@@ -80,13 +81,12 @@ class RecordHandler:
             except DeserializationError as error:
                 tracing.note_error(error)
                 return error
+            message = work_message(decoded, self.queue, attempt)
             if self._once is None:
-                await self.runner.call(self._handler, decoded, self.timeout_ms, attempt)
+                await self.runner.call(self._handler, message, self.timeout_ms)
             else:
-                once = partial(
-                    self._once._attempt, timeout_ms=self.timeout_ms, runner=self.runner, attempt=attempt
-                )
-                await self._store_runner.call(once, decoded)
+                once = partial(self._once._attempt, timeout_ms=self.timeout_ms, runner=self.runner)
+                await self._store_runner.call(once, message)
         return None
 
     def for_child(self) -> RecordHandler:
@@ -107,7 +107,8 @@ class RecordHandler:
             if (unreadable := await in_child(record, attempt)) is not None:
                 raise unreadable
 
-        await self._store_runner.call(partial(self._once._once, handler=send_undecoded), decoded)
+        message = work_message(decoded, self.queue, attempt)
+        await self._store_runner.call(partial(self._once._once, handler=send_undecoded), message)
         return None
 
 

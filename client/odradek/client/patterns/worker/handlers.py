@@ -21,7 +21,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from odradek.client.patterns.worker.forked_children import ForkBoundary
 from odradek.client.patterns.worker.handler_threads import HandlerThreads
-from odradek.client.patterns.worker.middleware import Middleware, MiddlewareChain, built_in, work_message
+from odradek.client.patterns.worker.middleware import Middleware, MiddlewareChain, built_in
 from odradek.client.timeouts import TimeLimit
 
 T = TypeVar("T")
@@ -78,24 +78,14 @@ class ThreadTimeoutError(TimeoutError):
 
 
 class HandlerRunner:
-    """Runs the handlers of one pattern. Its threads start when they are needed, and end when it is collected.
+    """Runs the handlers of one pattern. Its threads start when they are needed, and end when it is collected."""
 
-    With a `queue`, the handlers' arguments are records, and middleware gets each as a `WorkMessage`.
-    """
-
-    def __init__(
-        self,
-        concurrency: int = _THREADS_MAX,
-        *,
-        queue: str | None = None,
-        middleware: tuple[Middleware, ...] = (),
-    ) -> None:
+    def __init__(self, concurrency: int = _THREADS_MAX, *, middleware: tuple[Middleware, ...] = ()) -> None:
         if concurrency < 1:
             raise ValueError("concurrency must be at least 1")
         self.submit: Callable[[Callable[[], CallOutcome]], Future[CallOutcome]] = HandlerThreads().submit
         """Starts the call of a plain function. A handler process replaces it."""
         self._slots = asyncio.Semaphore(concurrency)
-        self._queue = queue
         self._middleware = middleware
         # By id, since a handler need not be hashable.
         self._worked_in_thread: set[int] = set()
@@ -103,28 +93,22 @@ class HandlerRunner:
         self.in_thread: set[asyncio.Task[Any] | None] = set()
         """The tasks whose handler is running in a thread. Cancelling such a task does not stop the handler."""
 
-    async def call(
-        self, handler: Callable[[T], Any], argument: T, timeout_ms: int | None = None, attempt: int = 1
-    ) -> Any:
+    async def call(self, handler: Callable[[T], Any], argument: T, timeout_ms: int | None = None) -> Any:
         """Run a handler and return its result. Raises TimeoutError after `timeout_ms`, plus `GRACE_S` in a thread."""
         middleware = built_in() + self._middleware
-        chain = self._chain(middleware, argument, attempt) if middleware else None
+        chain = MiddlewareChain(middleware, argument) if middleware else None
         if not is_async(handler):
             return await self._call_plain(handler, argument, timeout_ms, chain)
         work = handler(argument) if chain is None else chain.call_async(handler, argument)
         return await _completed(work, timeout_ms)
 
-    def call_inline(self, handler: Callable[[T], Any], argument: T, attempt: int = 1) -> Any:
+    def call_inline(self, handler: Callable[[T], Any], argument: T) -> Any:
         """Call a handler inside the middleware, in the caller's thread and task. Await the result of an async one."""
         middleware = built_in() + self._middleware
         if not middleware:
             return handler(argument)
-        chain = self._chain(middleware, argument, attempt)
+        chain = MiddlewareChain(middleware, argument)
         return chain.call_async(handler, argument) if is_async(handler) else chain.call(handler, argument)
-
-    def _chain(self, middleware: tuple[Middleware, ...], argument: Any, attempt: int) -> MiddlewareChain:
-        message = argument if self._queue is None else work_message(argument, self._queue, attempt)
-        return MiddlewareChain(middleware, message)
 
     async def _call_plain(
         self, handler: Callable[[T], Any], argument: T, timeout_ms: int | None, chain: MiddlewareChain | None

@@ -11,19 +11,28 @@ import sys
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, ExitStack
 from functools import cache
-from typing import Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from odradek.client.patterns.worker.forked_children import ForkBoundary
 from odradek.client.records import ConsumerRecord
 
 
 class WorkMessage(ConsumerRecord[Any, Any]):
-    """What a middleware of a `WorkQueue` receives: the handler's `ConsumerRecord`, with two more attributes."""
+    """What the handler and the middleware of a `WorkQueue` receive: a `ConsumerRecord` with two more attributes."""
 
     #: The name of the queue. For a worker without a queue, it is the `group_id`.
     queue: str
     #: The number of this attempt, starting at 1.
     attempt: int
+
+    if not TYPE_CHECKING:  # type checkers keep the named tuple's signature
+
+        def _replace(self, /, **fields: Any) -> WorkMessage:
+            changed = ConsumerRecord._replace(self, **fields)
+            vars(changed).update(vars(self))
+            return changed
+
+        __replace__ = _replace  # for copy.replace
 
 
 Middleware: TypeAlias = Callable[
@@ -80,7 +89,7 @@ class MiddlewareChain(NamedTuple):
 
 
 def work_message(record: ConsumerRecord, queue: str, attempt: int) -> WorkMessage:
-    message = WorkMessage(*record)
+    message = tuple.__new__(WorkMessage, record)
     message.queue = queue
     message.attempt = attempt
     return message

@@ -24,6 +24,7 @@ from odradek.client.patterns.retry_policy import RetryPolicy
 from odradek.client.patterns.service import first_of
 from odradek.client.patterns.worker.attempts import Attempts
 from odradek.client.patterns.worker.dead_letters import ATTEMPTS
+from odradek.client.patterns.worker.delivery_limit import limit_for, raise_default_limit
 from odradek.client.patterns.worker.handlers import error_text
 from odradek.client.patterns.worker.refusal import WrongQueueError
 from odradek.client.patterns.worker.takeover import GroupTakeover
@@ -38,9 +39,6 @@ _RENEW_MS: Final = 365 * 24 * 3_600_000
 _CONCURRENCY_MAX: Final = 10_000
 _PENDING_ACCEPTS_MAX: Final = 100
 _ACCEPT_LINGER_MS: Final = 5
-_DELIVERIES_MAX: Final = 32_767
-_SPARE_DELIVERIES: Final = 5
-"""A new queue allows so many deliveries beyond `max_attempts`, for messages that kill their workers."""
 _QUEUE_BACKOFF_MAX_MS: Final = 900_000
 
 log = logging.getLogger("odradek.client.patterns.queue_lane")
@@ -121,7 +119,7 @@ class QueueLane:
                     return
                 await self._check_start(joined)
                 await self._check_order()
-                self._adopt(joined)
+                self._adopt(await self._with_enough_deliveries(joined))
                 self._ready.set()
                 async with asyncio.TaskGroup() as group:
                     telling = group.create_task(self._tell_when_drained())
@@ -133,6 +131,15 @@ class QueueLane:
                 await consumer._flush()
         except BaseExceptionGroup as failed:
             raise first_of(failed) from None
+
+    async def _with_enough_deliveries(self, joined: JoinedQueue) -> JoinedQueue:
+        """Raise a limit that nobody has chosen, if the program's policy needs more. Returns the queue's settings."""
+        retry = self._plan.retry
+        if retry is None or retry.max_attempts <= joined.max_deliveries:
+            return joined
+        if not await raise_default_limit(self._cluster, self._plan.queue, retry):
+            return joined
+        return joined._replace(max_deliveries=limit_for(retry))
 
     def _adopt(self, joined: JoinedQueue) -> None:
         """Choose the retry policy: the program's within the queue's limit, else the queue's."""
@@ -148,8 +155,12 @@ class QueueLane:
         if self._retry.max_attempts > joined.max_deliveries:
             log.warning(
                 "queue %s delivers a message at most %d times, so max_attempts=%d is not reached: raise the limit with "
-                "`odradek config set group:%s odradek.share.max.deliveries=N`",
-                *(plan.queue, joined.max_deliveries, self._retry.max_attempts, plan.queue),
+                "`odradek queue create %s --max-deliveries %d`",
+                plan.queue,
+                joined.max_deliveries,
+                self._retry.max_attempts,
+                plan.queue,
+                limit_for(self._retry),
             )
             self._retry = replace(self._retry, max_attempts=joined.max_deliveries)
 
@@ -213,7 +224,7 @@ class QueueLane:
             "max_bytes": plan.max_bytes,
         }
         if plan.retry is not None:
-            settings["max_deliveries"] = min(retry.max_attempts + _SPARE_DELIVERIES, _DELIVERIES_MAX)
+            settings["max_deliveries"] = limit_for(retry)
         async with self._cluster.admin() as admin:
             if self._takeover is not None:
                 await self._takeover.wait_until_empty(admin, self._stopping)

@@ -54,6 +54,7 @@ from odradek.client.patterns.argument_checks import (
 from odradek.client.patterns.clock import Clock, clock_of
 from odradek.client.patterns.log_access import Cluster, Log, log_of
 from odradek.client.patterns.retry_policy import RetryPolicy, policy_of
+from odradek.client.patterns.runs import ServiceRuns
 from odradek.client.patterns.service import Service, running
 from odradek.client.patterns.worker import dead_letters
 from odradek.client.patterns.worker.attempts import Attempts, Handle, RecordHandler, WorkCounts, inner_handler
@@ -62,7 +63,7 @@ from odradek.client.patterns.worker.handlers import (
     from_any_handler,
     is_async,
 )
-from odradek.client.patterns.worker.middleware import Middleware, checked_middleware
+from odradek.client.patterns.worker.middleware import Middleware, WorkMessage, checked_middleware
 from odradek.client.patterns.worker.queue_lane import QueueLane, QueuePlan
 from odradek.client.patterns.worker.retry_lane import GroupPlan, RetryLane
 from odradek.client.queue_rules import checked_rules
@@ -71,7 +72,7 @@ from odradek.client.serializers import decoder_of
 
 log = logging.getLogger("odradek.client.patterns.work_queue")
 
-Handler: TypeAlias = Callable[[ConsumerRecord[Any, Any]], Awaitable[None] | None]
+Handler: TypeAlias = Callable[[WorkMessage], Awaitable[None] | None]
 _DEFAULT_CONCURRENCY: Final = 10
 _DEFAULT_WAITING: Final = 1_000
 
@@ -101,9 +102,9 @@ class WorkQueue:
     * `servers`: gRPC addresses or a `Cluster`. The default is the cluster of the `odradek` command, with the options of
       `odradek worker` if that runs your code.
     * `queue`: the name of the queue. The worker creates the queue if it is missing.
-    * `handler`: a function that takes a `ConsumerRecord`. If the handler raises `Reject`, the message becomes a dead
-      letter at once. Any other exception causes a retry. On a retry, the header `__odradek.errors.attempts` has the
-      number of earlier attempts.
+    * `handler`: a function that takes a `WorkMessage`, which is a `ConsumerRecord` with its `attempt`. If the handler
+      raises `Reject`, the message becomes a dead letter at once. Any other exception causes a retry. On a retry, the
+      header `__odradek.errors.attempts` has the number of earlier attempts.
     * `topic` (the queue's name): the topic that the messages come from.
     * `retry`: a `RetryPolicy`. By default the worker uses the number of attempts and the retry delays that are set for
       the queue. A queue that the worker creates allows 5 attempts, with delays that start at 1 second.
@@ -121,12 +122,12 @@ class WorkQueue:
     * `waiting` (1000): with `group_id`, how many records may wait in memory for their retry.
     * `clock`, `random`: replacements for the system clock and the random number generator, for tests.
 
-    `counts.done`, `counts.retried` and `counts.dead` count this worker's successes, retries and dead letters.
+    `counts.done`, `counts.retried` and `counts.dead` count the successes, retries and dead letters of the latest run.
 
-    A message never gets more attempts than the queue's `max_deliveries`, even if `retry.max_attempts` is higher. If you
-    pass `retry` and the worker creates the queue, it sets `max_deliveries` to `retry.max_attempts` + 5. Normally, the
-    worker itself gives up on a message after `max_attempts`. The queue's higher limit is a fallback for a message that
-    crashes each worker before the worker can give up.
+    A message never gets more attempts than the queue's `max_deliveries`. If you pass `retry`, the worker sets that to
+    `retry.max_attempts` + 5 in a queue that it creates, and in a queue whose limit is too low and still the default.
+    A limit that has been set stays, and the worker warns if it is too low. Normally, the worker itself gives up on a
+    message after `max_attempts`. The queue's higher limit is a fallback for a message that crashes each worker first.
 
     A plain (not `async`) handler runs in a thread, which Python cannot stop. If such a handler exceeds
     `attempt_timeout_ms` by 3 seconds, the worker counts the attempt as failed. The thread keeps running, possibly
@@ -140,6 +141,8 @@ class WorkQueue:
     keeps gRPC from crashing forked children. gRPC reads this variable only at its first connection. So set the variable
     yourself if you do not use `odradek worker`, and another library connects with gRPC before the worker starts.
     """
+
+    counts: WorkCounts
 
     def __init__(
         self,
@@ -177,23 +180,29 @@ class WorkQueue:
         self._random = settings.get("random") or Random()
         self._queue_plan = None if queue is None else _plan_of(queue, topic, group_id, settings)
         self._group_plan = _group_plan_of(topic, group_id, settings)
-        concurrency = settings.get("concurrency", _DEFAULT_CONCURRENCY)
-        queue_or_group = queue or group_id
-        runner = HandlerRunner(
-            concurrency, queue=queue_or_group, middleware=_middleware_of(handler, settings)
+        self._concurrency = settings.get("concurrency", _DEFAULT_CONCURRENCY)
+        self._new_handler = partial(
+            RecordHandler,
+            handler,
+            decoder_of(settings),
+            timeout_ms=settings.get("attempt_timeout_ms"),
+            queue=queue or str(group_id),
         )
-        self._handler = RecordHandler(
-            handler, decoder_of(settings), runner, settings.get("attempt_timeout_ms"), queue_or_group
-        )
+        self._middleware = _middleware_of(handler, settings)
         self.retry_topic = dead_letters.retry_topic(topic, group_id) if topic and group_id else ""
         self.dead_letter_topic = dead_letters.dead_letter_topic(topic) if topic and group_id else ""
         """The topics of a consumer group's failures. Both are empty without a `group_id`."""
+        self._runs = ServiceRuns(self._log, self._prepare)
+        self._prepare()
+
+    def _prepare(self) -> None:
+        self._handler = self._new_handler(HandlerRunner(self._concurrency, middleware=self._middleware))
         self.counts = WorkCounts()
         self._ready = asyncio.Event()
         self._stopping = asyncio.Event()
         self._fatal: BaseException | None = None
         """What `run` raises when the handlers that run have finished."""
-        self._build_lanes(self._handler.here, concurrency)
+        self._build_lanes(self._handler.here, self._concurrency)
 
     def _build_lanes(self, handle: Handle, concurrency: int) -> None:
         """Make the lanes, which pass up to `concurrency` records at a time to `handle`."""
@@ -215,23 +224,28 @@ class WorkQueue:
         """Handle messages until you call `stop`. Raises OdradekError if reading fails, or a retry or dead letter cannot
         be written."""
         disable_grpc_fork_handlers()
-        writing = nullcontext() if self._retries is None else self._retries.writing()
         try:
-            async with writing, running(*self._lanes):
-                self._ready.set()
-                await self._stopping.wait()
+            await self._runs.run(self._work)
         finally:
             self._ready.set()
         if self._fatal is not None:
             raise self._fatal
 
+    async def _work(self) -> None:
+        writing = nullcontext() if self._retries is None else self._retries.writing()
+        async with writing, running(*self._lanes):
+            self._ready.set()
+            await self._stopping.wait()
+
     async def ready(self) -> None:
         """Wait until the worker is receiving messages, or has stopped."""
+        await self._runs.before_ready()
         await self._ready.wait()
 
     @from_any_handler
     def stop(self) -> None:
         """Take no new messages. `run` returns when the running handlers have finished."""
+        self._runs.before_stop()
         self._ready.set()
         self._stopping.set()
         for lane in self._lanes:

@@ -16,6 +16,7 @@ from google.protobuf.message_factory import GetMessageClass
 from tests.support.clients.schema_registry import Rest
 from tests.support.random_schemas import RandomAvro, RandomProtobuf
 
+from odradek.client import json_as
 from odradek.client.cli import exits
 from odradek.client.sync import Producer
 from odradek.proto.schemas.protobuf.parsing import load
@@ -213,3 +214,13 @@ def test_a_line_from_another_cluster_does_not_get_the_schema_that_has_its_id_her
     assert json.loads(shell.decoded("far", "json")[0])["value_schema_id"] == own
     unknown = json.dumps(line | {"value_schema_guid": "00000000-0000-0000-0000-000000000001"})
     assert "no subject 'far-value'" in shell.produce("far --encode -f json", unknown, exits.NOT_FOUND)
+
+
+@pytest.mark.ci
+def test_the_python_client_reads_what_was_encoded_with_a_json_schema(broker, shell):
+    shell.register("signups-key", '{"type": "string"}', "JSON")
+    shell.register("signups-value", '{"type": "object"}', "JSON")
+    shell.produce("signups --encode --key ann", '{"age": 30}\n')
+    [record] = broker.records("signups")
+    assert record.key[0] == record.value[0] == 0
+    assert (json_as(str)(record.key), json_as(dict[str, int])(record.value)) == ("ann", {"age": 30})

@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 from tests.support.waiting import until
 
-from odradek.client.patterns import WorkQueue, running
+from odradek.client.patterns import IdempotentHandler, MemorySeenStore, RetryPolicy, WorkQueue, running
 from odradek.testing import Broker
 
 
@@ -43,3 +43,43 @@ async def test_a_worker_that_relies_on_order_creates_such_a_queue_and_refuses_an
             await worker(queue="old").run()
         with pytest.raises(ValueError, match="pass queue="):
             worker(topic="t", group_id="g")
+
+
+async def attempts_of_a_failing_message(broker, wrap=lambda handler: handler):
+    attempts = []
+
+    def fail(message):
+        attempts.append((message.queue, message._replace(value=None).attempt))
+        raise ConnectionError
+
+    retry = RetryPolicy(max_attempts=7, first_delay_ms=0)
+    worker = WorkQueue(broker.grpc_servers, queue="q", handler=wrap(fail), retry=retry)
+    async with running(worker), broker.producer() as producer:
+        await producer.publish("q", b"v")
+        await broker.wait_for_records("dlq.q", 1)
+    assert attempts == [("q", number + 1) for number in range(len(attempts))]
+    return len(attempts)
+
+
+async def test_a_worker_raises_a_limit_that_nobody_has_chosen(caplog):
+    async with Broker() as broker:
+        await broker.create_queue("q")
+        assert await attempts_of_a_failing_message(broker) == 7
+    assert "is not reached" not in caplog.text
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("of_node", "of_queue"),
+    [
+        ({}, {"max_deliveries": 5}),
+        ({}, {"configs": {"share.delivery.count.limit": 5}}),
+        ({"group.share.delivery.count.limit": 5}, {}),
+    ],
+)
+async def test_a_chosen_limit_stays_and_the_worker_names_the_command(of_node, of_queue, caplog):
+    async with Broker(settings=of_node) as broker, broker.admin() as admin:
+        await admin.create_queue("q", **of_queue)
+        once = partial(IdempotentHandler, store=MemorySeenStore())
+        assert await attempts_of_a_failing_message(broker, once) == 5
+    assert "`odradek queue create q --max-deliveries 12`" in caplog.text
