@@ -58,15 +58,16 @@ class JsonWriter:
             check(value, fields)
         return fields
 
-    def _with_plain_keys(self, value: Any, at: str) -> Any:
-        """Convert a value and all its parts, including keys. A TypeError names the path `at` of the part."""
+    def _with_plain_keys(self, value: Any, at: str, owner: str = "") -> Any:
+        """Convert a value and all its parts, including keys. A TypeError names the path `at` of the part, and the
+        class `owner` whose field has it."""
         if isinstance(value, str | int | float | None):
             return value
         if isinstance(value, list | tuple):
-            return [self._with_plain_keys(one, f"{at}[{index}]") for index, one in enumerate(value)]
+            return [self._with_plain_keys(one, f"{at}[{index}]", owner) for index, one in enumerate(value)]
         if isinstance(value, dict):
             plain = {
-                self._plain_key(key, at): self._with_plain_keys(one, f"{at}.{key}")
+                self._plain_key(key, at): self._with_plain_keys(one, f"{at}.{key}", owner)
                 for key, one in value.items()
             }
             if len(plain) < len(value):
@@ -75,8 +76,11 @@ class JsonWriter:
         try:
             converted = self._plain(value)
         except TypeError as error:
-            raise TypeError(f"{at}: {error}") from None
-        return self._with_plain_keys(converted, at)
+            place = f" (in a field of {owner})" if owner else ""
+            raise TypeError(f"{at}: {error}{place}") from None
+        if dataclasses.is_dataclass(value):
+            owner = type(value).__name__
+        return self._with_plain_keys(converted, at, owner)
 
     def _plain_key(self, key: Any, at: str) -> Any:
         plain = self._with_plain_keys(key, f"a key of {at}")

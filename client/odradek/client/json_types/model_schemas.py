@@ -28,7 +28,8 @@ def model_reader(kind: Any) -> Callable[[bytes | str], Any]:
         return own
     kind.model_rebuild()
     schema = _copied(kind.__pydantic_core_schema__)
-    changes = [_extend(node) for node in list(_nodes(schema))]
+    nodes = list(_nodes(schema))
+    changes = [_extend(node, nodes) for node in nodes]
     return _validator_of(schema, kind.__name__).validate_json if any(changes) else own
 
 
@@ -81,12 +82,14 @@ def _nodes(value: Any) -> Iterator[Node]:
             yield from _nodes(one)
 
 
-def _extend(node: Node) -> bool:
+def _extend(node: Node, everywhere: list[Node]) -> bool:
     """Change a node so that it reads what it writes. Returns whether that was needed."""
     if node["type"] == "json":
         return _accept_parsed_json(node)
     if node["type"] == "model":
         return _skip_computed_fields(node)
+    if node["type"] == "tagged-union":
+        return _accept_written_tags(node, everywhere)
     return _accept_written_names(_fields_of(node))
 
 
@@ -99,7 +102,10 @@ def _fields_of(node: Node) -> dict[str, Node]:
 
 def _paths_of(name: str, field: Node) -> list[list[Any]]:
     """Return the places in an object at which a field is looked for."""
-    alias = field.get("validation_alias", name)
+    return _as_paths(field.get("validation_alias", name))
+
+
+def _as_paths(alias: Any) -> list[list[Any]]:
     if isinstance(alias, str):
         return [[alias]]
     return list(alias) if isinstance(alias[0], list) else [alias]
@@ -115,6 +121,19 @@ def _accept_written_names(fields: dict[str, Node]) -> bool:
             field["validation_alias"] = [*paths[name], written]
             is_changed = True
     return is_changed
+
+
+def _accept_written_tags(union: Node, everywhere: list[Node]) -> bool:
+    """Let a discriminated union find its tag under the alias that its members write. They may be references."""
+    if callable(union["discriminator"]):
+        return False
+    paths = _as_paths(union["discriminator"])
+    name = paths[0][0]
+    tags = [fields[name] for fields in map(_fields_of, everywhere) if name in fields]
+    written = sorted({tag.get("serialization_alias", name) for tag in tags})
+    added = [[alias] for alias in written if [alias] not in paths]
+    union["discriminator"] = paths + added
+    return bool(added)
 
 
 def _skip_computed_fields(model: Node) -> bool:

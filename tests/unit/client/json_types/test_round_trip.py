@@ -96,7 +96,10 @@ class Box(BaseModel, Generic[T]):
 
 
 CAMEL = ConfigDict(alias_generator=AliasGenerator(serialization_alias=to_camel))
+Opened = model("Opened", CAMEL, event_type=(Literal["opened"], "opened"))
+Closed = model("Closed", CAMEL, event_type=(Literal["closed"], "closed"))
 ARRIVING = [
+    model("Either", event=(Opened | Closed, Field(discriminator="event_type")))(event=Closed()),
     Paid(950),
     PaidLate(950),
     Signup("abc"),
@@ -227,6 +230,15 @@ def test_an_object_that_would_change_is_refused_by_name_and_without_its_values(n
         assert name in str(raised.value)
         assert SECRET not in "".join(traceback.format_exception(raised.value))
     assert repr(sent) == before
+
+
+def test_a_secret_in_a_dataclass_is_refused_by_name():
+    @dataclass
+    class Account:
+        tokens: list[SecretStr]
+
+    with pytest.raises(TypeError, match=r"tokens\[0\]: .*SecretStr.*in a field of Account"):
+        json_serializer(Account([SecretStr(SECRET)]))
 
 
 def test_a_harmless_first_value_does_not_hide_a_change():
