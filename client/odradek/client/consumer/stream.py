@@ -80,6 +80,8 @@ class ReconnectingStream(ABC):
         self._was_answered = False
         self._is_answered = False
         self._failures = self._expiries = 0
+        self._retries = 0
+        """Errors of `_FEW_TIMES` since the last answer. The failures of an outage do not use up these retries."""
         self._begun_ms = steady_ms()
         self.failure: OdradekError | None = None
         self._task = asyncio.get_running_loop().create_task(self._run())
@@ -185,7 +187,8 @@ class ReconnectingStream(ABC):
                 self._expiries += 1
                 return self._expiries > _EXPIRIES_MAX
             return not self._was_answered or self._failures > 0
-        return error.status not in _FEW_TIMES or self._failures >= RETRIES_MAX
+        self._retries += 1
+        return error.status not in _FEW_TIMES or self._retries > RETRIES_MAX
 
     async def _serve(self) -> OdradekError:
         """Run one stream from its first request to its end, and return the error that ended it."""
@@ -225,11 +228,11 @@ class ReconnectingStream(ABC):
 
     def _on_cluster_replaced(self) -> None:
         """Retry as a new consumer would. Positions and receipts name topic ids, so none holds in the new cluster."""
-        self._failures = 0
+        self._failures = self._retries = 0
 
     def _on_answered(self, address: str, first: Any) -> None:
         self._is_answered = self._was_answered = True
-        self._failures = self._expiries = 0
+        self._failures = self._expiries = self._retries = 0
         if self._look_up is not None:
             self._look_up.cancel()
         self._look_up = asyncio.get_running_loop().create_task(self._look_around(first))

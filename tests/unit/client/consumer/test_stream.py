@@ -129,6 +129,18 @@ async def test_some_failures_are_given_a_few_chances(monkeypatch):
             assert isinstance(await one.failed(), UnknownTopicError)
 
 
+async def test_an_outage_does_not_use_up_the_retries_of_other_errors(monkeypatch):
+    monkeypatch.setattr(ClusterConnection, "backoff_ms", lambda *_: 0)
+    async with FakeNode() as node:
+        streams = Streams(node)
+        async with keeping(node) as one:
+            for status in [*[grpc.StatusCode.UNAVAILABLE] * RETRIES_MAX, *[grpc.StatusCode.UNKNOWN] * 2]:
+                end = await asyncio.wait_for(streams.opened(), 30)
+                await end.hears("subscribe")
+                assert one.keeper.failure is None
+                end.end(status)
+
+
 async def test_streams_that_end_just_before_a_write_are_retried_without_a_limit(monkeypatch):
     monkeypatch.setattr(ClusterConnection, "backoff_ms", lambda *_: 0)
     ends, enough = [], asyncio.Event()
