@@ -54,6 +54,7 @@ async def test_the_cost_of_a_round_trip(node, monkeypatch, concurrency, client_c
     monkeypatch.setattr(ClusterConnection, "open_stream", lambda *_: Link(queue.call(), counts))
     monkeypatch.setattr(ReconnectingStream, "_look_around", lambda *_: settle())
     monkeypatch.setattr(Cluster, "writer", nullcontext)
+    monkeypatch.setattr("odradek.client.patterns.first_contact.wait_for_node", lambda _: asyncio.sleep(0))
 
     def count(frame, event, _):
         if event == "call":
