@@ -431,10 +431,14 @@ def _default_replicas(facts: Facts) -> Iterator[DoctorFinding]:
     """Find a cluster of several hosts that has kept the default of the releases before 0.6.0."""
     hosts = {min((node.node_id, *node.same_host_ids)) for node in facts.nodes}
     if facts.defaults_to_one_replica and len(hosts) > 1:
+        # With a factor in the settings, new queues no longer get a minimum of two by themselves.
+        settings = "default.replication.factor=3 and min.insync.replicas=2"
+        if len(hosts) == 2:
+            settings = "default.replication.factor=2"
         yield DoctorFinding(  # only a note, because `_replication` warns as soon as there is such a topic
             "note", "replication", "cluster",
             f"A new topic gets one replica by default, although the cluster has {len(hosts)} hosts.",
-            f"Set default.replication.factor={min(len(hosts), 3)} on all nodes, the controllers too.",
+            f"Set {settings} on all nodes, the controllers too.",
         )  # fmt: skip
 
 
