@@ -80,6 +80,7 @@ NO_CONFIGS = NO_QUEUE | dict.fromkeys(
     (
         "errors.deadletterqueue.copy.record.enable",
         "errors.deadletterqueue.topic.name",
+        "odradek.share.backoff.max.ms",
         "odradek.share.backoff.ms",
         "share.auto.offset.reset",
         "share.isolation.level",
