@@ -187,7 +187,10 @@ def test_names_that_protoc_refuses_are_read_and_written_as_the_schema_has_them()
         ("int", "date", "46053.0", None),
         ("int", "time-millis", "143000", None),
         ("int", "time-millis", "28800000", "08:00:00"),
+        ("int", "time-millis", "143000123", None),
         ("long", "time-micros", "830", None),
+        ("long", "timestamp-millis", "31012026080000", None),
+        ("long", "timestamp-millis", "253402300799999", "9999-12-31T23:59:59.999"),
         ("long", "timestamp-millis", "1769846400000", "2026-01-31T08:00:00"),
         ("long", "timestamp-millis", "-315619200000", "1960-01-01T00:00:00"),
         ("long", "timestamp-millis", "1769846400", None),
@@ -206,9 +209,20 @@ def test_a_number_in_a_cell_is_no_count_if_it_may_mean_another_time(kind, name, 
         assert expected in result if expected else "must be a" in result and result.endswith(f"not {cell}")
 
 
+def test_a_timestamp_that_a_spreadsheet_has_rounded_is_refused():
+    assert "must be a time with its zone" in stored(TIME, "1.76985E+12", InputForm.CELL)
+
+
+def test_a_date_of_debezium_takes_no_number_that_spells_a_date():
+    schema = avro({"type": "int", "connect.name": "io.debezium.time.Date"})
+    assert "must be a date such as" in stored(schema, "20260131", InputForm.CELL)
+    assert stored(schema, "2026-01-31", InputForm.CELL) == stored(schema, "20484", InputForm.CELL) == "20484"
+
+
 def test_json_may_count_days_unless_the_number_spells_a_date():
     assert stored(avro(logical("int", "date")), "20484") == '"2026-01-31"'
-    assert "must be a date such as 2026-01-31" in stored(avro(logical("int", "date")), "20260131")
+    for text in ("20260131", "20260131.0"):
+        assert "must be a date such as 2026-01-31" in stored(avro(logical("int", "date")), text)
 
 
 def test_cells_and_keys_are_read_as_their_types_demand():

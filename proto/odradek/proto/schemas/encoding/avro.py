@@ -49,7 +49,7 @@ class _Writers:
         self._records: dict[str, _Record] = {}
 
     def of(self, schema: Any) -> Write:
-        logical = "" if self.for_defaults else str(schema.get_prop("logicalType"))
+        logical = "" if self.for_defaults else avro_logical.logical_type_of(schema)
         match schema.type:
             case "record" | "error":
                 return self._record(schema)

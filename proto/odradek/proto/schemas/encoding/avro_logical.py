@@ -24,22 +24,35 @@ _EXAMPLES: Final = {
     "local-timestamp": "a time without a zone, such as 2026-01-31T08:00:00",
     "time": "a time of day, such as 08:00:00",
 }
+_CONNECT_DATES: Final = ("io.debezium.time.Date", "org.apache.kafka.connect.data.Date")
+_CONNECT_DATE: Final = "connect-date"
+"""A date that decoding prints as its count of days, so that a cell may hold that count too."""
 _DURATION: Final = ("months", "days", "milliseconds")
 _BARE_DATE: Final = re.compile(
     r"(19|20|21)\d\d(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])(([01]\d|2[0-3])[0-5]\d([0-5]\d(\d{3})?)?)?"
 )
 _LAST_BARE_TIME: Final = 23_59_59
-_YEAR_S: Final = 365 * 86_400
+_FOURTEEN_DIGITS: Final = range(10**13, 10**14)
+"""As milliseconds, these are the years 2286 to 5138. So they are a date and a time, in whatever order."""
+_DAY_S: Final = 86_400
+_YEAR_S: Final = 365 * _DAY_S
 _YEAR_10000_S: Final = 253_402_300_800
+
+
+def logical_type_of(schema: Any) -> str:
+    """Return the logical type. Debezium marks its dates only with a name of Kafka Connect."""
+    if schema.get_prop("logicalType") is None and schema.get_prop("connect.name") in _CONNECT_DATES:
+        return _CONNECT_DATE
+    return str(schema.get_prop("logicalType"))
 
 
 def number_of(value: Any, logical: str) -> Any:
     """Convert a date or a time in ISO 8601. Any other value is returned as it is."""
-    if logical == "date" and type(value) is int and _spells_a_date(value):
+    if logical in ("date", _CONNECT_DATE) and values.is_number(value) and _spells_a_date(value):
         raise wrong(_A_DATE, value)  # as a count of days, it is 50,000 years away
     if type(value) is not str:
         return value
-    if logical == "date":
+    if logical in ("date", _CONNECT_DATE):
         return _days(value)
     kind, _, unit = logical.rpartition("-")
     return _ticks(value, kind, DIGITS[unit]) if kind in _EXAMPLES and unit in DIGITS else value
@@ -52,20 +65,22 @@ def check_count_in_cell(number: int | Decimal, logical: str) -> None:
     kind, _, unit = logical.rpartition("-")
     if kind not in _EXAMPLES or unit not in DIGITS or number == 0:
         return
+    per_second = 10 ** DIGITS[unit]
     if kind == "time":
-        is_count = number > _LAST_BARE_TIME
+        is_count = _LAST_BARE_TIME < number < _DAY_S * per_second
     else:
         # A count in a larger unit is a time near 1970, and one in a smaller unit is after the year 9999.
-        per_second = 10 ** DIGITS[unit]
         is_plausible = _YEAR_S * per_second < abs(number) < _YEAR_10000_S * per_second
-        is_count = is_plausible and not _spells_a_date(int(number))
-    if not is_count:
+        has_digits_of_a_date = int(number) in _FOURTEEN_DIGITS and unit == "millis"
+        is_count = is_plausible and not has_digits_of_a_date and not _spells_a_date(number)
+    is_rounded = "E+" in str(number)  # a spreadsheet saves 1.76985E+12
+    if is_rounded or not is_count:
         raise wrong(_EXAMPLES[kind], number)
 
 
-def _spells_a_date(number: int) -> bool:
+def _spells_a_date(number: int | Decimal) -> bool:
     """Return whether a number reads as 20260131, with or without a time such as 0800, 080000 or 080000123."""
-    return _BARE_DATE.fullmatch(str(number)) is not None
+    return _BARE_DATE.fullmatch(str(number).removesuffix(".0")) is not None
 
 
 def _days(text: str) -> int:
