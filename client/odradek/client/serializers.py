@@ -13,13 +13,13 @@ from typing import Any, Final, TypeAlias
 
 from odradek.client.errors import DeserializationError
 from odradek.client.json_framing import without_schema_id
-from odradek.client.json_writing import CACHED_CLASSES, Check, JsonWriter
+from odradek.client.json_writing import CACHED_CLASSES, Check, JsonWriter, unchecked_json
 from odradek.client.records import ConsumerRecord
 
 Convert: TypeAlias = Callable[[Any], Any]
 
 
-def json_serializer(value: Any) -> bytes:
+def json_serializer(value: Any, *, check: bool = True) -> bytes:
     """Encode a value as compact JSON in UTF-8, which `json_as` reads back.
 
     The value may contain dataclasses, pydantic models, enums, sets and Django's lazy strings. A datetime, date, time,
@@ -27,8 +27,8 @@ def json_serializer(value: Any) -> bytes:
 
     Raises TypeError or ValueError for a value that JSON cannot represent, such as bytes or NaN. Raises TypeError, with
     the class and the field, for an object that its own class would read back changed, such as a model with a
-    `SecretStr`."""
-    return _CHECKING_WRITER.write(value)
+    `SecretStr`. With `check=False`, such an object is written too."""
+    return _CHECKING_WRITER.write(value) if check else unchecked_json(value)
 
 
 @lru_cache(CACHED_CLASSES)

@@ -4,7 +4,9 @@
 * `values` reads single values and collections, and `objects` reads classes with fields.
 * `models` reads pydantic models. They are recognised by their methods, so pydantic is optional.
 * `constructors` makes a dataclass of its fields, and `model_schemas` lets a model read all that it writes.
-* `round_trip` refuses to send an object that would come back changed. `differences` compares models for it.
+* `round_trip` refuses to send an object that would come back changed. `differences` compares models for it,
+  and `shapes` says which of them must be compared.
+* `subclasses` reads a field as the subclass that has written it.
 * `hints` removes aliases and other wrappers from type hints.
 """
 

@@ -1,6 +1,7 @@
 """Compares a pydantic model with what was read back from its JSON, and finds the field that has changed.
 
-A value in a field without a type, such as a date in `dict[str, Any]`, comes back as plain JSON. That is no change.
+A value in a field without a type, such as a date in `dict[str, Any]`, comes back as plain JSON. That is no change. Nor
+is it one if plain data that was never validated, such as the default in `timeout: timedelta = 30`, gets its type.
 """
 
 from __future__ import annotations
@@ -8,10 +9,14 @@ from __future__ import annotations
 import dataclasses
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, Final, NamedTuple
+from datetime import datetime
+from types import NoneType
+from typing import Any, Final, NamedTuple, TypeVar, get_args
 
+from odradek.client.json_types.hints import members_of
+
+SEQUENCES: Final = (list, tuple, deque, set, frozenset)
 _ABSENT: Final = object()
-_SEQUENCES: Final = (list, tuple, deque, set, frozenset)
 
 
 class Difference(NamedTuple):
@@ -19,6 +24,8 @@ class Difference(NamedTuple):
 
     at: str
     cause: str
+    is_refused: bool = True
+    """False if the message may well be right, so that a warning must do."""
 
 
 def differences(sent: Any, back: Any, at: str, on_untyped: Callable[[Any], None]) -> Iterator[Difference]:
@@ -34,32 +41,82 @@ def differences(sent: Any, back: Any, at: str, on_untyped: Callable[[Any], None]
         for step, one, other in parts:
             if not are_equal(one, other):
                 yield from differences(one, other, at + step, on_untyped)
-    elif _has_fields(sent) and _has_fields(back):
-        yield Difference(at, f"is a {type(sent).__name__}, and would be read as a {type(back).__name__}")
+        if _is_model(sent):
+            yield from _other_members(sent, back, at)
+            yield from _private_differences(sent, back, at)
+    elif has_fields(sent) and has_fields(back):
+        yield _other_class(sent, back, at)
     elif not _are_alike(sent, back):
         yield Difference(at, "would be read back with another value")
 
 
+def _other_class(sent: Any, back: Any, at: str) -> Difference:
+    return Difference(at, f"is a {type(sent).__name__}, and would be read as a {type(back).__name__}")
+
+
+def _other_members(sent: Any, back: Any, at: str) -> Iterator[Difference]:
+    """Yield the fields that would be read as another member of their union, as a date is in `str | date`."""
+    for name, field in type(sent).model_fields.items():
+        one, other = vars(sent).get(name), vars(back).get(name)
+        if type(one) is not type(other) and not has_fields(one) and not are_equal(one, other):
+            members = members_of(field.annotation)
+            if type(one) in members and type(other) in members:
+                yield _other_class(one, other, f"{at}.{name}")
+
+
+def _private_differences(sent: Any, back: Any, at: str) -> Iterator[Difference]:
+    """Yield the private attributes whose data is lost. One that starts as None or empty is taken for a cache."""
+    read = back.__pydantic_private__ or {}
+    for name, one in (sent.__pydantic_private__ or {}).items():
+        other = read.get(name, _ABSENT)
+        if not are_equal(one, other) and _is_data(one):
+            is_cache = other is None or (isinstance(other, (Mapping, *SEQUENCES)) and not other)
+            yield Difference(f"{at}.{name}", "is private, and is not written", is_refused=not is_cache)
+
+
+def _is_data(value: Any) -> bool:
+    """Tell data from such things as a lock or a client."""
+    from pydantic_core import to_json
+
+    try:
+        return not isinstance(value, Iterator) and bool(to_json(value))
+    except ValueError:
+        return False
+
+
 def _parts(sent: Any, back: Any) -> Iterable[tuple[str, Any, Any]] | None:
     """Pair the parts of two values, each with the step that leads to it. Returns None if their shapes differ."""
-    if _has_fields(sent) and (_class_of(sent) is _class_of(back) or type(back) is dict):
-        read = back if type(back) is dict else _state_of(back)
-        return ((f".{name}", one, read.get(name, _ABSENT)) for name, one in _state_of(sent).items())
+    if has_fields(sent) and (_class_of(sent) is _class_of(back) or type(back) is dict):
+        read = back if type(back) is dict else state_of(back) | _open_fields(sent)
+        return ((f".{name}", one, read.get(name, _ABSENT)) for name, one in state_of(sent).items())
     if isinstance(sent, Mapping) and isinstance(back, Mapping) and len(sent) == len(back):
         if sent.keys() == back.keys():
             return (("[...]", one, back[key]) for key, one in sent.items())
         if _are_alike(dict.fromkeys(sent), dict.fromkeys(back)):
             return (("[...]", *pair) for pair in zip(sent.values(), back.values(), strict=True))
-    if isinstance(sent, _SEQUENCES) and isinstance(back, list | tuple | deque) and len(sent) == len(back):
+    if isinstance(sent, SEQUENCES) and isinstance(back, list | tuple | deque) and len(sent) == len(back):
         return ((f"[{index}]", *pair) for index, pair in enumerate(zip(sent, back, strict=True)))
     return None
+
+
+def _open_fields(sent: Any) -> dict[str, Any]:
+    """Return the JSON of the fields whose type only the reader names, as in `json_as(Envelope[Paid])`."""
+    fields = getattr(type(sent), "model_fields", {})
+    names = {name for name, field in fields.items() if _has_bound_variable(field.annotation)}
+    return sent.model_dump(mode="json", by_alias=False, include=names) if names else {}
+
+
+def _has_bound_variable(hint: Any) -> bool:
+    if isinstance(hint, TypeVar):
+        return hint.__bound__ is not None
+    return any(map(_has_bound_variable, get_args(hint)))
 
 
 def _is_model(value: Any) -> bool:
     return hasattr(type(value), "model_fields")
 
 
-def _has_fields(value: Any) -> bool:
+def has_fields(value: Any) -> bool:
     return _is_model(value) or dataclasses.is_dataclass(type(value))
 
 
@@ -69,12 +126,12 @@ def _class_of(value: Any) -> Any:
     return generic.get("origin") or type(value)
 
 
-def _state_of(value: Any) -> dict[str, Any]:
+def state_of(value: Any) -> dict[str, Any]:
     if not _is_model(value):
         return {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
     declared = type(value).model_fields
     fields = {name: one for name, one in vars(value).items() if name in declared}
-    return fields | (value.__pydantic_extra__ or {}) | (value.__pydantic_private__ or {})
+    return fields | (value.__pydantic_extra__ or {})
 
 
 def are_equal(one: Any, other: Any) -> bool:
@@ -82,19 +139,28 @@ def are_equal(one: Any, other: Any) -> bool:
         return bool(one == other)
     except (TypeError, ValueError):  # such as arrays, which compare item by item
         return False
+    except RecursionError:  # both have a child that points to its parent
+        return True
 
 
 def _are_alike(sent: Any, back: Any) -> bool:
     """Compare single values that may be unequal only because JSON has fewer types."""
     from pydantic_core import to_json
 
-    if isinstance(sent, set | frozenset):
-        return are_equal(sent, back)
+    if isinstance(sent, set | frozenset) and isinstance(back, set | frozenset):
+        # In the hour in which clocks change, a time equals no time of another zone.
+        return {_instant_of(one) for one in sent} == {_instant_of(one) for one in back}
+    if type(sent) in (str, int, float) and type(back) not in (type(sent), NoneType):
+        return True
     try:
         return to_json(sent) == to_json(back)
     except ValueError:
-        # Only the program's own serializer knows this class, or it is no data, such as a lock in a private attribute.
+        # Only the program's own serializer knows this class, or it is no data, such as a lock in an excluded field.
         return not isinstance(sent, bytes) and type(sent) is type(back) and not _has_equality(sent)
+
+
+def _instant_of(value: Any) -> Any:
+    return value.isoformat() if isinstance(value, datetime) else value
 
 
 def _has_equality(value: Any) -> bool:

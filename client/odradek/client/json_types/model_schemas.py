@@ -1,8 +1,9 @@
 """Lets a pydantic model read all that it writes, by extending a copy of its core schema.
 
 By itself, a model does not read a field under its `serialization_alias`, nor under its name if it has a
-`validation_alias`. It takes its computed fields for extra ones, and reads a `Json` field only from a string. The copy
-accepts these too, in nested classes as well, and reads everything else as the model does.
+`validation_alias`. It takes its computed fields for extra ones, and reads a `Json` field only from a string, and
+refuses the null of `note: str = None`. The copy accepts these too, in nested classes as well, and reads everything else
+as the model does.
 """
 
 from __future__ import annotations
@@ -26,11 +27,42 @@ def model_reader(kind: Any) -> Callable[[bytes | str], Any]:
     own: Callable[[bytes | str], Any] = kind.model_validate_json
     if not has_core_schema(kind) or not own.__module__.startswith("pydantic."):
         return own
+    schema, is_changed = _extended_schema(kind)
+    return _validator_of(schema, kind.__name__).validate_json if is_changed else own
+
+
+@lru_cache(CACHED_CLASSES)
+def lenient_model_reader(kind: Any) -> Callable[[bytes | str], Any]:
+    """Return a reader without the program's "after" validators, whose verdict may depend on more than the JSON."""
+    schema, _ = _extended_schema(kind)
+    for node in _nodes(schema):
+        if node["type"] == "function-after" and _calls_the_program(node):
+            node["function"] = {"type": "no-info", "function": lambda value: value}
+    read: Callable[[bytes | str], Any] = _validator_of(schema, kind.__name__).validate_json
+    return read
+
+
+def has_own_logic(kind: Any) -> bool:
+    """Return whether reading a model runs code of the program, which may have side effects."""
+    return any(map(_calls_the_program, _nodes(kind.__pydantic_core_schema__)))
+
+
+def _calls_the_program(node: Node) -> bool:
+    if not node["type"].startswith("function-"):
+        return bool(node.get("custom_init") or node.get("post_init"))
+    function = node["function"]["function"]
+    module = getattr(getattr(function, "func", function), "__module__", None) or ""
+    is_old_decorator = module.endswith("_decorators_v1")  # pydantic's wrapper of a `@validator`
+    return is_old_decorator or not (module.startswith("pydantic.") or module == __name__)
+
+
+def _extended_schema(kind: Any) -> tuple[Node, bool]:
+    """Return the extended copy of a model's schema, and whether it differs from the original."""
     kind.model_rebuild()
     schema = _copied(kind.__pydantic_core_schema__)
     nodes = list(_nodes(schema))
     changes = [_extend(node, nodes) for node in nodes]
-    return _validator_of(schema, kind.__name__).validate_json if any(changes) else own
+    return schema, any(changes)
 
 
 def has_core_schema(kind: type) -> bool:
@@ -86,6 +118,8 @@ def _extend(node: Node, everywhere: list[Node]) -> bool:
     """Change a node so that it reads what it writes. Returns whether that was needed."""
     if node["type"] == "json":
         return _accept_parsed_json(node)
+    if node["type"] == "default":
+        return _accept_default_of_none(node)
     if node["type"] == "model":
         return _skip_computed_fields(node)
     if node["type"] == "tagged-union":
@@ -121,6 +155,20 @@ def _accept_written_names(fields: dict[str, Node]) -> bool:
             field["validation_alias"] = [*paths[name], written]
             is_changed = True
     return is_changed
+
+
+def _accept_default_of_none(node: Node) -> bool:
+    """Read null for a field such as `note: str = None`. Its validators do not see the default either."""
+    if node.get("default", ...) is not None or node.get("validate_default") or _may_take_none(node["schema"]):
+        return False
+    node["schema"] = {"type": "nullable", "schema": node["schema"]}
+    return True
+
+
+def _may_take_none(node: Node) -> bool:
+    while node["type"] == "function-after":
+        node = node["schema"]
+    return node["type"] in ("nullable", "any", "none") or _calls_the_program(node)
 
 
 def _accept_written_tags(union: Node, everywhere: list[Node]) -> bool:

@@ -8,7 +8,7 @@ import logging
 from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
 from decimal import Decimal
-from enum import Enum
+from enum import Enum, Flag
 from functools import lru_cache, partial
 from types import NoneType
 from typing import Any, Final, Literal, NotRequired, Required, TypeVar, get_args, get_origin, overload
@@ -22,8 +22,9 @@ from odradek.client.json_types.hints import field_hints, members_of, name_of, un
 from odradek.client.json_types.model_schemas import model_reader
 from odradek.client.json_types.models import is_model, read_model
 from odradek.client.json_types.objects import ObjectField, ObjectReader, read_named_tuple, read_or_leave_out
+from odradek.client.json_types.subclasses import SubclassReader
 from odradek.client.json_types.unions import UnionMember, read_union
-from odradek.client.json_writing import unchecked_json
+from odradek.client.json_writing import CACHED_CLASSES, unchecked_json
 
 T = TypeVar("T")
 _COLLECTIONS: Final[Mapping[Any, type]] = {
@@ -59,6 +60,8 @@ def json_as(kind: Any) -> Callable[[bytes], Any]:
         return partial(_deserialize_model, kind)
     readers = _Readers()
     read = readers.of(kind)
+    if isinstance(read, SubclassReader):  # the program has asked for this very class
+        read = read.as_declared
     parse_float = _exact_number if readers.has_decimals else None
     name = name_of(kind)
 
@@ -75,6 +78,9 @@ def json_as(kind: Any) -> Callable[[bytes], Any]:
         return made
 
     return deserialize
+
+
+_deserializer_of: Final = lru_cache(CACHED_CLASSES)(json_as)
 
 
 def _deserialize_model(kind: Any, data: bytes) -> Any:
@@ -144,7 +150,8 @@ class _Readers:
         if origin in (dict, Mapping):
             return self._of_dict(*(arguments or (str, Any)))
         if isinstance(origin, type) and (read := self._of_value(origin) or self._of_object(origin, hint)):
-            return read
+            has_subclasses = hint is origin and (is_model(origin) or dataclasses.is_dataclass(origin))
+            return SubclassReader(origin, read, _deserializer_of) if has_subclasses else read
         raise TypeError(
             f"json_as cannot make {hint!r} of JSON: use a pydantic model, or your own deserializer"
         )
@@ -166,6 +173,8 @@ class _Readers:
             return partial(values.read_exact, kind)
         if kind is float:
             return values.read_float
+        if issubclass(kind, Flag):
+            return partial(values.read_flags, kind, _choice_reader(list(kind)))
         if issubclass(kind, Enum):
             return _choice_reader(list(kind))
         if form := string_form_of(kind):
@@ -191,20 +200,24 @@ class _Readers:
             ]
             return ObjectReader(dict, fields)
         if hasattr(kind, "_field_defaults"):
+            defaults = kind._field_defaults
             hints = field_hints(hint)
             fields = [
-                self._field(name, hints.get(name, Any), name not in kind._field_defaults)
+                self._field(name, hints.get(name, Any), name not in defaults, defaults.get(name, ...))
                 for name in kind._fields
             ]
             return partial(read_named_tuple, kind._fields, ObjectReader(kind, fields))
         return None
 
-    def _field(self, name: str, hint: Any, is_required: bool) -> ObjectField:
-        return ObjectField(name, self.of(hint), is_required, is_tag=_is_tag(hint))
+    def _field(self, name: str, hint: Any, is_required: bool, default: Any = ...) -> ObjectField:
+        read = self.of(hint)
+        if default is None:  # `note: str = None` writes null
+            read = partial(values.read_optional, read)
+        return ObjectField(name, read, is_required, is_tag=_is_tag(hint))
 
     def _dataclass_field(self, field: dataclasses.Field[Any], hint: Any, is_required: bool) -> ObjectField:
         if field.init or _is_tag(hint):
-            return self._field(field.name, hint, is_required)
+            return self._field(field.name, hint, is_required, field.default)
         return ObjectField(field.name, partial(read_or_leave_out, self._of_any_class(hint)), is_required)
 
     def _of_any_class(self, hint: Any) -> Reader | None:

@@ -8,26 +8,39 @@ from __future__ import annotations
 
 import copy
 import dataclasses
-from collections.abc import Callable
+import logging
+import re
+from collections.abc import Callable, Iterator
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import Any, Final
 
 from odradek.client.json_types.constructors import DataclassConstructor
 from odradek.client.json_types.differences import Difference, are_equal, differences
 from odradek.client.json_types.hints import field_hints
-from odradek.client.json_types.model_schemas import field_names, has_core_schema, model_reader
+from odradek.client.json_types.model_schemas import (
+    field_names,
+    has_core_schema,
+    has_own_logic,
+    lenient_model_reader,
+    model_reader,
+)
 from odradek.client.json_types.reading import json_as
-from odradek.client.json_writing import Check, are_written_alike, unchecked_json
+from odradek.client.json_types.shapes import ValueShape, shapes_of
+from odradek.client.json_writing import CACHED_CLASSES, Check, are_written_alike, unchecked_json
 
-_ADVICE_FOR_MODELS: Final = 'send model_dump(mode="json", by_alias=True)'
-_ADVICE_FOR_DATACLASSES: Final = "send dataclasses.asdict() of it"
+_UNCHECKED: Final = "functools.partial(json_serializer, check=False)"
+
+log = logging.getLogger(__name__)
 
 
+@lru_cache(CACHED_CLASSES)
 def check_of(kind: type) -> Check | None:
     """Return the check for the objects of a model or a dataclass, or None if they need none."""
     if hasattr(kind, "model_dump"):
-        return _check_model if has_core_schema(kind) else None
+        if not has_core_schema(kind):
+            return None
+        return _SparingModelCheck() if has_own_logic(kind) else _check_model
     if not _sets_own_values(kind):
         return None
     try:
@@ -36,56 +49,83 @@ def check_of(kind: type) -> Check | None:
         return None
 
 
-def _refusal(difference: Difference, advice: str) -> TypeError:
-    return TypeError(
-        f"{difference.at} {difference.cause}, so the message would not arrive as it was sent: "
-        f"change the class, or {advice} if the reader expects that"
-    )
+def _report(difference: Difference) -> None:
+    if difference.is_refused:
+        raise TypeError(
+            f"{difference.at} {difference.cause}, so the message would not arrive as it was sent: "
+            f"change the class, or serialize with {_UNCHECKED} if the reader expects this JSON"
+        ) from None
+    # Without the indexes, or each item of a list would have its own warning.
+    _warn_once(re.sub(r"\[\d+\]", "[...]", difference.at), difference.cause)
+
+
+@lru_cache(CACHED_CLASSES)
+def _warn_once(at: str, cause: str) -> None:
+    log.warning("%s %s. The message is sent, and %s sends it without this check", at, cause, _UNCHECKED)
 
 
 # -- models
 
 
+class _SparingModelCheck:
+    """Checks a model only if it has a new kind of value, because its validators may be slow or have side effects."""
+
+    def __init__(self) -> None:
+        self._proven: set[ValueShape] = set()
+
+    def __call__(self, model: Any, written: Any) -> None:
+        shapes = shapes_of(model)
+        if not shapes <= self._proven:
+            _check_model(model, written)
+            self._proven |= shapes
+
+
 def _check_model(model: Any, written: Any) -> None:
-    """Check each model, because any of its values may be the first with a secret, or of a subclass."""
-    if difference := _difference_of_model(model, written):
-        raise _refusal(difference, _ADVICE_FOR_MODELS)
+    for difference in _differences_of_model(model, written):
+        _report(difference)
 
 
 def _check_untyped_model(model: Any) -> None:
-    _check_model(model, model.model_dump(mode="json", by_alias=True))
+    kind: Any = type(model)
+    if check := check_of(kind):
+        check(model, model.model_dump(mode="json", by_alias=True))
 
 
-def _difference_of_model(model: Any, written: Any) -> Difference | None:
-    from pydantic_core import ValidationError, to_json
+def _differences_of_model(model: Any, written: Any) -> Iterator[Difference]:
+    from pydantic_core import to_json
 
     kind: Any = type(model)
+    data = to_json(written)
     try:
-        back = model_reader(kind)(to_json(written))
-    except ValidationError as error:
-        return _difference_of_errors(kind, error.errors())
-    except Exception as error:  # of a validator
-        return Difference(kind.__name__, f"cannot be read back: a validator raises {type(error).__name__}")
-    if type(back) is kind and are_equal(_attributes(back), _attributes(model)):
-        return None
-    return next(differences(model, back, kind.__name__, _check_untyped_model), None)
+        back = model_reader(kind)(data)
+    except Exception as error:  # also of a validator
+        failure = _difference_of_error(kind, error)
+        try:
+            back = lenient_model_reader(kind)(data)
+        except Exception:
+            yield failure
+            return
+        # The validator may need a context, or ask a clock or a database, and so decide otherwise at the reader.
+        yield failure._replace(is_refused=False)
+    if type(back) is not kind or not are_equal(_attributes(back), _attributes(model)):
+        yield from differences(model, back, kind.__name__, _check_untyped_model)
 
 
 def _attributes(model: Any) -> Any:
     return vars(model), model.__pydantic_extra__, model.__pydantic_private__
 
 
-def _difference_of_errors(kind: Any, errors: list[Any]) -> Difference | None:
-    names = field_names(kind)
-    for error in errors:
-        # As in `note: str = None`: the JSON is true to the object, and a reader of this class says what is wrong.
-        if error["input"] is None and error["type"].endswith("_type"):
-            continue
-        if error["type"] == "extra_forbidden":
-            names[error["loc"][-1]] = error["loc"][-1]
-        path = "".join(f".{names[step]}" for step in error["loc"] if step in names)
-        return Difference(kind.__name__ + path, f"cannot be read back (pydantic's error is {error['type']})")
-    return None
+def _difference_of_error(kind: Any, error: Exception) -> Difference:
+    from pydantic_core import ValidationError
+
+    if not isinstance(error, ValidationError):
+        return Difference(kind.__name__, f"cannot be read back: a validator raises {type(error).__name__}")
+    first = error.errors()[0]
+    names: dict[Any, Any] = field_names(kind)
+    if first["type"] == "extra_forbidden":
+        names[first["loc"][-1]] = first["loc"][-1]
+    path = "".join(f".{names[step]}" for step in first["loc"] if step in names)
+    return Difference(kind.__name__ + path, f"cannot be read back (pydantic's error is {first['type']})")
 
 
 # -- dataclasses
@@ -129,16 +169,20 @@ class _DataclassCheck:
         except (TypeError, ValueError):  # the writer raises this next, with the path
             return
         if difference := self._difference(sent, values):
-            raise _refusal(difference, _ADVICE_FOR_DATACLASSES)
+            _report(difference)
         self._unproven = left
 
     def _difference(self, sent: Any, values: dict[str, Any]) -> Difference | None:
         name = self._kind.__name__
+        arguments = self._as_read(values)
+        has_same_types = all(type(one) is type(values[field]) for field, one in arguments.items())
         try:
-            back = self._constructor.make(**self._as_read(values))
+            back = self._constructor.make(**arguments)
         except Exception as error:  # of the program's constructor
-            fields = ", ".join(values)
-            return Difference(name, f"raises {type(error).__name__} when it is made of its fields ({fields})")
+            cause = f"raises {type(error).__name__} when it is made of its fields ({', '.join(values)})"
+            # A verdict on the very values of the object may rest on a clock or a database.
+            is_verdict = has_same_types and not isinstance(error, TypeError | AttributeError | LookupError)
+            return Difference(name, cause, is_refused=not is_verdict)
         for field, value in values.items():
             if not hasattr(back, field) or not are_written_alike(getattr(back, field), value):
                 return Difference(f"{name}.{field}", "is set to another value when the class is made again")

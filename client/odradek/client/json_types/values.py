@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from decimal import Decimal
+from enum import Flag
 from types import NoneType
 from typing import Any, Final, NamedTuple
 
@@ -47,6 +49,17 @@ def read_choice(choices: Sequence[NamedValue], value: Any, at: str, fit: Fit) ->
             return one.meant
     fit.converted.add(at)  # 1 equals 1.0 and True
     return equal[0].meant
+
+
+def read_flags(kind: type[Flag], read_member: Reader, value: Any, at: str, fit: Fit) -> Any:
+    """Read a member of a `Flag`, or a combination of members."""
+    is_member = any(one.value == value for one in kind)
+    # In a union with `int`, any number would be a combination.
+    if type(value) is int and value >= 0 and not is_member and not fit.is_compared:
+        with suppress(ValueError):
+            if (combined := kind(value)).value == value:  # some classes drop unknown bits
+                return combined
+    return read_member(value, at, fit)
 
 
 def read_text(kind: type, form: StringForm, value: Any, at: str, fit: Fit) -> Any:

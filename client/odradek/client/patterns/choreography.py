@@ -60,6 +60,7 @@ from odradek.client.patterns.runs import ServiceRuns
 from odradek.client.patterns.worker.handlers import HandlerRunner, error_text, from_any_handler
 from odradek.client.patterns.worker.worker_lane import WorkerLane
 from odradek.client.records import ConsumerRecord
+from odradek.client.serializers import json_deserializer
 
 EVENT_TYPE: Final = "event_type"
 EVENT_ID: Final = "event_id"
@@ -106,7 +107,7 @@ def event_of(record: ConsumerRecord) -> SagaEvent | None:
     if kind is None or event_id is None or record.key is None:
         return None
     try:
-        data = json.loads(record.value or b"null")
+        data = json_deserializer(record.value or b"null")
     except ValueError:
         return None
     cause_id = text_of(record.headers, CAUSE_ID) or ""

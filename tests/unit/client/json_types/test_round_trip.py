@@ -1,11 +1,13 @@
 import itertools
 import threading
 import traceback
-from dataclasses import InitVar, dataclass, field
-from datetime import date
+from dataclasses import InitVar, dataclass, field, make_dataclass
+from datetime import date, datetime, timedelta
+from enum import Flag
 from functools import cached_property
-from typing import Annotated, Any, Generic, Literal, TypeVar
+from typing import Annotated, Any, Generic, Literal, NamedTuple, TypeVar
 from uuid import UUID, uuid4
+from zoneinfo import ZoneInfo
 
 import pydantic
 import pytest
@@ -16,10 +18,12 @@ from odradek.client import json_as, json_deserializer, json_serializer
 
 T = TypeVar("T")
 DAY = date(2026, 1, 31)
+BERLIN = ZoneInfo("Europe/Berlin")
+Bound = TypeVar("Bound", bound="Purge")
 SECRET = "hunter2"
 
 
-def model(name, config=None, **fields):
+def model(name, config=None, /, **fields):
     return pydantic.create_model(name, __config__=config, **fields)
 
 
@@ -95,6 +99,36 @@ class Box(BaseModel, Generic[T]):
     item: T
 
 
+class Wrapper(BaseModel, Generic[Bound]):
+    event: Bound
+
+
+class Access(Flag):
+    READ = 1
+    WRITE = 2
+
+
+class Remark(NamedTuple):
+    text: str = None
+
+
+@dataclass
+class Grant:
+    access: Access
+    remark: Remark
+    note: str = None
+
+
+@dataclass
+class Receipt:
+    payments: list[Paid]
+    purge: Purge | None = None
+
+
+class Express(Purge):
+    hours: int
+
+
 CAMEL = ConfigDict(alias_generator=AliasGenerator(serialization_alias=to_camel))
 Opened = model("Opened", CAMEL, event_type=(Literal["opened"], "opened"))
 Closed = model("Closed", CAMEL, event_type=(Literal["closed"], "closed"))
@@ -102,6 +136,8 @@ ARRIVING = [
     model("Either", event=(Opened | Closed, Field(discriminator="event_type")))(event=Closed()),
     Paid(950),
     PaidLate(950),
+    Grant(Access.READ, Remark()),
+    model("Loose", note=(str, None), purge=(Purge, None))(),
     Signup("abc"),
     Mail("Ann@example.org"),
     Page(pageId=3),
@@ -125,6 +161,29 @@ def test_an_object_arrives_as_it_was_sent(sent):
     assert json_as(kind)(json_serializer(sent)) == sent
     nested = {"all": [sent, 1]}
     assert json_as(dict[str, list[kind | int]])(json_serializer(nested)) == nested
+
+
+@pytest.mark.parametrize("access", [Access(0), Access.READ | Access.WRITE])
+def test_combined_flags_arrive(access):
+    assert json_as(Access)(json_serializer(access)) == access
+    with pytest.raises(ValueError, match="must be one of"):
+        json_as(Access)(b"4")
+
+
+def test_a_subclass_in_a_field_of_a_dataclass_is_known_by_its_fields():
+    late = PaidLate(950, days=3)
+    sent = Receipt([Paid(1), late], Express(hours=1))
+    assert json_as(Receipt)(json_serializer(sent)) == sent
+    assert type(json_as(Paid)(json_serializer(late))) is Paid
+    newer = b'{"payments":[{"cents":1,"event_id":"%s","days":"many"}]}' % late.event_id.hex.encode()
+    assert type(json_as(Receipt)(newer).payments[0]) is Paid
+
+
+def test_subclasses_with_the_same_fields_are_not_guessed(caplog):
+    base = make_dataclass("Step", [("order", int)])
+    kinds = [make_dataclass(name, [("reason", str)], bases=(base,)) for name in ("Held", "Dropped")]
+    assert json_as(list[base])(json_serializer([kinds[0](1, "late")])) == [base(1)]
+    assert "read as Step, but may be Held or Dropped" in caplog.text
 
 
 def test_the_bytes_of_an_alias_stay_and_both_names_are_read():
@@ -179,10 +238,6 @@ class Stamped:
     stamp: UUID | str = field(init=False, default_factory=uuid4)
 
 
-class Express(Purge):
-    hours: int
-
-
 def guarded(seen):
     made = Guarded(name="a")
     made._seen = seen
@@ -216,6 +271,7 @@ REFUSED = {
     "Card.number": model("Card", number=(Masked, ...))(number=SECRET),
     "Plan.step": model("Plan", step=(Purge, ...))(step=Express(hours=1)),
     "News.event": model("News", event=(Shipped | Lost, ...))(event=Lost(order=1)),
+    "Due.day": model("Due", day=(str | date, ...))(day=DAY),
     "Order.paid.event_id": model("Order", paid=(Paid, ...))(paid=Paid(950)),
 }
 
@@ -229,6 +285,8 @@ def test_an_object_that_would_change_is_refused_by_name_and_without_its_values(n
             json_serializer(value)
         assert name in str(raised.value)
         assert SECRET not in "".join(traceback.format_exception(raised.value))
+        assert "json_serializer, check=False" in str(raised.value)
+        assert json_serializer(value, check=False)
     assert repr(sent) == before
 
 
@@ -246,7 +304,7 @@ def test_a_harmless_first_value_does_not_hide_a_change():
     class Fee(Price):
         pass
 
-    for harmless, changed in ((Fee(0), Fee(3)), (Login(), Login(token=SECRET))):
+    for harmless, changed in ((Fee(0), Fee(3)), (Login(), Login(token=SECRET)), (guarded(0), guarded(1))):
         json_serializer(harmless)
         with pytest.raises(TypeError, match="would not arrive"):
             json_serializer(changed)
@@ -269,6 +327,54 @@ def test_the_constructor_of_a_dataclass_does_not_run_at_each_send():
     assert next(calls) == 2
 
 
+def test_the_validators_of_a_model_run_only_for_a_new_kind_of_value():
+    calls = []
+    counted = Annotated[str, pydantic.AfterValidator(lambda text: calls.append(text) or text)]
+    user = model("User", name=(counted, ...), logins=(list[Login], []))
+    for name in "abc":
+        json_serializer(user(name=name, logins=[Login()]))
+    assert calls == ["a", "a", "b", "c"]
+    with pytest.raises(TypeError, match=r"User.logins\[1\].token is a secret"):
+        json_serializer(user(name="d", logins=[Login(), Login(token=SECRET)]))
+
+
+def test_a_verdict_that_rests_on_more_than_the_message_is_only_logged(caplog):
+    taken = set()
+
+    def claim(name):
+        if name in taken:
+            raise ValueError("taken")
+        taken.add(name)
+        return name
+
+    @dataclass
+    class Seat:
+        name: str
+
+        def __post_init__(self):
+            claim(self.name)
+
+    unique = model("Unique", name=(Annotated[str, pydantic.AfterValidator(claim)], ...))
+    of_context = pydantic.AfterValidator(lambda name, info: info.context[name])
+    scoped = model("Scoped", name=(Annotated[str, of_context], ...))
+    for sent in (Seat("a"), unique(name="b"), scoped.model_validate({"name": "c"}, context={"c": "c"})):
+        assert json_deserializer(json_serializer(sent)) == {"name": sent.name}
+        assert caplog.messages[-1].startswith(type(sent).__name__)
+
+
+def test_a_filled_private_cache_is_logged_once_and_stops_no_send(caplog):
+    class Cached(BaseModel):
+        _total: int | None = None
+        _rates: dict[str, int] = {}
+
+    sent = Cached()
+    json_serializer(sent)
+    for total in (0, 1):
+        sent._total = sent._rates["a"] = total
+        assert json_serializer(sent) == b"{}"
+    assert [text.split()[0] for text in caplog.messages] == ["Cached._total", "Cached._rates"]
+
+
 @dataclass
 class Envelope(Generic[T]):
     event: T
@@ -276,13 +382,26 @@ class Envelope(Generic[T]):
     kind: Literal["envelope"] = field(init=False, default="envelope")
 
 
+class Folder(BaseModel):
+    children: list["Folder"] = []
+    parent: "Folder | None" = Field(None, exclude=True)
+
+    def model_post_init(self, _context):
+        for child in self.children:
+            child.parent = self
+
+
+@pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
 @pytest.mark.parametrize(
     "sent",
     [
+        Folder(children=[Folder()]),
         guarded(seen=0),
         Box[Any](item={1: (DAY, uuid4(), {2, 3}), "purge": Purge(), "price": Mail("a")}),
         model("Boxed", box=(Box[int], ...))(box=Box[int](item=1)),
-        model("Loose", note=(str, None))(),
+        model("Unvalidated", url=(pydantic.HttpUrl, "https://a.example"), wait=(timedelta, 30))(),
+        model("Autumn", all=(set[datetime], ...))(all={datetime(2026, 10, 25, 2, 30, tzinfo=BERLIN)}),
+        Wrapper(event=Express(hours=1)),
         model("Unused", pin=(str, Field("", exclude=True)))(),
         Envelope(DAY, PaidLate(1)),
     ],

@@ -1,9 +1,10 @@
 import pytest
 from tests.unit.client.patterns.memory_log import JumpingClock, MemoryLog, StandingClock
 
-from odradek.client.patterns.choreography import Participant, Reaction, emit, event_of
+from odradek.client.patterns.choreography import EVENT_ID, EVENT_TYPE, Participant, Reaction, emit, event_of
 from odradek.client.patterns.retry_policy import Reject, RetryPolicy
 from odradek.client.patterns.service import running
+from odradek.client.records import ConsumerRecord
 
 TOPIC = "orders.events"
 
@@ -133,3 +134,9 @@ async def test_a_reaction_whose_events_cannot_be_published_runs_once(result, fai
         await log.until(lambda: log.committed)
     assert len(paid) == 1 and types(log)[1:] == ([failure] if failure else [])
     assert "reaction to placed of o1 failed" in caplog.text
+
+
+def test_an_event_may_have_the_id_of_a_json_schema():
+    headers = ((EVENT_TYPE, b"placed"), (EVENT_ID, b"1"))
+    record = ConsumerRecord("orders", 0, 0, 0, b"saga", b'\0\0\0\0\7{"cents":5}', headers)
+    assert event_of(record).data == {"cents": 5}
