@@ -24,6 +24,9 @@ class ClusterAccess(NamedTuple):
 class Defaults:
     """The cluster that the environment and the current profile name. `odradek worker` adds its options."""
 
+    is_of_worker = False
+    """Whether `odradek worker` runs the program."""
+
     def cluster(self) -> profiles.Profile:
         """Return the addresses, with the login that belongs to them. Raises SettingsError or OSError."""
         named = profiles.choose(None, None, os.environ)

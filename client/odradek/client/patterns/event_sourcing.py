@@ -46,7 +46,7 @@ from weakref import WeakValueDictionary
 from odradek.client.errors import ClosedError
 from odradek.client.patterns.argument_checks import check_like, check_number, check_topic
 from odradek.client.patterns.event_fold import Aggregate, Commit, ConflictError, Event, EventFold, Versioned
-from odradek.client.patterns.log_access import KEEP_ALL, Log, Writer, log_of
+from odradek.client.patterns.log_access import KEEP_ALL, Log, Writer, log_of, wait_for_first_node_in_worker
 from odradek.client.patterns.plain_json import changes_in_json, warn_once
 from odradek.client.patterns.snapshots import Snapshots, SnapshotStore, SnapshotTopic, StateSnapshot
 from odradek.client.patterns.topic_follower import TopicFollower
@@ -118,6 +118,7 @@ class EventStore(Generic[S]):
         self._open = AsyncExitStack()
 
     async def __aenter__(self) -> Self:
+        await wait_for_first_node_in_worker(self._log)
         await self._log.create_topic(self._topic, configs=KEEP_ALL)
         self._partition_count = len(await self._log.bounds(self._topic))
         self._fold = EventFold(self._aggregate)  # the cluster may be another one than at the last opening

@@ -44,7 +44,7 @@ from odradek.client.patterns.argument_checks import (
 )
 from odradek.client.patterns.clock import Clock, clock_of
 from odradek.client.patterns.dedup_window import DedupWindow
-from odradek.client.patterns.log_access import Log, Writer, log_of
+from odradek.client.patterns.log_access import Log, Writer, log_of, wait_for_first_node
 from odradek.client.patterns.topic_follower import TopicFollower
 from odradek.client.patterns.worker.handlers import (
     HandlerRunner,
@@ -238,6 +238,7 @@ class TopicSeenStore:
         self._open = AsyncExitStack()
 
     async def __aenter__(self) -> Self:
+        await wait_for_first_node(self._log)
         max_age_ms = self._window.max_age_ms
         self._window = DedupWindow(self._window.max_count, max_age_ms)  # the cluster may be another one now
         await self._log.create_topic(self._topic, configs={"retention.ms": str(max_age_ms)})

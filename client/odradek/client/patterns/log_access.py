@@ -268,6 +268,18 @@ def log_of(servers: str | Log | None) -> Log:
     return check_like("servers", servers, 'Cluster(...), or a str such as "a:50051,b:50051"', "reader")
 
 
+async def wait_for_first_node(cluster: Log) -> None:
+    """Wait without a time limit until a node serves. Raises OdradekError for what waiting cannot mend."""
+    if type(cluster) is Cluster:  # another log may need no node
+        await cluster._wait_for_node()
+
+
+async def wait_for_first_node_in_worker(cluster: Log) -> None:
+    """Wait for a node under `odradek worker`. A script or a web application gets an error instead, as of a client."""
+    if defaults.current.is_of_worker:
+        await wait_for_first_node(cluster)
+
+
 async def read_to(reader: Reader, ends: Mapping[TopicPartition, int]) -> AsyncIterator[list[ConsumerRecord]]:
     """Yield batches of records until the reader has reached the offsets `ends`. A few later records may be included.
 

@@ -29,7 +29,7 @@ from typing import Any, NamedTuple, Protocol, Self
 
 from odradek.client.patterns.argument_checks import check_plain_function, check_topic
 from odradek.client.patterns.event_fold import Aggregate, Event, EventFold, StoredEvent
-from odradek.client.patterns.log_access import KEEP_ALL, Log, log_of
+from odradek.client.patterns.log_access import KEEP_ALL, Log, log_of, wait_for_first_node_in_worker
 from odradek.client.patterns.topic_follower import TopicFollower
 from odradek.client.patterns.worker.handlers import HandlerRunner
 from odradek.client.records import ConsumerRecord, TopicPartition
@@ -72,6 +72,7 @@ class ReadModel:
         self._follower = TopicFollower(self._log, topic, self._on_record)
 
     async def __aenter__(self) -> Self:
+        await wait_for_first_node_in_worker(self._log)
         await self._log.create_topic(self._topic, configs=KEEP_ALL)
         await self._follower.__aenter__()
         return self

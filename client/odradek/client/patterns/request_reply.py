@@ -50,7 +50,7 @@ from odradek.client.patterns.argument_checks import check_function, check_name, 
 from odradek.client.patterns.clock import Clock, clock_of
 from odradek.client.patterns.correlation import Arrival, CorrelationTable
 from odradek.client.patterns.header_fields import field, number_of, text_of
-from odradek.client.patterns.log_access import Log, Reader, Writer, log_of
+from odradek.client.patterns.log_access import Log, Reader, Writer, log_of, wait_for_first_node_in_worker
 from odradek.client.patterns.runs import ServiceRuns
 from odradek.client.patterns.worker.handlers import HandlerRunner, from_any_handler
 from odradek.client.patterns.worker.worker_lane import WorkerLane
@@ -141,6 +141,7 @@ class Requester:
         self.counts = RequesterCounts()
 
     async def __aenter__(self) -> Self:
+        await wait_for_first_node_in_worker(self._log)
         await self._log.create_topic(self._reply_topic)
         partitions = sorted(await self._log.bounds(self._reply_topic))
         mine = partitions[int(self._name, 16) % len(partitions)]

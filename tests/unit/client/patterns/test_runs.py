@@ -1,7 +1,7 @@
 """Services that run several times, and that start before their cluster."""
 
 import asyncio
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
 from tests.support.waiting import until
@@ -158,6 +158,26 @@ async def test_a_service_that_waits_for_a_node_can_be_stopped(kind, caplog):
         service.stop()
         await run
         await service.ready()
+
+
+STORES = {
+    "seen": lambda: TopicSeenStore(Cluster(), "seen"),
+    "events": lambda: EventStore(Cluster(), "events", Aggregate(0, lambda state, _: state)),
+    "model": lambda: ReadModel(Cluster(), "events", print),
+    "requester": lambda: Requester(Cluster(), "jobs"),
+}
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("kind", STORES)
+async def test_what_a_worker_opens_before_it_runs_waits_for_a_node_too(kind, monkeypatch, caplog):
+    monkeypatch.setattr("odradek.client.connecting.defaults.Defaults.is_of_worker", kind != "seen")
+    async with default_broker() as broker, AsyncExitStack() as stack:
+        await broker.stop()
+        opening = asyncio.create_task(stack.enter_async_context(STORES[kind]()))
+        await until(lambda: "waiting for a node" in caplog.text)
+        await broker.start()
+        await opening
 
 
 @pytest.mark.ci

@@ -30,6 +30,8 @@ class WorkerDefaults(defaults.Defaults):
     """The address and login of the command. They are read only when they are needed, so a profile that the program
     does not use cannot stop it. A pickled copy serves a child process, which then asks for no password again."""
 
+    is_of_worker = True
+
     def __init__(self, options: argparse.Namespace) -> None:
         flags = {action.dest: getattr(options, action.dest) for action in cluster_options().values()}
         self._options = argparse.Namespace(**flags)
