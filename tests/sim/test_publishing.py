@@ -1,8 +1,14 @@
 """Publish on several nodes: a used producer name and sequence, and a partition without a leader."""
 
+from dataclasses import replace
+
 import pytest
 from tests.sim.guards.clients import Clients, Refused
 from tests.sim.settings.stage import Stage
+
+from odradek.node.dataplane.fetch_reader import READS_TO_LOG_END
+from odradek.node.requests import one_partition
+from odradek.node.requests.router import after
 
 ACLS = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -42,6 +48,41 @@ def test_the_check_holds_after_a_restart_and_needs_no_permission_to_read():
         publish(stage, b"Monday", "ann")
         stage.restart()
         check_only_the_retry_is_confirmed(stage, "ann")
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("settings", [{}, ACLS])
+@pytest.mark.parametrize("leader", [1, 2])
+def test_a_retry_with_acks_1_does_not_wait_for_the_high_watermark(leader, settings):
+    with Stage(settings, brokers=3) as stage:
+        stage.create("t", {"min.insync.replicas": 2}, replicas=(leader, 3))
+        stage.stop(stage.other)
+        stage.wait(1)
+        request = {"topic": "t", "producer_name": "billing", "acks": "ACKS_LEADER"}
+        for _ in range(2):
+            assert Clients(stage).grpc("Publish", records=[{"value": b"Monday"}], **request).offsets == [0]
+        with pytest.raises(Refused, match="other records are stored"):
+            Clients(stage).grpc("Publish", records=[{"value": b"Tuesday"}], **request)
+
+
+@pytest.mark.ci
+def test_only_a_node_reads_above_the_high_watermark():
+    with Stage(brokers=2) as stage:
+        stage.create("t", {"min.insync.replicas": 2}, replicas=(1, 2))
+        stage.stop(stage.other)
+        stage.wait(1)
+        clients = Clients(stage)
+        clients.grpc("Publish", topic="t", records=[{"value": b"v"}], acks="ACKS_LEADER")
+        request = one_partition.fetch("t", 0, 0, bytes_max=1000, wait_ms=0)
+        request.replica_id = READS_TO_LOG_END
+        router = clients.node.router
+
+        async def records_for(context):
+            response = await router.attempt(context, request, after(1))
+            return response.responses[0].partitions[0].records
+
+        assert clients.run(records_for(router.own))
+        assert not clients.run(records_for(replace(router.own, is_node=False, listener="GRPC")))
 
 
 def test_a_kafka_client_gets_no_field_of_ours_with_a_duplicate():

@@ -25,6 +25,7 @@ from odradek.node.dataplane.fetch_reader import (
     FIRST_WITH_RACK,
     FIRST_WITH_REPLICA_STATE,
     FIRST_WITH_TOPIC_IDS,
+    READS_TO_LOG_END,
     FetchParams,
     FetchReader,
     PartitionRead,
@@ -204,6 +205,9 @@ class FetchOperation(FetchParams):
             self._authorize(client)
         if self.replica_id >= 0:
             self.awaited = _FOR_FOLLOWERS | fetches.urgent_for_followers
+            self.reads_to_log_end = True
+        elif self.replica_id == READS_TO_LOG_END:
+            self.reads_to_log_end = access.is_node(context)
         elif request.omit_records:
             self.omits_records = True
         self.reads, self._asked, self._unchanged = [], [], {}
@@ -246,7 +250,7 @@ class FetchOperation(FetchParams):
         if self.replica_id < 0:
             self.refusal = client.refusal
         elif refusal := client.refusal():
-            self.replica_id = -1
+            self.replica_id, self.reads_to_log_end = -1, False
             self.refusal = lambda *_: refusal._replace(error=ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
     def _serve(self, *, is_new: bool) -> Steps[None]:

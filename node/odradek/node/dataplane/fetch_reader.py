@@ -42,6 +42,9 @@ READ_COMMITTED: Final = 1
 FIRST_WITH_RACK: Final = 11
 FIRST_WITH_TOPIC_IDS: Final = 13
 FIRST_WITH_REPLICA_STATE: Final = 15
+READS_TO_LOG_END: Final = -3
+"""The replica id with which a node reads above the high watermark without being a follower, like a future replica in
+Kafka. Any other client that sends it is a consumer."""
 NO_RECORDS: Final = -(2**31)
 """A value of a Fetch's `max_bytes` that withholds even the first batch. Quota throttling sets it."""
 DISK_WAITS_MAX: Final = 4
@@ -64,6 +67,8 @@ class FetchParams:
     """Given a topic's name and id, returns the ACL denial, or None if the client may read. Unset without ACLs."""
     session_id: int = 0
     is_kafka_consumer: bool = False
+    reads_to_log_end: bool = False
+    """Whether the client is a follower, or a node that has sent `READS_TO_LOG_END`."""
     omits_records: bool = False
     """Whether a consumer waits for a first record, and gets only the offsets."""
     disk_waits_left: int = DISK_WAITS_MAX
@@ -178,7 +183,7 @@ class FetchReader:
         offsets = partition.replica.offsets
         high = offsets.high_watermark
         stable = high if offsets.first_unstable is None else offsets.last_stable
-        if follower_id >= 0:
+        if fetch.reads_to_log_end:
             end, asked.seen_bytes = offsets.log_end, partition.appended_bytes
         elif stable < high and request.isolation_level == READ_COMMITTED:
             # A small transaction marker may expose many bytes.

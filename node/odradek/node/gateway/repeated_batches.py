@@ -13,6 +13,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from odradek.common.slices import Steps, run
+from odradek.node.dataplane.fetch_reader import READS_TO_LOG_END
 from odradek.node.gateway.partition_requests import fetch_within_limit
 from odradek.node.requests import one_partition
 from odradek.node.requests.router import NoAnswerError, Router
@@ -69,6 +70,8 @@ async def compare_with_log(
     if last_offset < repeated.log_start_offset:
         return Comparison.GONE
     request = one_partition.fetch(repeated.topic, repeated.partition, last_offset, bytes_max=1)
+    # With `acks=1`, the batch stays above the high watermark while too few replicas are in sync.
+    request.replica_id = READS_TO_LOG_END
     claim = MemoryClaim(memory)
     try:
         response = await fetch_within_limit(ask, request, claim, copies=2)  # the batch, and its records
@@ -89,7 +92,7 @@ async def compare_with_log(
 def _compare(repeated: RepeatedBatch, stored: Buffer) -> Steps[Comparison]:
     """Compare the records with those of the first batch in `stored`. Raises InvalidBatchError."""
     if len(stored) < HEADER_SIZE:
-        return Comparison.UNAVAILABLE  # an error, or a batch with `acks=1` above the high watermark
+        return Comparison.UNAVAILABLE  # the Fetch has failed, or a new leader lacks the offset
     header = parse_header(stored)
     if header.base_offset >= repeated.base_offset + len(repeated.indexes) or not header.record_count:
         return Comparison.GONE  # compaction has removed the whole batch
