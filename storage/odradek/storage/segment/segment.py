@@ -212,7 +212,6 @@ class Segment:
         for chunk in self.scan_chunks(end):
             if any(is_newer(header, newest_ms) for header in map(BatchHeader._make, chunk.headers)):
                 self.rebuild()
-                yield from self.check_max_timestamp()
                 return
             end = chunk.stop
             yield
@@ -287,8 +286,11 @@ class Segment:
         self.reset_indexes()
         self._max_timestamp = NO_TIMESTAMP
         end = self.next_offset
+        indexed_bytes = 0
         for chunk in self.scan_chunks(0):
             self.index_chunk(chunk, index_interval_bytes)
+            indexed_bytes = chunk.stop
+        self.is_max_checked = indexed_bytes == self.size  # damage may hide newer batches
         self.next_offset = end  # kept even if the last batches are damaged
         self.finish_indexes()
         self._tail.clear()

@@ -7,6 +7,7 @@ from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append
 
 from odradek.common.slices import finish
 from odradek.storage.compaction.plan import plan_compaction
+from odradek.storage.log.damage import examine
 from odradek.storage.partition import upkeep
 from odradek.storage.partition.timestamps import search_timestamp
 from odradek.storage.segment.segment import segment_name
@@ -148,3 +149,16 @@ def test_a_truncation_ends_where_it_should(by):
         segment.truncate(end)
         assert (segment.next_offset, segment.max_timestamp) == (end, NOW_MS + end - 1)
         assert segment.size == end * next(segment.scan(0))[1].size
+
+
+def test_a_rebuild_that_stops_at_damage_does_not_make_a_segment_older():
+    storage = Storage()
+    storage.disk.now_ms = NOW_MS
+    log = storage.open(CONFIG)
+    for number in range(COUNT):
+        append(log, timestamp=(NOW_MS if number >= 15 else OLD_MS) + number)
+    log.roll(log.local, NOW_MS)
+    storage.disk.open(FIRST + ".log").pwrite(200, bytes(600))
+    examine(log.local.segments[0], 10)  # as after a failed read
+    assert _start_after_retention(log, NOW_MS) == 0
+    assert _start_after_retention(log, NOW_MS + 6000) == COUNT
