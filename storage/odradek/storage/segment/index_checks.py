@@ -6,11 +6,23 @@ segment checks an entry before it lets the entry decide what is deleted, and reb
 
 from __future__ import annotations
 
-from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader, parse_header
+from typing import Final
+
+from odradek.proto.kafka.record_batch import (
+    HEADER_SIZE,
+    LOG_OVERHEAD,
+    NO_TIMESTAMP,
+    BatchHeader,
+    parse_header,
+    unpack_header,
+)
 from odradek.storage.disk.port import File
 from odradek.storage.segment.batch_positions import measure, walk
 from odradek.storage.segment.offset_index import OffsetIndex
 from odradek.storage.segment.time_index import TimeIndex
+
+_CHECKED_BYTES_MAX: Final = 64 * 1024
+"""How far `do_ends_match` reads behind the time index's last entry. With ascending timestamps it reads far less."""
 
 
 def is_true_position(file: File, offsets: OffsetIndex, position: int) -> bool:
@@ -43,8 +55,29 @@ def do_ends_match(file: File, size: int, offsets: OffsetIndex, times: TimeIndex)
     header = _header_at(file, position)
     if header is None or header.last_offset != last_offset:
         return False
-    indexed_ms = -1 if time_entry is None else time_entry[0]
-    return not is_newer(header, indexed_ms)
+    indexed_ms, indexed_offset = time_entry or (NO_TIMESTAMP, offsets.base_offset)
+    if is_newer(header, indexed_ms):
+        return False
+    # With timestamps out of order, only an earlier batch shows that the time index has lost its end.
+    start = offsets.lookup(indexed_offset)
+    between_bytes = min(position - start, _CHECKED_BYTES_MAX)
+    return not between_bytes or not _has_newer(file.pread(start, between_bytes), indexed_ms)
+
+
+def _has_newer(batches: bytes, timestamp: int) -> bool:
+    """Whether a batch before any damage has a record that is newer than `timestamp`. The last one may be cut off."""
+    position, last_position = 0, len(batches) - HEADER_SIZE
+    expected_offset = None
+    while position <= last_position:
+        offset, length, _, _, _, _, delta, _, newest_ms, _, _, _, _ = unpack_header(batches, position)
+        size = length + LOG_OVERHEAD
+        if size < HEADER_SIZE or expected_offset not in (None, offset):
+            return False
+        if newest_ms > timestamp and size > HEADER_SIZE:
+            return True
+        position += size
+        expected_offset = offset + delta + 1
+    return False
 
 
 def is_newer(header: BatchHeader, timestamp: int) -> bool:

@@ -162,3 +162,29 @@ def test_a_rebuild_that_stops_at_damage_does_not_make_a_segment_older():
     examine(log.local.segments[0], 10)  # as after a failed read
     assert _start_after_retention(log, NOW_MS) == 0
     assert _start_after_retention(log, NOW_MS + 6000) == COUNT
+
+
+@pytest.mark.parametrize("is_closed", [True, False])
+def test_a_newer_last_batch_does_not_hide_lost_entries(is_closed):
+    storage = Storage()
+    log = storage.open(CONFIG)
+    for number in range(COUNT):
+        append(log, timestamp={7: NOW_MS, COUNT - 1: OLD_MS + 1}.get(number, OLD_MS))
+    if is_closed:
+        log.roll(log.local, NOW_MS)
+    storage.flush()
+    storage.restart()
+    _damage(storage, ".timeindex", TIME_DAMAGES["all but the first entry lost"])
+    assert _start_after_retention(storage.open(CONFIG), NOW_MS) == 0
+
+
+def test_a_search_by_time_finds_a_record_whose_entry_is_lost():
+    storage = Storage()
+    log = storage.open(CONFIG)
+    for number in range(COUNT):
+        append(log, timestamp=NOW_MS if number == 7 else OLD_MS)
+    log.roll(log.local, NOW_MS)
+    storage.flush()
+    storage.restart()
+    _damage(storage, ".timeindex", TIME_DAMAGES["the last entry lost"])
+    assert finish(search_timestamp(storage.open(CONFIG), NOW_MS)).offset == 7
