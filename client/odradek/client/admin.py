@@ -369,8 +369,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
           existing queue, these patterns replace the old ones, and waiting messages that no longer match are dropped.
         * `partition_count`, `replication_factor`, `topic_configs`: the settings of the topic, if the call creates it.
         * `max_deliveries` (5): how many times a message is delivered before it becomes a dead letter.
-        * `backoff_ms` (1000): the delay before the first retry. The delay doubles up to `backoff_max_ms`, which is
-          60000 until you choose a `backoff_ms`, and then 900000.
+        * `backoff_ms` (1000): the delay before the first retry. The delay doubles up to `backoff_max_ms` (900000).
         * `lock_duration_ms` (30000): how long a delivered message stays reserved for its worker. The queue then
           redelivers the message, unless the reservation was extended, which happens automatically for Python workers.
         * `dead_letter_topic` (`dlq.<name>`): the topic for dead letters. With "", dead letters are discarded.

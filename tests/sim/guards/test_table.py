@@ -80,7 +80,6 @@ NO_CONFIGS = NO_QUEUE | dict.fromkeys(
     (
         "errors.deadletterqueue.copy.record.enable",
         "errors.deadletterqueue.topic.name",
-        "odradek.share.backoff.max.ms",
         "odradek.share.backoff.ms",
         "share.auto.offset.reset",
         "share.isolation.level",

@@ -69,8 +69,7 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
      " its name must begin"
      " with `dlq.`. The topic needs errors.deadletterqueue.group.enable=true."),
     ("odradek.share.backoff.max.ms", "INT", "900000", ">=0",
-     "Maximum delay before a failed record is redelivered. A queue that is created without a backoff gets 60001, which"
-     " means one minute while its backoff is 1000, and otherwise the default."),
+     "Maximum delay before a failed record is redelivered."),
     ("odradek.share.backoff.ms", "INT", "0", ">=0",
      "Delay before a failed record is redelivered for the first time. The delay doubles with each further attempt."
      " `odradek queue create` and CreateQueue set it to 1000 for a new queue."),

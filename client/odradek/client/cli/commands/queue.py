@@ -242,8 +242,7 @@ def _add_retry_flags(create: CommandParser) -> None:
         "--backoff-max",
         type=duration,
         metavar="DURATION",
-        help="the longest delay between retries; default: 1m until you choose a --backoff,"
-        " then 15m, or --backoff if that is longer",
+        help="the longest delay between retries; default: 15m, or --backoff if that is longer",
     )
     add(
         "--lock", type=duration, metavar="DURATION",

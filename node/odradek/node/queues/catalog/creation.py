@@ -18,7 +18,6 @@ from odradek.node.metadata import guards
 from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
-from odradek.node.queues.backoff import BACKOFF, BACKOFF_MAX, defaults_of_new_queue, has_unchosen_limit
 from odradek.node.queues.catalog import bindings, lookup, topics
 from odradek.node.queues.catalog.configs import change_configs
 from odradek.node.queues.catalog.deletion import finish_deletion
@@ -42,6 +41,10 @@ from odradek.proto.queue_configs import (
     rule_configs,
 )
 
+_BACKOFF: Final = "odradek.share.backoff.ms"
+_NEW_BACKOFF_MS: Final = 1_000
+"""Without a pause, a short outage of what the workers call would use up the attempts of the whole backlog."""
+_BACKOFF_MAX: Final = "odradek.share.backoff.max.ms"
 _COPIES_RECORDS: Final = "errors.deadletterqueue.copy.record.enable"
 _ISOLATION_LEVEL: Final = "share.isolation.level"
 _invalid = partial(CallError, ErrorCode.INVALID_REQUEST)
@@ -142,7 +145,7 @@ def _plan_configs(call: ClientCall, spec: QueueSpec, topic: str, *, is_new: bool
     if call.ports.access.allows(call.context, Operation.ALTER_CONFIGS, Resource.GROUP, spec.name):
         defaults.update(QUEUE_MARK)
         if is_new:
-            defaults.update(defaults_of_new_queue({**own, **named}))
+            defaults[_BACKOFF] = str(_default_backoff_ms(spec))
     configs = {**defaults, **own, **named}
     changes = {config: value for config, value in configs.items() if own.get(config) != value}
     if refusal := guards.config_change(call.ports.image(), (ResourceType.GROUP, spec.name), changes):
@@ -153,6 +156,13 @@ def _plan_configs(call: ClientCall, spec: QueueSpec, topic: str, *, is_new: bool
             defaults[_COPIES_RECORDS] = "true"
     stays_ordered = is_ordered(configs) and ORDERED not in rules.turned_off
     return _GroupConfigs(named, defaults, rules.turned_off, dead_letter_topic, stays_ordered)
+
+
+def _default_backoff_ms(spec: QueueSpec) -> int:
+    """Return the backoff of a new queue whose creator names none."""
+    if spec.backoff_max_ms is not None and 0 <= spec.backoff_max_ms < _NEW_BACKOFF_MS:
+        return spec.backoff_max_ms
+    return _NEW_BACKOFF_MS
 
 
 def _plan_limit(
@@ -184,8 +194,8 @@ def configs_of_fields(spec: QueueSpec) -> dict[str, str]:
     """Return the group configs for retries and dead letters that the client has given as fields."""
     fields = {
         "odradek.share.max.deliveries": spec.max_deliveries,
-        BACKOFF: spec.backoff_ms,
-        BACKOFF_MAX: spec.backoff_max_ms,
+        _BACKOFF: spec.backoff_ms,
+        _BACKOFF_MAX: spec.backoff_max_ms,
         "share.record.lock.duration.ms": spec.lock_duration_ms,
         DEAD_LETTER_TOPIC: spec.dead_letter_topic,
     }
@@ -208,10 +218,8 @@ def _named_configs(call: ClientCall, spec: QueueSpec, topic: str, rules: Mapping
     if patterns == lookup.patterns_of(settings).get(topic):
         del named[BINDINGS]
     named.update(spec.configs)
-    own = call.ports.image().config(ResourceType.GROUP, spec.name)
-    is_above_limit = spec.backoff_ms is not None and spec.backoff_ms > settings.backoff_max_ms
-    if is_above_limit and not has_unchosen_limit(own):
-        named.setdefault(BACKOFF_MAX, str(spec.backoff_ms))
+    if spec.backoff_ms is not None and spec.backoff_ms > settings.backoff_max_ms:
+        named.setdefault(_BACKOFF_MAX, str(spec.backoff_ms))
     return named
 
 

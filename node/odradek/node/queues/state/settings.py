@@ -12,7 +12,6 @@ from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.metadata.amqp_tables import AmqpQueueRecord
 from odradek.node.metadata.image import MetadataImage, ResourceType
-from odradek.node.queues.backoff import BACKOFF, BACKOFF_MAX, longest_pause_ms
 from odradek.node.queues.limits.rule import LengthLimit, declared_limit, native_limit
 from odradek.node.queues.options import (
     LendingOptions,
@@ -134,14 +133,17 @@ def _of_configs(config: NodeConfig, configs: _Configs, has_dead_letters: bool) -
     bindings: Mapping[str, Bindings] = {}
     with suppress(ValueError):  # the controller has validated them
         bindings = parse_bindings(value("odradek.share.bindings") or ())
-    backoff_ms = value(BACKOFF)
+    backoff_ms = value("odradek.share.backoff.ms")
+    backoff_max_ms = value("odradek.share.backoff.max.ms")
+    if "odradek.share.backoff.max.ms" not in own:
+        backoff_max_ms = max(backoff_max_ms, backoff_ms)
     return ShareSettings(
         lock_ms=value("share.record.lock.duration.ms"),
         max_deliveries=value("odradek.share.max.deliveries") or value("share.delivery.count.limit"),
         max_locks=value("share.partition.max.record.locks"),
         max_open=value("odradek.share.max.open.records"),
         backoff_ms=backoff_ms,
-        backoff_max_ms=longest_pause_ms(own, backoff_ms, value(BACKOFF_MAX)),
+        backoff_max_ms=backoff_max_ms,
         offset_reset=value("share.auto.offset.reset"),
         reads_committed=value("share.isolation.level") == "read_committed",
         may_renew=value("share.renew.acknowledge.enable"),

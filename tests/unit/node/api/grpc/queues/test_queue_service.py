@@ -537,20 +537,3 @@ async def test_only_a_new_queue_gets_a_backoff_of_a_second(node, fields, backoff
     queue = await Queue(node.services).create(**fields)
     assert (await described(queue)).backoff_ms == backoff_ms
     assert (await described(await queue.create(max_deliveries=3))).backoff_ms == backoff_ms
-
-
-@pytest.mark.parametrize(
-    ("first", "then", "longest_ms"),
-    [
-        ({}, {"max_deliveries": 30}, 60_000),
-        ({"backoff_ms": 1000}, {}, 900_000),
-        ({}, {"backoff_ms": 120_000}, 900_000),
-        ({}, {"configs": {"odradek.share.backoff.ms": "3600000"}}, 3_600_000),
-        ({}, {"backoff_ms": 2000, "backoff_max_ms": 5000}, 5000),
-        ({"backoff_ms": 1000, "backoff_max_ms": 60_000}, {"backoff_ms": 2000}, 60_000),
-    ],
-)
-@on_node
-async def test_pauses_end_at_a_minute_until_a_backoff_is_chosen(node, first, then, longest_ms):
-    queue = await Queue(node.services).create(**first)
-    assert (await described(await queue.create(**then))).backoff_max_ms == longest_ms
