@@ -172,6 +172,7 @@ class StreamConsumer:
         """React to created, deleted or changed topics. Filters by subscription first: failovers change thousands."""
         counts = self._counts if self.membership is None else self.membership.counted
         if not counts.keys().isdisjoint(changed) or (yield from self.subscription.wants_any(changed)):
+            yield from self._positions.note_restored_topics(changed)
             yield from self._check_topics()
             yield from self._check_deleted()
 

@@ -28,6 +28,7 @@ from odradek.node.gateway.consume.subscription import (
     TopicPartition,
 )
 from odradek.node.gateway.partition_requests import PARTITIONS_MAX, ListedOffset, list_offsets
+from odradek.node.metadata.image import MetadataImage
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import Router, after
 from odradek.proto.kafka.errors import ErrorCode
@@ -65,18 +66,33 @@ class PositionFinder:
         self._context = context
         self._subscription = subscription
         self._is_any_missing = False
-        self._first_topics: dict[str, tuple[bytes, int]] = {}
-        """With the reset policy LATEST: the id and partition count of each subscribed topic when the stream began."""
+        self._old_topics: dict[str, tuple[bytes, int]] = {}
+        """With the reset policy LATEST: the id and partition count of each topic that has records from before the
+        stream. The stream reads other partitions from their start."""
 
     def note_first_topics(self) -> Steps[None]:
+        """Remember the subscribed topics that exist when the stream begins."""
         if self._subscription.offset_reset != LATEST:
             return
         image = self._controller.image
         # A topic is not new just because the client gets the permission to see it later.
         for name in (yield from self._subscription._replace(is_visible=bool).matching(image)):
-            if (topic := image.topic(name)) is not None:
-                self._first_topics[name] = topic.topic_id, len(topic.partitions)
+            self._note_old(image, name)
             yield
+
+    def note_restored_topics(self, changed: Iterable[str]) -> Steps[None]:
+        """Remember the topics that a restore or a migration is filling: they are new, but their records are not."""
+        if self._subscription.offset_reset != LATEST:
+            return
+        image = self._controller.image
+        for name in changed:
+            if image.is_being_restored(name):
+                self._note_old(image, name)
+            yield
+
+    def _note_old(self, image: MetadataImage, name: str) -> None:
+        if (topic := image.topic(name)) is not None:
+            self._old_topics[name] = topic.topic_id, len(topic.partitions)
 
     async def find(self, fresh: Sequence[ConsumeProgress]) -> None:
         """Set the positions of newly assigned partitions. Any whose leader is unavailable are retried later."""
@@ -139,7 +155,7 @@ class PositionFinder:
             return EARLIEST
         if self._subscription.assigned or one.out_of_range != UNKNOWN_POSITION:
             return LATEST
-        topic_id, count = self._first_topics.get(one.topic, (None, 0))
+        topic_id, count = self._old_topics.get(one.topic, (None, 0))
         return LATEST if one.topic_id == topic_id and one.index < count else EARLIEST
 
     async def _start_few(self, partitions: Sequence[ConsumeProgress]) -> list[ConsumeProgress]:
@@ -162,8 +178,9 @@ class PositionFinder:
         return await run(apply())
 
     def _may_need_storing(self, one: ConsumeProgress) -> bool:
-        """Whether the group's next stream might begin after the chosen offset. It finds the oldest record again,
-        unless the partition has grown to a committed offset that was past its end."""
+        """Whether the group's next stream might begin after the chosen offset.
+
+        With EARLIEST, that happens only if the committed offset is past the end, and the partition grows to it."""
         if not self._subscription.group_id or one.chosen == UNKNOWN_POSITION:
             return False
         return self._subscription.offset_reset == LATEST or one.chosen < one.out_of_range

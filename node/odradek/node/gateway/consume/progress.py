@@ -66,7 +66,7 @@ class ConsumeProgress:
         if self.chosen == UNKNOWN_POSITION:
             return offset
         is_deleted = 0 <= offset <= self.out_of_range < self.chosen
-        is_truncated = max(self.chosen, self.delivered) < offset <= self.out_of_range
+        is_truncated = max(self.chosen, self.position) < offset <= self.out_of_range
         return self.chosen if is_deleted or is_truncated else offset
 
     def choose(self, offset: int) -> None:

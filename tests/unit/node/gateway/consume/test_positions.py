@@ -6,8 +6,11 @@ import pytest
 from tests.support.clients.kafka_messages import build
 from tests.support.in_process.stream_node import Client, on_node, settle
 
+from odradek.node.gateway.consume.progress import ConsumeProgress
+from odradek.node.metadata.image import RESTORE_ID
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode as E
+from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetFetchRequest
 from odradek.proto.kafka.messages.topics import CreatePartitionsRequest, DeleteRecordsRequest
 from odradek.v1 import record_service_pb2 as pb
@@ -141,3 +144,24 @@ async def test_a_partition_that_is_younger_than_the_stream_is_read_from_its_star
         await node.publish(Record(value=b"created"), topic="u")
     await sleep(1)
     assert [one.value for one in client.records(0) + client.records(2)] == [b"created", b"added"]
+
+
+@on_node
+async def test_a_topic_that_is_restored_during_the_stream_is_read_from_its_end(node):
+    client = await node.subscribe(["u"], **AT_END)
+    await node.create("u", 1, [(RESTORE_ID, "x")])
+    await sleep(1)
+    async with node.holding("JoinGroup"):
+        deletion = {"name": RESTORE_ID, "config_operation": 1}
+        opened = {"resource_type": 2, "resource_name": "u", "configs": [deletion]}
+        await ask(node, IncrementalAlterConfigsRequest, resources=[opened])
+        await node.publish(Record(value=b"restored"), topic="u")
+    await sleep(1)
+    await node.publish(Record(value=b"new"), topic="u")
+    await sleep(1)
+    assert [one.value for one in client.records()] == [b"new"]
+
+
+def test_an_offset_after_a_transaction_marker_is_not_taken_for_a_truncated_one():
+    progress = ConsumeProgress("t", 0, out_of_range=99, chosen=5, delivered=10, position=11)
+    assert [progress.past_reset(offset) for offset in (10, 11, 12)] == [10, 11, 5]
