@@ -95,6 +95,11 @@ class ConsumerState:
     def assignment(self) -> frozenset[TopicPartition]:
         return frozenset(self._partitions)
 
+    @property
+    def may_owe_commit(self) -> bool:
+        """Whether the group may lack an acknowledged offset. Only a stream's normal end confirms acknowledgements."""
+        return any(one.acknowledged for one in self._partitions.values())
+
     def progress(self, tp: TopicPartition) -> TopicPartitionState:
         """Return the state of a partition. Raises InvalidRequestError if it is not assigned to this consumer."""
         found = (self._partitions or self._named).get(TopicPartition(*tp))
@@ -465,11 +470,22 @@ class ConsumerState:
         if progress.seek is not None:
             return
         is_behind = progress.position < offset and self._config.is_member and not is_kept
+        if is_behind:
+            self._catch_up(progress, offset)
         # With manual assignment the Assign request carried the position, so the node's offset is the right one.
         if progress.position in (offset, UNKNOWN) or is_behind or self._config.partitions is not None:
             progress.move_to(offset)
         else:
             self._seek(progress, Position.at(progress.position))
+
+    def _catch_up(self, progress: TopicPartitionState, offset: int) -> None:
+        """Keep pending and later commits from going back, after another member has committed `offset`."""
+        progress.acknowledged = max(progress.acknowledged or 0, offset)
+        if progress in self._handed:
+            self._handed[progress] = offset
+        for wanted, _ in self._commits.values():
+            if progress.tp in wanted:
+                wanted[progress.tp] = max(wanted[progress.tp], offset)
 
     def _repeat_requests(self, recreated: Set[str]) -> None:
         """After a reconnect, resend the seeks and commits that the previous stream did not confirm."""
@@ -561,9 +577,10 @@ class ConsumerState:
         request = pb.ConsumeRequest()
         for progress in self._unsent:
             assert progress.acknowledged is not None, f"{progress.tp} has nothing acknowledged"
-            request.acknowledge.records.add(
-                topic=progress.tp.topic, partition=progress.tp.partition, offset=progress.acknowledged - 1
-            )
+            if progress.acknowledged > 0:  # after a reset to offset 0, there is no record to name
+                request.acknowledge.records.add(
+                    topic=progress.tp.topic, partition=progress.tp.partition, offset=progress.acknowledged - 1
+                )
         self._unsent.clear()
         self._unsent_since_ms = None
         return request

@@ -495,3 +495,32 @@ def test_the_next_stream_does_not_go_back_before_a_reset():
     state.on_disconnected()
     state.on_response(assigned((0, 20)))
     assert told(state) == [] and state.progress(T0).position == 20
+
+
+def test_a_reset_to_offset_0_acknowledges_no_record_before_it():
+    state = member(assigned((0, 7)), records(0, [7, 8]))
+    take(state)
+    state.on_response(reset(0, 0))
+    state.acknowledge_handed(0)
+    assert "acknowledge 0:-1" not in told(state, 1000), "the node would end the stream for good"
+
+
+@pytest.mark.parametrize("auto_commit", [True, False])
+def test_no_commit_goes_back_after_another_member_has_read_on(auto_commit):
+    state = member(assigned((0, 0)), records(0, [0, 1]), auto_commit=auto_commit)
+    take(state)
+    if auto_commit:
+        state.acknowledge_handed(0)
+    state.commit(None, Told())
+    state.on_disconnected()
+    state.on_response(assigned((0, 50), generation=3))
+    state.commit(None, Told())
+    assert told(state) == ["commit #1 0:50", "commit #2 0:50"]
+
+
+def test_records_that_another_member_has_committed_hold_up_no_rebalance():
+    state = member(assigned((0, 0)), records(0, [0, 1]), auto_commit=False)
+    take(state)
+    state.on_disconnected()
+    state.on_response(assigned((0, 50), generation=3))
+    assert state.is_finished(wants_more=False)
