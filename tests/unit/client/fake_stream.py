@@ -14,6 +14,7 @@ class NodeEnd:
 
     def __init__(self, context):
         self._context = context
+        self.is_last = False
         self.over = asyncio.get_running_loop().create_future()
 
     async def heard(self):
@@ -32,8 +33,10 @@ class NodeEnd:
         for response in responses:
             await self._context.write(response)
 
-    def end(self, status=grpc.StatusCode.OK, reason=""):
-        self.over.set_result(None if status is grpc.StatusCode.OK else (status, reason))
+    def end(self, status=None, reason=""):
+        """Without a status, later streams end at once too: a consumer that closes may open one more."""
+        self.is_last = status is None
+        self.over.set_result(None if status in (None, grpc.StatusCode.OK) else (status, reason))
 
 
 class Streams:
@@ -41,10 +44,13 @@ class Streams:
 
     def __init__(self, node):
         self._opened = asyncio.Queue()
+        self._newest = None
         node.stream = self._serve
 
     async def _serve(self, context):
-        end = NodeEnd(context)
+        if self._newest is not None and self._newest.is_last:
+            return
+        end = self._newest = NodeEnd(context)
         self._opened.put_nowait(end)
         outcome = await end.over
         if outcome is not None:

@@ -228,7 +228,8 @@ class Consumer(Generic[V, K]):
         """Commit the acknowledged records, leave the group, and close.
 
         Calling `close` does not mark any record as processed, so the group receives the unacknowledged records
-        again."""
+        again. If the consumer's node has stopped, another one commits. `close` gives up without an error after 10
+        seconds, or if no node responds. To be sure that the offsets are stored, call `commit` first."""
         if self._is_closed:
             return
         check_loop(self._loop)

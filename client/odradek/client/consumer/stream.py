@@ -77,6 +77,8 @@ class ReconnectingStream(ABC):
         """The address of the current stream, or of the last."""
         self._cluster_id = ""
         self._is_closing = False
+        self._is_finished = False
+        """The last stream that was answered has ended with OK, which confirms its acknowledgements."""
         self._was_answered = False
         self._is_answered = False
         self._failures = self._expiries = 0
@@ -133,7 +135,7 @@ class ReconnectingStream(ABC):
         self._awake.set()
         if self._timer is not None:
             self._timer.cancel()
-        if not self._is_answered:
+        if not self._is_answered and not self._must_finish():
             self._task.cancel()
         tasks = [task for task in (self._task, self._look_up) if task is not None]
         try:
@@ -143,14 +145,18 @@ class ReconnectingStream(ABC):
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
 
+    def _must_finish(self) -> bool:
+        """Whether `close` is worth another stream, if the last one has broken."""
+        return False
+
     async def _run(self) -> None:
         try:
-            while not self._is_closing:
+            while True:
                 error = await self._serve()
                 address = self._address
                 is_settled = self._state.on_disconnected(error)
                 self._on_change()
-                if self._is_closing:
+                if self._is_closing and not (error.status in _AGAIN and self._must_finish()):
                     return
                 self.connection.avoid(address)
                 if not is_settled and self._is_final(error):
@@ -210,6 +216,7 @@ class ReconnectingStream(ABC):
                 self._state.on_response(response)
                 self.wake()
                 self._on_change()
+            self._is_finished = True
             return unavailable("the node ended the stream")
         except grpc.aio.AioRpcError as failed:
             if failed.details() == _WRITE_FAILED:
@@ -232,6 +239,7 @@ class ReconnectingStream(ABC):
 
     def _on_answered(self, address: str, first: Any) -> None:
         self._is_answered = self._was_answered = True
+        self._is_finished = False
         self._failures = self._expiries = self._retries = 0
         if self._look_up is not None:
             self._look_up.cancel()
@@ -274,6 +282,8 @@ class ReconnectingStream(ABC):
 class ConsumeStream(ReconnectingStream):
     """The Consume stream of a `Consumer`."""
 
+    _state: ConsumerState
+
     def __init__(
         self,
         connection: ClusterConnection,
@@ -292,6 +302,11 @@ class ConsumeStream(ReconnectingStream):
     @property
     def topics(self) -> Sequence[str]:
         return self._config.topics or sorted({topic for topic, _ in self._config.partitions or ()})
+
+    def _must_finish(self) -> bool:
+        """Acknowledgements get one attempt at each node, so that `close` does not wait for a cluster that is down."""
+        has_attempts = self._failures <= len(self.connection.addresses)
+        return has_attempts and not self._is_finished and self._state.may_owe_commit
 
     def _is_final(self, error: OdradekError) -> bool:
         return not self._config.is_fenced_by_itself(error.reason) and super()._is_final(error)

@@ -209,6 +209,43 @@ async def test_closing_says_the_last_and_waits_for_the_node():
         await one.connection.close()
 
 
+async def _acknowledge_a_record(one, streams):
+    end = await streams.opened()
+    await end.say(assigned((0, 0)), records(0, [0]))
+    while not (taken := one.state.take()):
+        await one.changed()
+    one.state.acknowledge(taken[0], consumer_stream.steady_ms())
+    return end
+
+
+@pytest.mark.parametrize("is_broken_first", [True, False])
+async def test_closing_takes_the_acknowledgements_to_the_next_stream(is_broken_first):
+    async with FakeNode() as node, asyncio.timeout(30):
+        streams = Streams(node)
+        async with keeping(node, group_id="g") as one:
+            end = await _acknowledge_a_record(one, streams)
+            if is_broken_first:
+                end.end(grpc.StatusCode.UNAVAILABLE)
+                end = await streams.opened()
+            closing = asyncio.create_task(one.keeper.close())
+            if not is_broken_first:
+                await end.hears("acknowledge")
+                end.end(grpc.StatusCode.UNAVAILABLE)
+                end = await streams.opened()
+            await end.say(assigned((0, 0)))
+            assert (await end.hears("acknowledge")).acknowledge.records[0].offset == 0
+            assert await end.heard() is None, "half-closed"
+            end.end()
+            await closing
+
+
+async def test_closing_does_not_wait_for_a_cluster_that_is_down(monkeypatch):
+    monkeypatch.setattr(consumer_stream, "CLOSE_TIMEOUT_S", 600)
+    async with FakeNode() as node, asyncio.timeout(30), keeping(node, group_id="g") as one:
+        await _acknowledge_a_record(one, Streams(node))
+        await node.stop()
+
+
 async def test_closing_before_there_is_a_stream(deaf):
     one = Keeping(deaf)
     await one.keeper.close()
