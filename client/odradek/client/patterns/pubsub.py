@@ -14,8 +14,10 @@ acknowledged: handle expected errors in the handler. A record that a deserialize
 subscriber with a name first writes it to `<topic>.dlq`.
 
 Not guaranteed: an order between partitions. Without a name: records that are published while the subscriber does not
-run. Topics that match the pattern and are created later are read as well, with "latest" from the time when the cluster
-assigns them.
+run.
+
+A subscribed topic or a partition that is created while the subscriber is connected is read from its first record, even
+with "latest".
 
     async def on_order(record: ConsumerRecord) -> None:
         await mail.confirm(record.value)

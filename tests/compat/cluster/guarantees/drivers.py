@@ -27,6 +27,9 @@ class Reader:
         self.reset, self.protocol = reset, protocol
         self.values = []
         self.partitions = set()
+        self.may_release = asyncio.Event()
+        """While this is clear, the member holds up each rebalance that takes its partitions away."""
+        self.may_release.set()
         self._task = asyncio.create_task(self._read())
 
     async def until(self, is_so):
@@ -54,7 +57,7 @@ class PythonReader(Reader):
             group_protocol=self.protocol,
             auto_commit=False,
             on_assigned=self._on_assigned,
-            on_revoked=lambda _: consumer.release(),
+            on_revoked=self._on_revoked,
         )
         consumer.start()
         try:
@@ -63,6 +66,10 @@ class PythonReader(Reader):
         finally:
             consumer._stream._task.cancel()  # or closing would leave the group
             await consumer.close()
+
+    async def _on_revoked(self, _):
+        await self.may_release.wait()
+        self._consumer.release()
 
     async def _on_assigned(self, assigned):
         await until(lambda: len(self._consumer._connection.addresses) == len(self.addresses))
@@ -116,6 +123,8 @@ class StubReader(Reader):
         writing = asyncio.create_task(write())
         try:
             async for response in stream:
+                if response.HasField("revoking"):
+                    await self.may_release.wait()
                 self._on_response(response)
         except grpc.aio.AioRpcError as error:
             # INTERNAL is what `grpc.aio` reports if a stream ends during a write.

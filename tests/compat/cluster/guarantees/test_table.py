@@ -114,13 +114,19 @@ async def start_at_the_end(stage):
 
 @row("New partition")
 async def new_partition(stage):
-    await stage.create()
+    """Two members, because a classic group then waits for their release, and the record precedes the assignment."""
+    await stage.create(NODES, NODES)
     await stage.write(b"old")
-    reader = await stage.reader(reset="latest")
-    await stage.admin.create_partitions(stage.topic, 2)
-    await stage.write(b"a", partition=1)
-    assert await reader.until_read(b"a") == [b"a"]
-    assert await stage.committed() == {0: 1, 1: 0}
+    first = await stage.reader(reset="latest")
+    second = await stage.reader("two", reset="latest")
+    await first.until(lambda: len(first.partitions) == 1)
+    first.may_release.clear()
+    await stage.admin.create_partitions(stage.topic, 3)
+    await stage.write(b"a", partition=2)
+    first.may_release.set()
+    await first.until(lambda: first.values or second.values)
+    assert first.values + second.values == [b"a"]
+    assert await stage.committed() == {0: 1, 1: 0, 2: 0}
 
 
 @row("Reset")
