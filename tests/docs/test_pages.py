@@ -54,6 +54,7 @@ FOR_READING = [
     "docs/start/coming-from-kafka.md",
     "docs/start/concepts.md",
     "docs/start/troubleshooting.md",
+    "docs/use/guarantees.md",
 ]
 FOLLOWED = ["README.md", *(page for page in PAGES if page not in FOR_READING)]
 #: CI has the time for the first lesson of the course.
