@@ -47,6 +47,15 @@ class RebalanceEvent(NamedTuple):
     partitions: tuple[TopicPartition, ...]
 
 
+class _PendingCommit(NamedTuple):
+    """A commit that no node has confirmed yet."""
+
+    offsets: dict[TopicPartition, int]
+    promise: Future[Any]
+    is_named: bool
+    """Whether the caller gave the offsets. It may mean to move the group back."""
+
+
 class ConsumerState:
     """Tracks a consumer's partitions, commits and seeks across reconnects, and queues the requests for its node."""
 
@@ -85,7 +94,7 @@ class ConsumerState:
         self._has_acknowledged = False
         self._commits_handed = False
         """The program calls `commit()` by hand for all it has read, so it cannot have work in the background."""
-        self._commits: dict[int, tuple[dict[TopicPartition, int], Future[Any]]] = {}
+        self._commits: dict[int, _PendingCommit] = {}
         self._seeks: dict[int, tuple[TopicPartition, Future[Any] | None]] = {}
         self._last_id = 0
 
@@ -205,7 +214,7 @@ class ConsumerState:
                 wanted[tp] = progress.acknowledged = progress.past_gap(progress.past_reset(offset))
                 self._unsent.pop(progress, None)
         request_id = self._next_id()
-        self._commits[request_id] = (wanted, promise)
+        self._commits[request_id] = _PendingCommit(wanted, promise, is_named=offsets is not None)
         if self._is_assigned:
             self._outbox.append(_commit_request(request_id, wanted))
         return wanted
@@ -479,13 +488,13 @@ class ConsumerState:
             self._seek(progress, Position.at(progress.position))
 
     def _catch_up(self, progress: TopicPartitionState, offset: int) -> None:
-        """Keep pending and later commits from going back, after another member has committed `offset`."""
+        """Keep commits from going back after another member has committed `offset`, unless they name their offsets."""
         progress.acknowledged = max(progress.acknowledged or 0, offset)
         if progress in self._handed:
             self._handed[progress] = offset
-        for wanted, _ in self._commits.values():
-            if progress.tp in wanted:
-                wanted[progress.tp] = max(wanted[progress.tp], offset)
+        for commit in self._commits.values():
+            if progress.tp in commit.offsets and not commit.is_named:
+                commit.offsets[progress.tp] = max(commit.offsets[progress.tp], offset)
 
     def _repeat_requests(self, recreated: Set[str]) -> None:
         """After a reconnect, resend the seeks and commits that the previous stream did not confirm."""
@@ -494,7 +503,7 @@ class ConsumerState:
             if progress.seek is not None and progress.seek[0] not in asked:
                 request_id, position = progress.seek
                 self._outbox.append(_seek_request(request_id, progress.tp, position))
-        for request_id, (wanted, promise) in list(self._commits.items()):
+        for request_id, (wanted, promise, _) in list(self._commits.items()):
             if any(tp.topic in recreated for tp in wanted):
                 reason = _DELETED
             elif self._config.is_member and any(tp not in self._partitions for tp in wanted):
@@ -509,15 +518,15 @@ class ConsumerState:
 
     def _on_committed(self, committed: pb.Committed) -> None:
         found = self._commits.pop(committed.request_id, None)
-        if found is None or found[1].done():
+        if found is None or found.promise.done():
             return
         failed = {
             TopicPartition(one.topic, one.partition): one.reason for one in committed.partitions if one.reason
         }
         if failed:
-            found[1].set_exception(CommitFailedError(failed))
+            found.promise.set_exception(CommitFailedError(failed))
         else:
-            found[1].set_result(None)
+            found.promise.set_result(None)
 
     def _on_seeked(self, seeked: pb.Seeked) -> None:
         found = self._seeks.pop(seeked.request_id, None)
@@ -587,7 +596,9 @@ class ConsumerState:
 
     def fail(self, error: OdradekError) -> None:
         """Fail all pending commits and seeks, because the consumer opens no further stream."""
-        for _, promise in [*self._commits.values(), *self._seeks.values()]:
+        of_commits = [commit.promise for commit in self._commits.values()]
+        of_seeks = [promise for _, promise in self._seeks.values()]
+        for promise in [*of_commits, *of_seeks]:
             if promise is not None and not promise.done():
                 promise.set_exception(error)
         self._commits.clear()

@@ -518,6 +518,15 @@ def test_no_commit_goes_back_after_another_member_has_read_on(auto_commit):
     assert told(state) == ["commit #1 0:50", "commit #2 0:50"]
 
 
+def test_an_offset_that_the_program_has_named_is_committed_as_it_is_after_a_reconnect():
+    state = member(assigned((0, 7)), records(0, [7, 8]), auto_commit=False)
+    take(state)
+    state.commit({T0: 3}, Told())
+    state.on_disconnected()
+    state.on_response(assigned((0, 50), generation=3))
+    assert told(state) == ["commit #1 0:3"]
+
+
 def test_records_that_another_member_has_committed_hold_up_no_rebalance():
     state = member(assigned((0, 0)), records(0, [0, 1]), auto_commit=False)
     take(state)
