@@ -7,6 +7,8 @@ import pytest
 from tests.support.waiting import until
 
 from odradek.client import OdradekError
+from odradek.client.cli.connecting.worker_defaults import WorkerDefaults
+from odradek.client.connecting.defaults import Defaults
 from odradek.client.patterns import (
     Aggregate,
     Cluster,
@@ -171,7 +173,8 @@ STORES = {
 @pytest.mark.ci
 @pytest.mark.parametrize("kind", STORES)
 async def test_what_a_worker_opens_before_it_runs_waits_for_a_node_too(kind, monkeypatch, caplog):
-    monkeypatch.setattr("odradek.client.connecting.defaults.Defaults.is_of_worker", kind != "seen")
+    if kind != "seen":  # that one waits in any program
+        monkeypatch.setattr(Defaults, "is_of_worker", WorkerDefaults.is_of_worker)
     async with default_broker() as broker, AsyncExitStack() as stack:
         await broker.stop()
         opening = asyncio.create_task(stack.enter_async_context(STORES[kind]()))
