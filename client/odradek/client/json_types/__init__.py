@@ -1,13 +1,22 @@
-"""Reads JSON as the types that a program declares. Start with `reading`, which has `json_as`.
+"""Reads JSON as the types that a program declares, and refuses to send an object that would be read back changed.
 
-* `fit` notes how well a value fits a type, and `unions` chooses a member by these notes.
-* `values` reads single values and collections, and `objects` reads classes with fields.
-* `models` reads pydantic models. They are recognised by their methods, so pydantic is optional.
-* `constructors` makes a dataclass of its fields, and `model_schemas` lets a model read all that it writes.
-* `round_trip` refuses to send an object that would come back changed. `differences` compares models for it,
-  and `shapes` says which of them must be compared.
+Reading starts in `reading`, whose `json_as` builds a reader for a type from the readers of its parts:
+
+* `values` reads single values and collections.
+* `objects` reads classes with fields, and `constructors` makes a dataclass of its fields.
+* `models` reads pydantic models, and `model_schemas` lets a model read all that it writes. Models are recognised by
+  their methods, so pydantic is optional.
 * `subclasses` reads a field as the subclass that has written it.
+* `fit` notes how well a value fits a type, and `unions` chooses a member by these notes.
 * `hints` removes aliases and other wrappers from type hints.
+
+Sending starts in `round_trip`, whose `check_of` gives `json_serializer` the check for a class:
+
+* `model_check` reads a model back. `differences` finds the field that has changed, and `shapes` says when a model with
+  validators must be read back again.
+* `constructor_check` makes a dataclass again, if its constructor does more than store its arguments.
+* `subclass_check` finds a subclass in a dataclass's field that `subclasses` would not recognise.
+* `refusals` turns what they find into an error or a warning.
 """
 
 from odradek.client.json_types.reading import json_as

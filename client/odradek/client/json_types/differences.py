@@ -11,21 +11,13 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
 from types import NoneType
-from typing import Any, Final, NamedTuple, TypeVar, get_args
+from typing import Any, Final, TypeVar, get_args
 
-from odradek.client.json_types.hints import members_of
+from odradek.client.json_types.hints import members_of, unparametrized
+from odradek.client.json_types.refusals import Difference
 
 SEQUENCES: Final = (list, tuple, deque, set, frozenset)
 _ABSENT: Final = object()
-
-
-class Difference(NamedTuple):
-    """A field that does not come back as it was sent. Neither text has any of the program's data."""
-
-    at: str
-    cause: str
-    is_refused: bool = True
-    """False if the message may well be right, so that a warning must do."""
 
 
 def differences(sent: Any, back: Any, at: str, on_untyped: Callable[[Any], None]) -> Iterator[Difference]:
@@ -86,7 +78,7 @@ def _is_data(value: Any) -> bool:
 
 def _parts(sent: Any, back: Any) -> Iterable[tuple[str, Any, Any]] | None:
     """Pair the parts of two values, each with the step that leads to it. Returns None if their shapes differ."""
-    if has_fields(sent) and (_class_of(sent) is _class_of(back) or type(back) is dict):
+    if has_fields(sent) and (unparametrized(type(sent)) is unparametrized(type(back)) or type(back) is dict):
         read = back if type(back) is dict else state_of(back) | _open_fields(sent)
         return ((f".{name}", one, read.get(name, _ABSENT)) for name, one in state_of(sent).items())
     if isinstance(sent, Mapping) and isinstance(back, Mapping) and len(sent) == len(back):
@@ -118,12 +110,6 @@ def _is_model(value: Any) -> bool:
 
 def has_fields(value: Any) -> bool:
     return _is_model(value) or dataclasses.is_dataclass(type(value))
-
-
-def _class_of(value: Any) -> Any:
-    """Return the class of a value, and `Page` for a `Page[Order]`."""
-    generic = getattr(type(value), "__pydantic_generic_metadata__", {})
-    return generic.get("origin") or type(value)
 
 
 def state_of(value: Any) -> dict[str, Any]:

@@ -18,6 +18,8 @@ class Fit:
 
     is_compared: bool = False
     """Whether the type is a member of a union, or part of one."""
+    member_at: str | None = None
+    """The path of the value that is read as a member of a union."""
     choices: dict[tuple[int, str], tuple[Any, Fit]] = field(default_factory=dict)
     """What each union has chosen at each path of the message. Without it, a tree of unions takes exponential time."""
     problems: list[tuple[str, str]] = field(default_factory=list)

@@ -50,6 +50,11 @@ def field_hints(hint: Any) -> dict[str, Any]:
     return {name: _filled(one, _variables_for(name, hint)) for name, one in hints.items()}
 
 
+def unparametrized(kind: type) -> type:
+    """Return `Page` for the model `Page[Order]`, which pydantic makes a subclass. Other classes stay as they are."""
+    return getattr(kind, "__pydantic_generic_metadata__", {}).get("origin") or kind
+
+
 def name_of(hint: Any) -> str:
     return getattr(hint, "__name__", "value")
 

@@ -47,10 +47,22 @@ def has_own_logic(kind: Any) -> bool:
     return any(map(_calls_the_program, _nodes(kind.__pydantic_core_schema__)))
 
 
+def may_write_less(kind: Any) -> bool:
+    """Return whether a model excludes a field or has a serializer of the program, which may lose only some values."""
+    for node in _nodes(kind.__pydantic_core_schema__):
+        serializer = node.get("serialization", {}).get("function")
+        if node.get("serialization_exclude") or (serializer and _is_of_the_program(serializer)):
+            return True
+    return False
+
+
 def _calls_the_program(node: Node) -> bool:
     if not node["type"].startswith("function-"):
         return bool(node.get("custom_init") or node.get("post_init"))
-    function = node["function"]["function"]
+    return _is_of_the_program(node["function"]["function"])
+
+
+def _is_of_the_program(function: Any) -> bool:
     module = getattr(getattr(function, "func", function), "__module__", None) or ""
     is_old_decorator = module.endswith("_decorators_v1")  # pydantic's wrapper of a `@validator`
     return is_old_decorator or not (module.startswith("pydantic.") or module == __name__)

@@ -80,7 +80,7 @@ def json_as(kind: Any) -> Callable[[bytes], Any]:
     return deserialize
 
 
-_deserializer_of: Final = lru_cache(CACHED_CLASSES)(json_as)
+deserializer_of: Final = lru_cache(CACHED_CLASSES)(json_as)
 
 
 def _deserialize_model(kind: Any, data: bytes) -> Any:
@@ -151,7 +151,7 @@ class _Readers:
             return self._of_dict(*(arguments or (str, Any)))
         if isinstance(origin, type) and (read := self._of_value(origin) or self._of_object(origin, hint)):
             has_subclasses = hint is origin and (is_model(origin) or dataclasses.is_dataclass(origin))
-            return SubclassReader(origin, read, _deserializer_of) if has_subclasses else read
+            return SubclassReader(origin, read, deserializer_of) if has_subclasses else read
         raise TypeError(
             f"json_as cannot make {hint!r} of JSON: use a pydantic model, or your own deserializer"
         )

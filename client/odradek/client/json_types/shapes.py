@@ -33,12 +33,17 @@ def shapes_of(model: Any) -> set[ValueShape]:
             is_default = are_equal(value, default)
             is_private = name.startswith("_")  # it may be a large cache
             for part in [value] if is_private else _with_items(value):
-                is_empty = isinstance(part, _MAY_BE_EMPTY) and not part
-                shapes.add(ValueShape(type(holder), name, type(part), is_empty, is_default))
+                shapes.add(ValueShape(type(holder), name, type(part), _is_empty(part), is_default))
                 if has_fields(part) and id(part) not in seen:
                     seen.add(id(part))
                     waiting.append(part)
     return shapes
+
+
+def _is_empty(value: Any) -> bool:
+    if hasattr(value, "get_secret_value"):  # an empty secret is written as it is
+        value = value.get_secret_value()
+    return isinstance(value, _MAY_BE_EMPTY) and not value
 
 
 def _attributes_of(holder: Any) -> Iterator[tuple[str, Any, Any]]:

@@ -44,7 +44,7 @@ def read_union(members: Sequence[UnionMember], value: Any, at: str, fit: Fit) ->
 
 
 def candidate_of(member: UnionMember, value: Any, at: str, outer: Fit) -> Candidate:
-    fit = Fit(is_compared=True, choices=outer.choices)
+    fit = Fit(is_compared=True, member_at=at, choices=outer.choices)
     return Candidate(member.name, member.read(value, at, fit), fit)
 
 

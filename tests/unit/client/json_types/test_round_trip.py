@@ -5,7 +5,7 @@ from dataclasses import InitVar, dataclass, field, make_dataclass
 from datetime import date, datetime, timedelta
 from enum import Flag
 from functools import cached_property
-from typing import Annotated, Any, Generic, Literal, NamedTuple, TypeVar
+from typing import Annotated, Any, Generic, Literal, NamedTuple, NotRequired, TypedDict, TypeVar
 from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
@@ -83,7 +83,7 @@ class OpenSquare(Square, extra="allow"):
 class Guarded(BaseModel):
     name: str
     _lock = pydantic.PrivateAttr(default_factory=threading.Lock)
-    _seen: int = 0
+    _seen: int = 1
 
     @cached_property
     def upper(self):
@@ -174,7 +174,9 @@ def test_a_subclass_in_a_field_of_a_dataclass_is_known_by_its_fields():
     late = PaidLate(950, days=3)
     sent = Receipt([Paid(1), late], Express(hours=1))
     assert json_as(Receipt)(json_serializer(sent)) == sent
+    assert json_as(Receipt | Grant)(json_serializer(sent)) == sent
     assert type(json_as(Paid)(json_serializer(late))) is Paid
+    assert type(json_as(Paid | Grant)(json_serializer(late))) is Paid
     newer = b'{"payments":[{"cents":1,"event_id":"%s","days":"many"}]}' % late.event_id.hex.encode()
     assert type(json_as(Receipt)(newer).payments[0]) is Paid
 
@@ -184,6 +186,56 @@ def test_subclasses_with_the_same_fields_are_not_guessed(caplog):
     kinds = [make_dataclass(name, [("reason", str)], bases=(base,)) for name in ("Held", "Dropped")]
     assert json_as(list[base])(json_serializer([kinds[0](1, "late")])) == [base(1)]
     assert "read as Step, but may be Held or Dropped" in caplog.text
+
+
+@dataclass(frozen=True)
+class Step:
+    order: int
+
+
+def step(name, *fields):
+    return make_dataclass(name, fields, bases=(Step,), frozen=True)
+
+
+class Steps(TypedDict):
+    first: Step
+    rest: NotRequired["Steps"]
+
+
+Skipped, Timed = step("Skipped"), step("Timed", ("seconds", int))
+Held, Dropped = step("Held", ("reason", str)), step("Dropped", ("reason", str))
+Won, Tied = (step(name, ("result", Literal[name], name)) for name in ("Won", "Tied"))
+Unreadable = step("Unreadable", ("key", UUID | str))
+
+
+@pytest.mark.parametrize(
+    ("hint", "harmless", "changed"),
+    [
+        (Step, Step(1), Skipped(1)),
+        (Step | None, None, Held(1, "late")),
+        (Step, Won(1), Unreadable(1, "a")),
+        (list[Step], [Timed(1, 2), Tied(1)], [Timed(1, 2), Dropped(1, "late")]),
+        (dict[str, frozenset[Step]], {}, {"a": frozenset([Skipped(1)])}),
+        (Steps, {"first": Step(1)}, {"first": Step(1), "rest": {"first": Skipped(1)}}),
+        (Step | Held, Held(1, "late"), Timed(1, 2)),
+        (Box, Box[int](item=1), type("Crate", (Box,), {"__module__": __name__})(item=1)),
+    ],
+)
+def test_a_subclass_that_would_be_read_as_another_class_is_refused(hint, harmless, changed):
+    plan = make_dataclass("Plan", [("steps", hint)])
+    assert json_as(plan)(json_serializer(plan(harmless))) == plan(harmless)
+    assert json_as(plan)(json_serializer(plan(changed), check=False)) != plan(changed)
+    with pytest.raises(TypeError, match=r"Plan.steps holds a \w+, which would be read as a (Step|Box)"):
+        json_serializer(plan(changed))
+
+
+def test_a_subclass_is_refused_once_another_one_has_its_fields():
+    plan = make_dataclass("Plan", [("steps", Step)])
+    kinds = [step("Paused", ("until", int))]
+    json_serializer(plan(kinds[0](1, 2)))
+    kinds.append(step("Delayed", ("until", int)))
+    with pytest.raises(TypeError, match="holds a Paused"):
+        json_serializer(plan(kinds[0](1, 2)))
 
 
 def test_the_bytes_of_an_alias_stay_and_both_names_are_read():
@@ -238,6 +290,14 @@ class Stamped:
     stamp: UUID | str = field(init=False, default_factory=uuid4)
 
 
+@dataclass
+class Parsed:
+    day: date
+
+    def __post_init__(self):
+        self.day = date.fromisoformat(self.day)
+
+
 def guarded(seen):
     made = Guarded(name="a")
     made._seen = seen
@@ -253,6 +313,7 @@ Masked = Annotated[str, Field(min_length=5), pydantic.PlainSerializer(lambda tex
 REFUSED = {
     "Price.cents": Price(3),
     "Tagged.tags": Tagged([]),
+    "Parsed raises TypeError": Parsed("2026-01-31"),
     "Scaled.scale": Scaled(2),
     "Stamped.stamp": Stamped(),
     "Login.token": Login(token=SECRET),
@@ -265,7 +326,7 @@ REFUSED = {
     "Users.all[1].token": model("Users", all=(list[Login], ...))(all=[Login(), Login(token=SECRET)]),
     "Hidden.pin": model("Hidden", pin=(str, Field("", exclude=True)))(pin=SECRET),
     "Needed.pin": model("Needed", pin=(str, Field(exclude=True)), note=(str, SECRET))(pin=SECRET),
-    "Guarded._seen": guarded(seen=1),
+    "Guarded._seen": guarded(seen=2),
     "Sale.day": model("Sale", day=(Dotted, Field(serialization_alias="Day")))(day=DAY),
     "Twice.text": model("Twice", text=(Doubled, ...))(text=SECRET),
     "Card.number": model("Card", number=(Masked, ...))(number=SECRET),
@@ -304,10 +365,26 @@ def test_a_harmless_first_value_does_not_hide_a_change():
     class Fee(Price):
         pass
 
-    for harmless, changed in ((Fee(0), Fee(3)), (Login(), Login(token=SECRET)), (guarded(0), guarded(1))):
+    for harmless, changed in ((Fee(0), Fee(3)), (Login(), Login(token=SECRET)), (guarded(1), guarded(2))):
         json_serializer(harmless)
         with pytest.raises(TypeError, match="would not arrive"):
             json_serializer(changed)
+
+
+@pytest.mark.parametrize(
+    ("declared", "harmless", "changed"),
+    [
+        ((SecretStr, ...), "", SECRET),
+        ((Annotated[float, pydantic.PlainSerializer(lambda number: round(number, 1))], ...), 1.5, 1.55),
+        ((str, Field(default_factory=lambda: "a", exclude=True)), "a", "b"),
+    ],
+)
+def test_a_validator_elsewhere_in_a_model_does_not_hide_a_later_change(declared, harmless, changed):
+    stripped = Annotated[str, pydantic.AfterValidator(lambda text: text.strip())]
+    kind = model("Form", name=(stripped, "a"), value=declared)
+    json_serializer(kind(value=harmless))
+    with pytest.raises(TypeError, match=r"Form\.value"):
+        json_serializer(kind(value=changed))
 
 
 def test_the_constructor_of_a_dataclass_does_not_run_at_each_send():
@@ -396,7 +473,7 @@ class Folder(BaseModel):
     "sent",
     [
         Folder(children=[Folder()]),
-        guarded(seen=0),
+        guarded(seen=1),
         Box[Any](item={1: (DAY, uuid4(), {2, 3}), "purge": Purge(), "price": Mail("a")}),
         model("Boxed", box=(Box[int], ...))(box=Box[int](item=1)),
         model("Unvalidated", url=(pydantic.HttpUrl, "https://a.example"), wait=(timedelta, 30))(),
