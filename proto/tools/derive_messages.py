@@ -202,6 +202,10 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
     "ProduceResponse.PartitionProduceResponse": [
         {"name": "IsDuplicate", "type": "bool", "versions": "9+", "taggedVersions": "9+", "tag": 10_000},
     ],
+    # See `gateway/consume/new_partitions` in the node.
+    "OffsetCommitRequest": [
+        {"name": "IsStart", "type": "bool", "versions": "8+", "taggedVersions": "8+", "tag": 10_000},
+    ],
     # The numbers of transactions: see `transactions/states` in the node.
     "AddPartitionsToTxnRequest": [
         {"name": "IncludeNumbers", "type": "bool", "versions": "4+", "taggedVersions": "4+", "tag": 10_000},

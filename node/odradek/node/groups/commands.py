@@ -6,7 +6,7 @@ Assignments and protocol metadata are opaque bytes. Only subscribed topics are r
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from odradek.node.groups.records import Topology
 from odradek.node.groups.share.records import QueueEnd
@@ -185,6 +185,10 @@ class OffsetToCommit(NamedTuple):
     metadata: str
 
 
+START_OFFSETS_MAX: Final = 250
+"""The most offsets of a commit with `is_start`, which the coordinator compares with the stored ones in one step."""
+
+
 class CommitOffsets(NamedTuple):
     """An OffsetCommit request, or a TxnOffsetCommit if `transaction` is set: the producer id, and the counter that
     tells this transaction from the producer's earlier ones. A `retention_ms` of -1 means the broker's retention."""
@@ -202,6 +206,8 @@ class CommitOffsets(NamedTuple):
     """False for OffsetCommit before version 9, which only classic members may send."""
     is_restore: bool = False
     """Whether it comes from outside the group, and all its topics are being restored."""
+    is_start: bool = False
+    """Whether it only fills in offsets that the group lacks. It needs no membership then, as it can undo no commit."""
 
 
 class CommitResult(NamedTuple):

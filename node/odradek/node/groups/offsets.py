@@ -14,7 +14,7 @@ Source: KIP-211 (retention), KIP-496 (deletion), KIP-848 (errors of version 9); 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from copy import copy
 from typing import NamedTuple
 
@@ -43,7 +43,7 @@ from odradek.node.groups.records import (
     PendingOffsetsRecord,
 )
 from odradek.node.groups.share.records import ShareStateTombstone
-from odradek.node.groups.stored import STEP_ITEMS
+from odradek.node.groups.stored import STEP_ITEMS, TopicOffsets
 from odradek.node.groups.table import GroupTable
 from odradek.node.metadata import guards
 from odradek.proto.kafka.errors import ErrorCode
@@ -113,9 +113,10 @@ class GroupOffsets:
 
     def _check_commit(self, group: AnyGroup | None, command: CommitOffsets, now: MachineContext) -> ErrorCode:
         if group is not None:
-            return (
-                ErrorCode.NONE if command.is_restore and group.TYPE != SHARE else group.check_commit(command)
-            )
+            if command.is_start and group.commits.in_flight:  # the stored offsets may lack that commit's
+                return ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+            needs_no_member = (command.is_restore or command.is_start) and group.TYPE != SHARE
+            return ErrorCode.NONE if needs_no_member else group.check_commit(command)
         if guards.is_reserved_for_share_group(now.image, command.group_id) and not command.is_restore:
             return ErrorCode.GROUP_ID_NOT_FOUND
         # Without a generation, it makes a simple group: offsets without members.
@@ -198,6 +199,20 @@ def _prepare_deletion(
             topics[-1].partitions.append(partition)
         yield
     return OffsetTombstone(group_id=command.group_id, topics=topics), tuple(errors)
+
+
+def keep_only_missing(
+    record: OffsetCommitRecord, stored: TopicOffsets, pending: Collection[tuple[str, int]]
+) -> None:
+    """Remove the partitions in which a group has an offset, or a transaction is about to give it one."""
+
+    def has_offset(topic: OffsetCommitRecord.Topic, index: int) -> bool:
+        found = stored.get(topic.topic, {}).get(index)
+        return (topic.topic, index) in pending or (found is not None and found.topic_id == topic.topic_id)
+
+    for topic in record.topics:
+        topic.partitions = [one for one in topic.partitions if not has_offset(topic, one.partition)]
+    record.topics = [topic for topic in record.topics if topic.partitions]
 
 
 def prepare_commit(

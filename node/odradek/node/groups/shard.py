@@ -49,7 +49,7 @@ from odradek.node.groups.history import RebalanceCause, RebalanceHistory, rebala
 from odradek.node.groups.jobs import Jobs
 from odradek.node.groups.modern.group import ModernGroup
 from odradek.node.groups.modern.protocol import GroupStored, KeptAlive, ModernProtocol
-from odradek.node.groups.offsets import GroupOffsets, OffsetsStored, prepare_commit
+from odradek.node.groups.offsets import GroupOffsets, OffsetsStored, keep_only_missing, prepare_commit
 from odradek.node.groups.ports import GroupPorts
 from odradek.node.groups.records import (
     GroupEpochRecord,
@@ -348,6 +348,9 @@ class GroupShard(Machine):
             # A later request or the transaction's marker overtook this commit, or a stale coordinator verified it.
             out.reply(token, CommitResult((ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,) * len(command.offsets)))
         else:
+            if command.is_start:
+                stored = self.stored.offsets_of(command.group_id)
+                keep_only_missing(prepared.record, stored, self.stored.pending.partitions(command.group_id))
             self._offsets.commit(command, prepared, token, now, out)
         return out
 

@@ -21,6 +21,7 @@ from odradek.node.gateway.consume.delivery import Delivery
 from odradek.node.gateway.consume.exactly_once import Transact, TransactionalCommitter
 from odradek.node.gateway.consume.fetcher import Fetcher
 from odradek.node.gateway.consume.membership import GroupMembership
+from odradek.node.gateway.consume.new_partitions import NewPartitions
 from odradek.node.gateway.consume.positions import PositionFinder
 from odradek.node.gateway.consume.progress import ConsumeProgress, Progress
 from odradek.node.gateway.consume.subscription import (
@@ -95,7 +96,10 @@ class StreamConsumer:
         self.is_exactly_once = publish is not None
         shared = router, controller, context, subscription, self.membership, self._progress
         self._commits = Committer(*shared) if publish is None else TransactionalCommitter(publish, *shared)
-        self._positions = PositionFinder(router, controller, context, subscription, self._commits)
+        self._new_partitions = NewPartitions(router, controller, context, subscription)
+        self._positions = PositionFinder(
+            router, controller, context, subscription, self._commits, self._new_partitions
+        )
         self._delivery = Delivery(
             memory, self._fetcher, self._positions, self._progress, self._commits, write, counts_bytes
         )
@@ -172,7 +176,7 @@ class StreamConsumer:
         """React to created, deleted or changed topics. Filters by subscription first: failovers change thousands."""
         counts = self._counts if self.membership is None else self.membership.counted
         if not counts.keys().isdisjoint(changed) or (yield from self.subscription.wants_any(changed)):
-            yield from self._positions.note_restored_topics(changed)
+            yield from self._new_partitions.note_changed_topics(changed)
             yield from self._check_topics()
             yield from self._check_deleted()
 
@@ -205,7 +209,7 @@ class StreamConsumer:
         """
         self._waking = waking
         await run(self._check_access())
-        await run(self._positions.note_first_topics())
+        await run(self._new_partitions.note_first_topics())
         if self.subscription.assigned:
             await run(self._count_assigned())
             self._raise_failure()
@@ -242,6 +246,7 @@ class StreamConsumer:
         if self._retry is not None:
             self._retry.cancel()
         is_committed = await self._commits.commit_all(is_last=True)
+        await self._new_partitions.wait_until_stored()
         if self.membership is not None:
             if leaves:
                 await self.membership.leave(reason)

@@ -15,6 +15,7 @@ from typing import Any, Final
 from odradek.common.slices import Steps, collect, run
 from odradek.node.controller.controller import Controller
 from odradek.node.gateway.consume.commits import Committer
+from odradek.node.gateway.consume.new_partitions import NewPartitions
 from odradek.node.gateway.consume.progress import ConsumeProgress
 from odradek.node.gateway.consume.subscription import (
     EARLIEST,
@@ -28,7 +29,6 @@ from odradek.node.gateway.consume.subscription import (
     TopicPartition,
 )
 from odradek.node.gateway.partition_requests import PARTITIONS_MAX, ListedOffset, list_offsets
-from odradek.node.metadata.image import MetadataImage
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import Router, after
 from odradek.proto.kafka.errors import ErrorCode
@@ -59,40 +59,15 @@ class PositionFinder:
         context: RequestContext,
         subscription: Subscription,
         commits: Committer,
+        new_partitions: NewPartitions,
     ) -> None:
         self._commits = commits
+        self._new_partitions = new_partitions
         self._router = router
         self._controller = controller
         self._context = context
         self._subscription = subscription
         self._is_any_missing = False
-        self._old_topics: dict[str, tuple[bytes, int]] = {}
-        """With the reset policy LATEST: the id and partition count of each topic that has records from before the
-        stream. The stream reads other partitions from their start."""
-
-    def note_first_topics(self) -> Steps[None]:
-        """Remember the subscribed topics that exist when the stream begins."""
-        if self._subscription.offset_reset != LATEST:
-            return
-        image = self._controller.image
-        # A topic is not new just because the client gets the permission to see it later.
-        for name in (yield from self._subscription._replace(is_visible=bool).matching(image)):
-            self._note_old(image, name)
-            yield
-
-    def note_restored_topics(self, changed: Iterable[str]) -> Steps[None]:
-        """Remember the topics that a restore or a migration is filling: they are new, but their records are not."""
-        if self._subscription.offset_reset != LATEST:
-            return
-        image = self._controller.image
-        for name in changed:
-            if image.is_being_restored(name):
-                self._note_old(image, name)
-            yield
-
-    def _note_old(self, image: MetadataImage, name: str) -> None:
-        if (topic := image.topic(name)) is not None:
-            self._old_topics[name] = topic.topic_id, len(topic.partitions)
 
     async def find(self, fresh: Sequence[ConsumeProgress]) -> None:
         """Set the positions of newly assigned partitions. Any whose leader is unavailable are retried later."""
@@ -155,8 +130,7 @@ class PositionFinder:
             return EARLIEST
         if self._subscription.assigned or one.out_of_range != UNKNOWN_POSITION:
             return LATEST
-        topic_id, count = self._old_topics.get(one.topic, (None, 0))
-        return LATEST if one.topic_id == topic_id and one.index < count else EARLIEST
+        return EARLIEST if self._new_partitions.is_new(one.topic_id, one.index) else LATEST
 
     async def _start_few(self, partitions: Sequence[ConsumeProgress]) -> list[ConsumeProgress]:
         """Move to the chosen offsets, once the group has those that it needs. Returns the partitions that moved."""

@@ -69,6 +69,11 @@ class Subscription(NamedTuple):
             yield
         return counts
 
+    def wants(self, name: str) -> bool:
+        if self.pattern is None:
+            return name in self.topics
+        return bool(self.pattern.fullmatch(name)) and self.is_visible(name)
+
     def wants_any(self, names: Set[str]) -> Steps[bool]:
         if self.pattern is not None:
             for name in names:

@@ -25,6 +25,7 @@ class OffsetCommitRequest(Message, key=8, versions="2-10", flexible="8+"):
     group_instance_id: str | None = string("7+", nullable="7+", default=None)
     retention_time_ms: int = int64("2-4", default=-1)
     topics: list[OffsetCommitRequest.OffsetCommitRequestTopic] = array("OffsetCommitRequestTopic", "0+")
+    is_start: bool = boolean("8+", tag=10000)
 
     class OffsetCommitRequestTopic(Struct):
         name: str = string("0-9")

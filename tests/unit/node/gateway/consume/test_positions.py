@@ -1,6 +1,6 @@
 """Where a Consume stream starts after an offset reset, and when its group stores that offset."""
 
-from asyncio import sleep
+from asyncio import gather, sleep
 
 import pytest
 from tests.support.clients.kafka_messages import build
@@ -144,6 +144,38 @@ async def test_a_partition_that_is_younger_than_the_stream_is_read_from_its_star
         await node.publish(Record(value=b"created"), topic="u")
     await sleep(1)
     assert [one.value for one in client.records(0) + client.records(2)] == [b"created", b"added"]
+
+
+@pytest.mark.parametrize("protocol", [pb.GROUP_PROTOCOL_CLASSIC, pb.GROUP_PROTOCOL_CONSUMER])
+@on_node
+async def test_a_new_topic_is_read_from_its_start_although_the_stream_broke_before_its_assignment(
+    node, protocol
+):
+    options = {**AT_END, "group_protocol": protocol}
+    client = await node.subscribe(["u"], **options)
+    async with node.holding("JoinGroup"), node.holding("ConsumerGroupHeartbeat"):
+        await node.create("u", 1)
+        await node.publish(Record(value=b"first"), topic="u")
+        client.task.cancel()
+        await settle()
+    assert not client.records()
+    await sleep(60)
+    client = await node.subscribe(["u"], **options)
+    await sleep(1)
+    assert [one.value for one in client.records()] == [b"first"]
+
+
+@on_node
+async def test_the_start_of_a_new_partition_replaces_no_offset(node):
+    def commit(offset, **fields):
+        topics = [{"name": "t", "partitions": [{"committed_offset": offset}]}]
+        request = build(OffsetCommitRequest, {"group_id": "g", "topics": topics, **fields})
+        return node.services.router.attempt(node.services.router.own, request, after(5), version=9)
+
+    _, overtaking = await gather(commit(7), commit(0, is_start=True))
+    assert overtaking.topics[0].partitions[0].error_code == E.COORDINATOR_LOAD_IN_PROGRESS
+    await commit(0, is_start=True)
+    assert await stored(node) == 7
 
 
 @on_node

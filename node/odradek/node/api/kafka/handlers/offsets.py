@@ -15,7 +15,13 @@ from typing import Any, Final, TypeVar
 
 from odradek.common.slices import Steps, collect, finish, release, run
 from odradek.node.coordinator.runtime import Shard
-from odradek.node.groups.commands import CommitOffsets, CommitResult, DeleteOffsets, OffsetToCommit
+from odradek.node.groups.commands import (
+    START_OFFSETS_MAX,
+    CommitOffsets,
+    CommitResult,
+    DeleteOffsets,
+    OffsetToCommit,
+)
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.stored import STEP_ITEMS, TopicOffsets
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
@@ -178,6 +184,7 @@ class _Commit:
             self._admission,
             self._has_member_epoch,
             self._is_restore and not self.transaction,
+            not self.transaction and request.is_start and len(self.offsets) <= START_OFFSETS_MAX,
         )
         return self._node.coordinators.write(GroupShard, request.group_id, GroupShard.commit, command)
 
