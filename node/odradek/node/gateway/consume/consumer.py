@@ -21,7 +21,7 @@ from odradek.node.gateway.consume.delivery import Delivery
 from odradek.node.gateway.consume.exactly_once import Transact, TransactionalCommitter
 from odradek.node.gateway.consume.fetcher import Fetcher
 from odradek.node.gateway.consume.membership import GroupMembership
-from odradek.node.gateway.consume.new_partitions import NewPartitions
+from odradek.node.gateway.consume.new_partitions import AddedPartitions
 from odradek.node.gateway.consume.positions import PositionFinder
 from odradek.node.gateway.consume.progress import ConsumeProgress, Progress
 from odradek.node.gateway.consume.subscription import (
@@ -96,7 +96,7 @@ class StreamConsumer:
         self.is_exactly_once = publish is not None
         shared = router, controller, context, subscription, self.membership, self._progress
         self._commits = Committer(*shared) if publish is None else TransactionalCommitter(publish, *shared)
-        self._new_partitions = NewPartitions(router, controller, context, subscription)
+        self._new_partitions = AddedPartitions(router, controller, context, subscription)
         self._positions = PositionFinder(
             router, controller, context, subscription, self._commits, self._new_partitions
         )

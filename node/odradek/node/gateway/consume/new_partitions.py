@@ -30,7 +30,7 @@ _WITH_TOPIC_IDS: Final = 10
 _RETRIABLE: Final = frozenset(error for error in ErrorCode if error.retriable)
 
 
-class NewPartitions:
+class AddedPartitions:
     """Follows the partition counts of one stream's topics."""
 
     def __init__(

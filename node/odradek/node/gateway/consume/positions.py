@@ -15,7 +15,7 @@ from typing import Any, Final
 from odradek.common.slices import Steps, collect, run
 from odradek.node.controller.controller import Controller
 from odradek.node.gateway.consume.commits import Committer
-from odradek.node.gateway.consume.new_partitions import NewPartitions
+from odradek.node.gateway.consume.new_partitions import AddedPartitions
 from odradek.node.gateway.consume.progress import ConsumeProgress
 from odradek.node.gateway.consume.subscription import (
     EARLIEST,
@@ -59,7 +59,7 @@ class PositionFinder:
         context: RequestContext,
         subscription: Subscription,
         commits: Committer,
-        new_partitions: NewPartitions,
+        new_partitions: AddedPartitions,
     ) -> None:
         self._commits = commits
         self._new_partitions = new_partitions
