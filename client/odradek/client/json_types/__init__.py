@@ -12,8 +12,7 @@ Reading starts in `reading`, whose `json_as` builds a reader for a type from the
 
 Sending starts in `round_trip`, whose `check_of` gives `json_serializer` the check for a class:
 
-* `model_check` reads a model back. `differences` finds the field that has changed, and `shapes` says when a model with
-  validators must be read back again.
+* `model_check` reads a model back. `differences` finds the field that has changed.
 * `constructor_check` makes a dataclass again, if its constructor does more than store its arguments.
 * `subclass_check` finds a subclass in a dataclass's field that `subclasses` would not recognise.
 * `refusals` turns what they find into an error or a warning.

@@ -7,7 +7,7 @@ import dataclasses
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property
-from typing import Any
+from typing import Any, Final
 
 from odradek.client.json_types.constructors import DataclassConstructor
 from odradek.client.json_types.hints import field_hints
@@ -15,13 +15,19 @@ from odradek.client.json_types.reading import json_as
 from odradek.client.json_types.refusals import Difference, report
 from odradek.client.json_writing import are_written_alike, unchecked_json
 
+_SCALARS: Final = frozenset((str, int, float, bool))
+"""Values of these types need no copy, and no trip through JSON to be compared."""
+
 
 def sets_own_values(kind: Any) -> bool:
     """Return whether a dataclass may do more than store its arguments."""
+    return _has_own_code(kind) or not all(field.init for field in dataclasses.fields(kind))
+
+
+def _has_own_code(kind: Any) -> bool:
     code = getattr(kind.__init__, "__code__", None)
     is_generated = code is not None and code.co_filename == "<string>"
-    has_hooks = hasattr(kind, "__post_init__") or _has_setter(kind)
-    return has_hooks or not is_generated or not all(field.init for field in dataclasses.fields(kind))
+    return hasattr(kind, "__post_init__") or _has_setter(kind) or not is_generated
 
 
 def _has_setter(kind: Any) -> bool:
@@ -33,29 +39,23 @@ def _has_setter(kind: Any) -> bool:
 class ConstructorCheck:
     """Makes an object again of the fields of one that is sent, and compares the two.
 
-    A constructor may have side effects, so that happens only for the first object of the class, and for the first one
-    in which a field has a telling value. A zero or a default may well survive what changes other values."""
+    A class without code of its own treats all values alike, so only its first object is checked."""
 
     def __init__(self, kind: Any) -> None:
         self._kind = kind
         self._constructor = DataclassConstructor(kind)
         self._fields = dataclasses.fields(kind)
-        self._readers = {name: _reader_of(hint) for name, hint in field_hints(kind).items()}
-        self._unproven: list[dataclasses.Field[Any]] | None = None
-        """The fields that have not come back with a telling value yet. None before the first object."""
+        self._hints = field_hints(kind)
+        self._readers = {name: _reader_of(hint) for name, hint in self._hints.items()}
+        self._has_own_code = _has_own_code(kind)
+        self._is_needed = True
 
     def __call__(self, sent: Any, values: dict[str, Any]) -> None:
-        unproven = self._fields if self._unproven is None else self._unproven
-        left = [field for field in unproven if not _is_telling(field, values[field.name])]
-        if left == self._unproven:
-            return
-        try:
-            unchecked_json(values)
-        except (TypeError, ValueError):  # the writer raises this next, with the path
+        if not self._is_needed or not _can_be_written(values):  # the writer raises that next, with the path
             return
         if difference := self._difference(sent, values):
             report(difference)
-        self._unproven = left
+        self._is_needed = self._has_own_code
 
     def _difference(self, sent: Any, values: dict[str, Any]) -> Difference | None:
         name = self._kind.__name__
@@ -69,7 +69,8 @@ class ConstructorCheck:
             is_verdict = has_same_types and not isinstance(error, TypeError | AttributeError | LookupError)
             return Difference(name, cause, is_refused=not is_verdict)
         for field, value in values.items():
-            if not hasattr(back, field) or not are_written_alike(getattr(back, field), value):
+            made = getattr(back, field, dataclasses.MISSING)
+            if not _is_same_scalar(made, value) and not are_written_alike(made, value):
                 return Difference(f"{name}.{field}", "is set to another value when the class is made again")
         if self._constructor.is_bypassed:
             for attribute in getattr(sent, "__dict__", {}).keys() - values.keys():
@@ -80,15 +81,38 @@ class ConstructorCheck:
     def _as_read(self, values: dict[str, Any]) -> dict[str, Any]:
         """Return copies of the fields as a reader would pass them. An argument of another type than the declared one
         is copied as it is, because the check is about what the class does to it."""
-        arguments = {field.name: values[field.name] for field in self._fields if field.init}
-        copies = copy.deepcopy(arguments)
-        for name, value in values.items():
-            if (read := self._readers[name]) is not None:
-                with suppress(Exception):
-                    made = read(unchecked_json(value))
-                    if are_written_alike(made, value):
-                        copies[name] = made
-        return copies
+        arguments = {}
+        for field in self._fields:
+            value = values[field.name]
+            if type(value) in _SCALARS and type(value) is self._hints[field.name]:
+                arguments[field.name] = value
+            elif (made := self._read_back(field.name, value)) is not dataclasses.MISSING:
+                arguments[field.name] = made
+            elif field.init:
+                arguments[field.name] = copy.deepcopy(value)
+        return arguments
+
+    def _read_back(self, name: str, value: Any) -> Any:
+        """Return what a reader gets for a field, or MISSING if that would not have the same JSON."""
+        if (read := self._readers[name]) is not None:
+            with suppress(Exception):  # also of the constructors of nested classes
+                data = unchecked_json(value)
+                made = read(data)
+                if unchecked_json(made) == data or are_written_alike(made, value):
+                    return made
+        return dataclasses.MISSING
+
+
+def _is_same_scalar(one: Any, other: Any) -> bool:
+    return type(one) in _SCALARS and type(one) is type(other) and one == other
+
+
+def _can_be_written(values: dict[str, Any]) -> bool:
+    try:
+        unchecked_json(values)
+    except (TypeError, ValueError):
+        return False
+    return True
 
 
 def _reader_of(hint: Any) -> Callable[[bytes], Any] | None:
@@ -96,8 +120,3 @@ def _reader_of(hint: Any) -> Callable[[bytes], Any] | None:
         return json_as(hint)
     except (TypeError, NameError):
         return None
-
-
-def _is_telling(field: dataclasses.Field[Any], value: Any) -> bool:
-    default = getattr(field.default, "default", field.default)  # of pydantic's Field()
-    return value is not default if isinstance(default, bool) else bool(value) and value != default

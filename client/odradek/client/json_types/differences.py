@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar, get_args
 from odradek.client.json_types.hints import members_of, unparametrized
 from odradek.client.json_types.refusals import Difference
 
-SEQUENCES: Final = (list, tuple, deque, set, frozenset)
+_SEQUENCES: Final = (list, tuple, deque, set, frozenset)
 _ABSENT: Final = object()
 
 
@@ -36,7 +36,7 @@ def differences(sent: Any, back: Any, at: str, on_untyped: Callable[[Any], None]
         if _is_model(sent):
             yield from _other_members(sent, back, at)
             yield from _private_differences(sent, back, at)
-    elif has_fields(sent) and has_fields(back):
+    elif _has_fields(sent) and _has_fields(back):
         yield _other_class(sent, back, at)
     elif not _are_alike(sent, back):
         yield Difference(at, "would be read back with another value")
@@ -50,7 +50,7 @@ def _other_members(sent: Any, back: Any, at: str) -> Iterator[Difference]:
     """Yield the fields that would be read as another member of their union, as a date is in `str | date`."""
     for name, field in type(sent).model_fields.items():
         one, other = vars(sent).get(name), vars(back).get(name)
-        if type(one) is not type(other) and not has_fields(one) and not are_equal(one, other):
+        if type(one) is not type(other) and not _has_fields(one) and not are_equal(one, other):
             members = members_of(field.annotation)
             if type(one) in members and type(other) in members:
                 yield _other_class(one, other, f"{at}.{name}")
@@ -62,7 +62,7 @@ def _private_differences(sent: Any, back: Any, at: str) -> Iterator[Difference]:
     for name, one in (sent.__pydantic_private__ or {}).items():
         other = read.get(name, _ABSENT)
         if not are_equal(one, other) and _is_data(one):
-            is_cache = other is None or (isinstance(other, (Mapping, *SEQUENCES)) and not other)
+            is_cache = other is None or (isinstance(other, (Mapping, *_SEQUENCES)) and not other)
             yield Difference(f"{at}.{name}", "is private, and is not written", is_refused=not is_cache)
 
 
@@ -78,15 +78,15 @@ def _is_data(value: Any) -> bool:
 
 def _parts(sent: Any, back: Any) -> Iterable[tuple[str, Any, Any]] | None:
     """Pair the parts of two values, each with the step that leads to it. Returns None if their shapes differ."""
-    if has_fields(sent) and (unparametrized(type(sent)) is unparametrized(type(back)) or type(back) is dict):
-        read = back if type(back) is dict else state_of(back) | _open_fields(sent)
-        return ((f".{name}", one, read.get(name, _ABSENT)) for name, one in state_of(sent).items())
+    if _has_fields(sent) and (unparametrized(type(sent)) is unparametrized(type(back)) or type(back) is dict):
+        read = back if type(back) is dict else _state_of(back) | _open_fields(sent)
+        return ((f".{name}", one, read.get(name, _ABSENT)) for name, one in _state_of(sent).items())
     if isinstance(sent, Mapping) and isinstance(back, Mapping) and len(sent) == len(back):
         if sent.keys() == back.keys():
             return (("[...]", one, back[key]) for key, one in sent.items())
         if _are_alike(dict.fromkeys(sent), dict.fromkeys(back)):
             return (("[...]", *pair) for pair in zip(sent.values(), back.values(), strict=True))
-    if isinstance(sent, SEQUENCES) and isinstance(back, list | tuple | deque) and len(sent) == len(back):
+    if isinstance(sent, _SEQUENCES) and isinstance(back, list | tuple | deque) and len(sent) == len(back):
         return ((f"[{index}]", *pair) for index, pair in enumerate(zip(sent, back, strict=True)))
     return None
 
@@ -108,11 +108,11 @@ def _is_model(value: Any) -> bool:
     return hasattr(type(value), "model_fields")
 
 
-def has_fields(value: Any) -> bool:
+def _has_fields(value: Any) -> bool:
     return _is_model(value) or dataclasses.is_dataclass(type(value))
 
 
-def state_of(value: Any) -> dict[str, Any]:
+def _state_of(value: Any) -> dict[str, Any]:
     if not _is_model(value):
         return {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
     declared = type(value).model_fields

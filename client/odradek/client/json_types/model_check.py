@@ -3,42 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import lru_cache
 from typing import Any
 
 from odradek.client.json_types.differences import are_equal, differences
 from odradek.client.json_types.model_schemas import (
     field_names,
     has_core_schema,
-    has_own_logic,
     lenient_model_reader,
-    may_write_less,
     model_reader,
 )
 from odradek.client.json_types.refusals import Difference, report
-from odradek.client.json_types.shapes import ValueShape, shapes_of
-from odradek.client.json_writing import CACHED_CLASSES, Check
+from odradek.client.json_writing import Check
 
 
-@lru_cache(CACHED_CLASSES)
 def model_check_of(kind: type) -> Check | None:
     """Return the check for the objects of a model, or None if the class only resembles one of pydantic."""
-    if not has_core_schema(kind):
-        return None
-    return _SparingModelCheck() if has_own_logic(kind) and not may_write_less(kind) else _check_model
-
-
-class _SparingModelCheck:
-    """Checks a model only if it has a new kind of value, because its validators may be slow or have side effects."""
-
-    def __init__(self) -> None:
-        self._proven: set[ValueShape] = set()
-
-    def __call__(self, model: Any, written: Any) -> None:
-        shapes = shapes_of(model)
-        if not shapes <= self._proven:
-            _check_model(model, written)
-            self._proven |= shapes
+    return _check_model if has_core_schema(kind) else None
 
 
 def _check_model(model: Any, written: Any) -> None:

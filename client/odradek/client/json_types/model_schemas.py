@@ -42,20 +42,6 @@ def lenient_model_reader(kind: Any) -> Callable[[bytes | str], Any]:
     return read
 
 
-def has_own_logic(kind: Any) -> bool:
-    """Return whether reading a model runs code of the program, which may have side effects."""
-    return any(map(_calls_the_program, _nodes(kind.__pydantic_core_schema__)))
-
-
-def may_write_less(kind: Any) -> bool:
-    """Return whether a model excludes a field or has a serializer of the program, which may lose only some values."""
-    for node in _nodes(kind.__pydantic_core_schema__):
-        serializer = node.get("serialization", {}).get("function")
-        if node.get("serialization_exclude") or (serializer and _is_of_the_program(serializer)):
-            return True
-    return False
-
-
 def _calls_the_program(node: Node) -> bool:
     if not node["type"].startswith("function-"):
         return bool(node.get("custom_init") or node.get("post_init"))

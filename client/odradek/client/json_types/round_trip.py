@@ -13,18 +13,15 @@ from odradek.client.json_writing import Check
 
 
 def check_of(kind: type) -> Check | None:
-    """Return the check for the objects of a model or a dataclass, or None if they need none.
-
-    A check remembers what it has proven, so the caller keeps it for the class."""
+    """Return the check for the objects of a model or a dataclass, or None if they need none."""
     if hasattr(kind, "model_dump"):
         return model_check_of(kind)
     checks: list[Check] = []
     if subclass_check := subclass_check_of(kind):
         checks.append(subclass_check)
     if sets_own_values(kind):
-        with suppress(
-            NameError
-        ):  # its types are only for type checkers, so `json_as` does not accept the class
+        # If its types are only for type checkers, `json_as` does not accept the class.
+        with suppress(NameError):
             checks.append(ConstructorCheck(kind))
     return partial(_check_all, checks) if checks else None
 

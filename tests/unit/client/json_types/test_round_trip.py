@@ -1,3 +1,4 @@
+import html
 import itertools
 import threading
 import traceback
@@ -387,32 +388,32 @@ def test_a_validator_elsewhere_in_a_model_does_not_hide_a_later_change(declared,
         json_serializer(kind(value=changed))
 
 
-def test_the_constructor_of_a_dataclass_does_not_run_at_each_send():
-    calls = itertools.count()
-
+def test_a_harmless_first_value_hides_no_later_change():
     @dataclass
-    class Counted:
-        name: str
-        note: str | None = None
+    class Comment:
+        text: str
 
         def __post_init__(self):
-            next(calls)
+            self.text = html.escape(self.text)
 
-    sent = Counted("a")
+    escaped = model("Comment", text=(Annotated[str, pydantic.AfterValidator(html.escape)], ...))
+    for kind in (Comment, escaped):
+        json_serializer(kind(text="hello"))
+        with pytest.raises(TypeError, match=r"Comment\.text"):
+            json_serializer(kind(text="Tom & Jerry"))
+
+
+def test_a_generated_id_is_not_used_up_at_each_send():
+    ids = itertools.count()
+
+    @dataclass
+    class Numbered:
+        number: int = field(init=False, default_factory=ids.__next__)
+
+    sent = Numbered()
     for _ in range(5):
         json_serializer(sent)
-    assert next(calls) == 2
-
-
-def test_the_validators_of_a_model_run_only_for_a_new_kind_of_value():
-    calls = []
-    counted = Annotated[str, pydantic.AfterValidator(lambda text: calls.append(text) or text)]
-    user = model("User", name=(counted, ...), logins=(list[Login], []))
-    for name in "abc":
-        json_serializer(user(name=name, logins=[Login()]))
-    assert calls == ["a", "a", "b", "c"]
-    with pytest.raises(TypeError, match=r"User.logins\[1\].token is a secret"):
-        json_serializer(user(name="d", logins=[Login(), Login(token=SECRET)]))
+    assert next(ids) == 2
 
 
 def test_a_verdict_that_rests_on_more_than_the_message_is_only_logged(caplog):
