@@ -59,7 +59,12 @@ class ConstructorCheck:
 
     def _difference(self, sent: Any, values: dict[str, Any]) -> Difference | None:
         name = self._kind.__name__
-        arguments = self._as_read(values)
+        try:
+            arguments = self._as_read(values)
+        except Exception:  # of `deepcopy`; the constructor must not get the original, which it may change
+            return Difference(
+                name, "has a field that cannot be copied, so it is not read back", is_refused=False
+            )
         has_same_types = all(type(one) is type(values[field]) for field, one in arguments.items())
         try:
             back = self._constructor.make(**arguments)

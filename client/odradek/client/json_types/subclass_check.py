@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import dataclasses
 import json
-from collections.abc import Iterator
-from functools import partial
+from collections import Counter
+from collections.abc import Callable, Iterator
+from functools import cache, partial
+from itertools import chain
 from types import NoneType
-from typing import Any, TypeAlias, get_args, get_origin
+from typing import Any, Final, NamedTuple, TypeAlias, get_args, get_origin
 
 from odradek.client.json_types.hints import field_hints, members_of, unparametrized
 from odradek.client.json_types.models import is_model
@@ -21,6 +23,18 @@ from odradek.client.json_writing import Check, unchecked_json
 
 DeclaredClasses: TypeAlias = dict[type, bool]
 """The dataclasses and models in the type of a field, each with whether the reader looks for its subclasses there."""
+_COLLECTIONS: Final = (dict, list, tuple, set, frozenset)
+
+
+class _Holder(NamedTuple):
+    """A field that is declared to hold classes."""
+
+    name: str
+    declared: DeclaredClasses
+    subclasses: set[type]
+    """The declared classes that have a declared base."""
+    reader: Callable[[], Callable[[bytes], Any]]
+    """Returns the field's reader, which is built at its first use."""
 
 
 def subclass_check_of(kind: type) -> Check | None:
@@ -30,8 +44,13 @@ def subclass_check_of(kind: type) -> Check | None:
     except Exception:  # also of evaluating an annotation; the program reads such a class in its own way
         return None
     hints = field_hints(kind)
-    declared = {field.name: dict(_classes_in(hints[field.name], [])) for field in dataclasses.fields(kind)}
-    holders = {name: classes for name, classes in declared.items() if classes}
+    holders = []
+    for field in dataclasses.fields(kind):
+        declared = dict(_classes_in(hints[field.name], []))
+        if declared:
+            subclasses = {one for one in declared if not declared.keys().isdisjoint(one.__mro__[1:])}
+            reader = cache(partial(json_as, hints[field.name]))
+            holders.append(_Holder(field.name, declared, subclasses, reader))
     return partial(_check, holders) if holders else None
 
 
@@ -53,26 +72,52 @@ def _classes_in(hint: Any, seen: list[Any]) -> Iterator[tuple[type, bool]]:
                 yield from _classes_in(part, seen)
 
 
-def _check(holders: dict[str, DeclaredClasses], sent: Any, fields: dict[str, Any]) -> None:
-    for name, declared in holders.items():
-        for value in _undeclared_in(fields[name], declared):
-            kind = unparametrized(type(value))
-            base = next((one for one in type(value).__mro__ if one in declared), None)
-            if base is None or kind is unparametrized(base):
-                continue
-            if not (declared[base] and _is_recognised(value, base)):
-                cause = f"holds a {kind.__name__}, which would be read as a {base.__name__}"
-                report(Difference(f"{type(sent).__name__}.{name}", cause))
+def _check(holders: list[_Holder], sent: Any, fields: dict[str, Any]) -> None:
+    for holder in holders:
+        value = fields[holder.name]
+        for kind, base in chain(_unrecognised(value, holder.declared), _misplaced(value, holder)):
+            cause = f"holds a {kind.__name__}, which would be read as a {base.__name__}"
+            report(Difference(f"{type(sent).__name__}.{holder.name}", cause))
 
 
-def _undeclared_in(value: Any, declared: DeclaredClasses) -> Iterator[Any]:
-    """Yield a value, or the items of a collection at any depth, unless they have one of the declared classes."""
-    if type(value) in declared:
+def _unrecognised(value: Any, declared: DeclaredClasses) -> Iterator[tuple[type, type]]:
+    """Yield the subclasses that the field's type does not name and its reader does not find, each with its base."""
+    for item in _items_of(value):
+        if type(item) in declared:
+            continue
+        kind = unparametrized(type(item))
+        base = next((one for one in type(item).__mro__ if one in declared), None)
+        if base is None or kind is unparametrized(base):
+            continue
+        if not (declared[base] and _is_recognised(item, base)):
+            yield kind, base
+
+
+def _misplaced(value: Any, holder: _Holder) -> Iterator[tuple[type, type]]:
+    """Yield the subclasses that the field's type names, but that are read as their base, each with that base.
+
+    An example is a `Dog` in the first place of `tuple[Animal, Dog]`. Only reading the field shows that."""
+    if not holder.subclasses:
         return
-    if isinstance(value, dict | list | tuple | set | frozenset):
+    sent = Counter(map(type, _items_of(value)))
+    if sent.keys().isdisjoint(holder.subclasses):
+        return
+    try:
+        read = holder.reader()
+        back = Counter(map(type, _items_of(read(unchecked_json(value)))))
+    except Exception:  # also of the program's classes; the writer or the reader reports it
+        return
+    for kind in sent - back:
+        for base in back - sent:
+            if kind in holder.subclasses and issubclass(kind, base):
+                yield kind, base
+
+
+def _items_of(value: Any) -> Iterator[Any]:
+    """Yield a value, or the items of a collection at any depth."""
+    if isinstance(value, _COLLECTIONS):
         for item in value.values() if isinstance(value, dict) else value:
-            if type(item) not in declared:
-                yield from _undeclared_in(item, declared)
+            yield from _items_of(item)
     else:
         yield value
 

@@ -219,6 +219,8 @@ Unreadable = step("Unreadable", ("key", UUID | str))
         (dict[str, frozenset[Step]], {}, {"a": frozenset([Skipped(1)])}),
         (Steps, {"first": Step(1)}, {"first": Step(1), "rest": {"first": Skipped(1)}}),
         (Step | Held, Held(1, "late"), Timed(1, 2)),
+        (tuple[Step, Skipped], (Step(1), Skipped(2)), (Skipped(1), Skipped(2))),
+        (list[Step] | Skipped, Skipped(1), [Skipped(1)]),
         (Box, Box[int](item=1), type("Crate", (Box,), {"__module__": __name__})(item=1)),
     ],
 )
@@ -401,6 +403,23 @@ def test_a_harmless_first_value_hides_no_later_change():
         json_serializer(kind(text="hello"))
         with pytest.raises(TypeError, match=r"Comment\.text"):
             json_serializer(kind(text="Tom & Jerry"))
+
+
+def test_a_field_that_cannot_be_copied_is_sent_with_a_warning(caplog):
+    class Guarded(dict):
+        def __init__(self, **items):
+            super().__init__(items)
+            self.lock = threading.Lock()
+
+    @dataclass
+    class Report:
+        counts: Guarded
+
+        def __post_init__(self):
+            assert self.counts
+
+    assert json_serializer(Report(Guarded(a=1))) == b'{"counts":{"a":1}}'
+    assert "Report has a field that cannot be copied" in caplog.text
 
 
 def test_a_generated_id_is_not_used_up_at_each_send():
