@@ -207,7 +207,7 @@ class CommitOffsets(NamedTuple):
     is_restore: bool = False
     """Whether it comes from outside the group, and all its topics are being restored."""
     is_start: bool = False
-    """Whether it only fills in offsets that the group lacks. It needs no membership then, as it can undo no commit."""
+    """Whether it names no member, and only fills in offsets that the group lacks. So it can undo no commit."""
 
 
 class CommitResult(NamedTuple):

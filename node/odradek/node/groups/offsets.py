@@ -80,6 +80,8 @@ class GroupOffsets:
     ) -> None:
         group = self._groups.get(command.group_id)
         error = self._check_commit(group, command, now)
+        if command.is_start and prepared.record.topics and group is not None and group.commits.in_flight:
+            error = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS  # the commit in flight may have these partitions
         if error is not ErrorCode.NONE:
             out.reply(token, CommitResult((error,) * len(command.offsets), error))
             return
@@ -113,8 +115,6 @@ class GroupOffsets:
 
     def _check_commit(self, group: AnyGroup | None, command: CommitOffsets, now: MachineContext) -> ErrorCode:
         if group is not None:
-            if command.is_start and group.commits.in_flight:  # the stored offsets may lack that commit's
-                return ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
             needs_no_member = (command.is_restore or command.is_start) and group.TYPE != SHARE
             return ErrorCode.NONE if needs_no_member else group.check_commit(command)
         if guards.is_reserved_for_share_group(now.image, command.group_id) and not command.is_restore:

@@ -246,7 +246,7 @@ class StreamConsumer:
         if self._retry is not None:
             self._retry.cancel()
         is_committed = await self._commits.commit_all(is_last=True)
-        await self._new_partitions.wait_until_stored()
+        await self._new_partitions.close()
         if self.membership is not None:
             if leaves:
                 await self.membership.leave(reason)
@@ -256,6 +256,7 @@ class StreamConsumer:
 
     def clear(self) -> Steps[None]:
         """Free the partitions gradually, after the last `close`. Freeing 50,000 at once would block the event loop."""
+        self._new_partitions.give_up()  # a node that stops cancels `close`
         for partitions in (self._progress, self.subscription.assigned):
             while partitions:
                 partitions.popitem()

@@ -24,8 +24,8 @@ from odradek.proto.kafka.error_responses import with_errors
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest
 
-_RETRY_FOR_S: Final = 5.0
-"""If the coordinator takes longer, the member that gets the partition stores its start."""
+_CLOSING_WAIT_S: Final = 5.0
+"""How long a stream that has ended still tries to store its starts."""
 _WITH_TOPIC_IDS: Final = 10
 _RETRIABLE: Final = frozenset(error for error in ErrorCode if error.retriable)
 
@@ -43,7 +43,9 @@ class AddedPartitions:
         self._old_counts: dict[bytes, int] = {}
         """By topic id, how many partitions may have records from before the stream."""
         self._started_counts: dict[bytes, int] | None = None
-        """By topic id, the partition count up to which starts are stored. None until the old counts are known."""
+        """By topic id, the partition count up to which starts are stored.
+
+        None until the old counts are known, and after `give_up`."""
         self._unsent: deque[OffsetCommitRequest] = deque()
         self._sending: asyncio.Task[None] | None = None
 
@@ -86,7 +88,7 @@ class AddedPartitions:
         for first in range(0, len(added), START_OFFSETS_MAX):
             self._unsent.append(self._request(topic_id, added[first : first + START_OFFSETS_MAX]))
             yield
-        if self._unsent and self._sending is None:
+        if self._unsent and self._sending is None and self._started_counts is not None:
             self._sending = asyncio.create_task(self._send_all())
 
     def _request(self, topic_id: bytes, indexes: range) -> OffsetCommitRequest:
@@ -98,17 +100,14 @@ class AddedPartitions:
         return OffsetCommitRequest(group_id=self._subscription.group_id, topics=[topic], is_start=True)
 
     async def _send_all(self) -> None:
-        give_up_s = after(_RETRY_FOR_S)
-        try:
-            while self._unsent:
-                if await self._is_answered(self._unsent[0]):
-                    self._unsent.popleft()
-                elif after(0) < give_up_s:
-                    await asyncio.sleep(RETRY_PAUSE_S)
-                else:
-                    self._unsent.clear()
-        finally:
-            self._sending = None
+        while self._unsent:
+            request = self._unsent[0]
+            is_deleted = request.topics[0].topic_id not in self._controller.image.topics_by_id
+            if is_deleted or await self._is_answered(request):
+                self._unsent.popleft()
+            else:
+                await asyncio.sleep(RETRY_PAUSE_S)
+        self._sending = None
 
     async def _is_answered(self, request: OffsetCommitRequest) -> bool:
         """Send a request once, and return whether its result is final."""
@@ -118,7 +117,14 @@ class AddedPartitions:
             return not await run(with_errors(response, _RETRIABLE))
         return False
 
-    async def wait_until_stored(self) -> None:
-        """Wait for the requests that store starts. They go on even if the client has gone."""
+    async def close(self) -> None:
+        """Wait a while for the requests that store starts. They go on if this call is cancelled."""
         if self._sending is not None:
-            await self._sending
+            await asyncio.wait([self._sending], timeout=_CLOSING_WAIT_S)
+        self.give_up()
+
+    def give_up(self) -> None:
+        """Store no further starts."""
+        self._started_counts = None
+        if self._sending is not None:
+            self._sending.cancel()

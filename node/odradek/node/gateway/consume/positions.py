@@ -176,7 +176,15 @@ class PositionFinder:
                 return False
             return starts[one.key].offset <= offset <= ends[one.key].offset
 
-        lacking = [one for one in partitions if one.key not in waiting and not is_valid(one)]
+        lacking = []
+        for one in partitions:
+            if one.key in waiting:
+                continue
+            if not is_valid(one):
+                lacking.append(one)
+            elif one.out_of_range == UNKNOWN_POSITION:  # the group has got its first offset meanwhile
+                one.committed = committed[one.key]
+                one.choose(one.committed)
         errors = await self._commits.store_chosen(lacking) if lacking else []
         refusals = set()
         for one, error in zip(lacking, errors, strict=True):

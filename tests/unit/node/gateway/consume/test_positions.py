@@ -12,7 +12,11 @@ from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetFetchRequest
-from odradek.proto.kafka.messages.topics import CreatePartitionsRequest, DeleteRecordsRequest
+from odradek.proto.kafka.messages.topics import (
+    CreatePartitionsRequest,
+    DeleteRecordsRequest,
+    DeleteTopicsRequest,
+)
 from odradek.v1 import record_service_pb2 as pb
 from odradek.v1.record_pb2 import Record
 
@@ -26,9 +30,17 @@ async def ask(node, kind, **fields):
     return response
 
 
-async def stored(node):
+async def commit(node, offset, **fields):
+    """Commit an offset of partition 0 from outside the group, and return the error code."""
+    topics = [{"name": "t", "partitions": [{"committed_offset": offset}]}]
+    request = build(OffsetCommitRequest, {"group_id": "g", "topics": topics, **fields})
+    response = await node.services.router.attempt(node.services.router.own, request, after(5), version=9)
+    return response.topics[0].partitions[0].error_code
+
+
+async def stored(node, topic="t"):
     """The group's offset in partition 0."""
-    topics = [{"name": "t", "partition_indexes": [0]}]
+    topics = [{"name": topic, "partition_indexes": [0]}]
     request = build(OffsetFetchRequest, {"groups": [{"group_id": "g", "topics": topics}]})
     response = await node.services.router.send(node.services.router.own, request, after(5), version=9)
     return response.groups[0].topics[0].partitions[0].committed_offset
@@ -167,15 +179,70 @@ async def test_a_new_topic_is_read_from_its_start_although_the_stream_broke_befo
 
 @on_node
 async def test_the_start_of_a_new_partition_replaces_no_offset(node):
-    def commit(offset, **fields):
-        topics = [{"name": "t", "partitions": [{"committed_offset": offset}]}]
-        request = build(OffsetCommitRequest, {"group_id": "g", "topics": topics, **fields})
-        return node.services.router.attempt(node.services.router.own, request, after(5), version=9)
-
-    _, overtaking = await gather(commit(7), commit(0, is_start=True))
-    assert overtaking.topics[0].partitions[0].error_code == E.COORDINATOR_LOAD_IN_PROGRESS
-    await commit(0, is_start=True)
+    errors = await gather(commit(node, 7), commit(node, 0, is_start=True))
+    assert errors == [E.NONE, E.COORDINATOR_LOAD_IN_PROGRESS]
+    await commit(node, 0, is_start=True)
     assert await stored(node) == 7
+
+
+@on_node
+async def test_a_start_that_is_not_needed_waits_for_no_other_commit(node):
+    await commit(node, 7)
+    assert await gather(commit(node, 8), commit(node, 0, is_start=True)) == [E.NONE, E.NONE]
+
+
+@on_node
+async def test_a_start_in_the_name_of_a_member_is_checked_like_any_commit(node):
+    await node.subscribe(group_id="g", group_protocol=pb.GROUP_PROTOCOL_CLASSIC)
+    assert await commit(node, 0, is_start=True, member_id="unknown") == E.UNKNOWN_MEMBER_ID
+
+
+@on_node
+async def test_a_start_that_another_member_stores_meanwhile_is_followed(node):
+    await node.write(0, b"first")
+    async with node.holding("ListOffsets"):
+        client = await node.subscribe(**AT_END)
+        await commit(node, 0, is_start=True)
+    assert client.offsets() == [0]
+
+
+@on_node
+async def test_a_start_is_stored_after_a_long_wait_although_the_closing_stream_breaks(node):
+    client = await node.subscribe(["u"], **AT_END)
+    async with node.holding("JoinGroup"), node.holding("ConsumerGroupHeartbeat"):
+        node.errors["OffsetCommit"] = [E.NOT_COORDINATOR] * 80
+        await node.create("u", 1)
+        await sleep(7)
+        client.requests.put_nowait(None)
+        await settle()
+        client.task.cancel()
+        await sleep(2)
+    assert await stored(node, "u") == 0
+
+
+@on_node
+async def test_the_start_of_a_deleted_topic_does_not_hold_up_that_of_its_successor(node):
+    await node.subscribe(["u"], **AT_END)
+    async with node.holding("JoinGroup"), node.holding("ConsumerGroupHeartbeat"):
+        node.errors["OffsetCommit"] = [E.NOT_COORDINATOR] * 5
+        await node.create("u", 1)
+        await ask(node, DeleteTopicsRequest, topics=[{"name": "u"}], timeout_ms=5000)
+        await node.create("u", 1)
+        await sleep(1)
+        assert await stored(node, "u") == 0
+
+
+@on_node
+async def test_a_start_is_given_up_some_time_after_its_stream_has_ended(node):
+    client = await node.subscribe(["u"], **AT_END)
+    async with node.holding("JoinGroup"), node.holding("ConsumerGroupHeartbeat"):
+        node.errors["OffsetCommit"] = [E.NOT_COORDINATOR] * 1000
+        await node.create("u", 1)
+        client.task.cancel()
+        await sleep(10)
+    count = len(node.sent["OffsetCommit"])
+    await sleep(10)
+    assert len(node.sent["OffsetCommit"]) == count
 
 
 @on_node

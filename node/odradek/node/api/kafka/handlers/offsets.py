@@ -134,7 +134,8 @@ class _Commit:
         self._has_member_epoch = version >= _FIRST_WITH_MEMBER_EPOCH or isinstance(
             response, TxnOffsetCommitResponse
         )
-        self._is_restore = not request.member_id and request.generation_id_or_member_epoch < 0
+        self._is_anonymous = not request.member_id and request.generation_id_or_member_epoch < 0
+        self._is_restore = self._is_anonymous
         self.response: Any = response
         self.transaction: tuple[int, int] | None = None
         self.offsets: list[OffsetToCommit] = []
@@ -175,6 +176,7 @@ class _Commit:
         request = self._request
         member = request.generation_id_or_member_epoch, request.member_id, request.group_instance_id
         retention_ms = -1 if self.transaction else request.retention_time_ms
+        may_be_start = self._is_anonymous and not self.transaction and len(self.offsets) <= START_OFFSETS_MAX
         command = CommitOffsets(
             request.group_id,
             *member,
@@ -184,7 +186,7 @@ class _Commit:
             self._admission,
             self._has_member_epoch,
             self._is_restore and not self.transaction,
-            not self.transaction and request.is_start and len(self.offsets) <= START_OFFSETS_MAX,
+            may_be_start and request.is_start,
         )
         return self._node.coordinators.write(GroupShard, request.group_id, GroupShard.commit, command)
 
