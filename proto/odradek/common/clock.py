@@ -43,7 +43,13 @@ monotonic_ns: Final[Callable[[], int]] = _time.monotonic_ns if IS_WINDOWS else p
 
 def wall_ms() -> int:
     """Milliseconds since 1970."""
-    now_ns: int = _wall_ns_beside_time_machine() if "time_machine" in sys.modules else _time.time_ns()
+    now_ns: int
+    if "time_machine" in sys.modules:
+        now_ns = _wall_ns_beside_time_machine()
+    elif "freezegun" in sys.modules:
+        now_ns = _time.time_ns()
+    else:  # a `sitecustomize` may shift the whole process to another date, and gRPC's deadlines follow that
+        now_ns = time.time_ns()
     return now_ns // 1_000_000
 
 
