@@ -88,7 +88,7 @@ class SteppedLoop(uvloop.Loop):
         self._quiet_turns = self._lookups = 0
         self._timers, self._numbers = [], itertools.count()
         self._queues, self._rings, self._ring_readers = {}, {}, {}
-        clock._time = SimpleNamespace(time_ns=self.wall_ns, clock_gettime_ns=self.wall_ns)
+        clock.time = clock._time = SimpleNamespace(time_ns=self.wall_ns, clock_gettime_ns=self.wall_ns)
         for name, module in sys.modules.copy().items():
             if name.startswith("odradek.storage.disk.") and hasattr(module, "SimpleQueue"):
                 module.SimpleQueue = partial(HeldQueue, self._queues)
