@@ -133,7 +133,7 @@ class _FaultyStream:
         self.plans: list[FaultPlan] = []
         """The faults of requests that were already read, kept to delay or drop their responses later."""
         self._progress_plans: list[FaultPlan] = []
-        """The same for commits and settlements, of which one response may confirm several."""
+        """The faults of commits and settlements that were read. One response may confirm several of them."""
 
     async def read(self) -> Any | None:
         request = await self._plain.read()

@@ -16,7 +16,8 @@ def keep_running(loop: asyncio.AbstractEventLoop) -> None:
     Other loops keep their clock: uvloop's cannot be frozen, and a simulation's is virtual on purpose."""
     if not _has_clock_of_asyncio(loop):
         return
-    real_s, loop_s = monotonic(), loop.time()
+    real_s = monotonic()
+    loop_s = loop.time()
     ahead_s = loop_s - real_s
     timers: list[asyncio.TimerHandle] = getattr(loop, "_scheduled", [])
     # Such a timer, like the timeout of the whole test, would fire at once in the frozen time.

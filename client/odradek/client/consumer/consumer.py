@@ -364,7 +364,8 @@ class Consumer(Generic[V, K]):
         self._check_group()
         self._note_background_work()
         self._check_open()
-        loop, begun_ms = asyncio.get_running_loop(), steady_ms()
+        loop = asyncio.get_running_loop()
+        begun_ms = steady_ms()
         promise: asyncio.Future[None] = loop.create_future()
         wanted = self._state.commit(offsets, promise)
         while True:

@@ -49,7 +49,8 @@ def _other_class(sent: Any, back: Any, at: str) -> Difference:
 def _other_members(sent: Any, back: Any, at: str) -> Iterator[Difference]:
     """Yield the fields that would be read as another member of their union, as a date is in `str | date`."""
     for name, field in type(sent).model_fields.items():
-        one, other = vars(sent).get(name), vars(back).get(name)
+        one = vars(sent).get(name)
+        other = vars(back).get(name)
         if type(one) is not type(other) and not _has_fields(one) and not are_equal(one, other):
             members = members_of(field.annotation)
             if type(one) in members and type(other) in members:

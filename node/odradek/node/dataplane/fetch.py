@@ -250,7 +250,8 @@ class FetchOperation(FetchParams):
         if self.replica_id < 0:
             self.refusal = client.refusal
         elif refusal := client.refusal():
-            self.replica_id, self.reads_to_log_end = -1, False
+            self.replica_id = -1
+            self.reads_to_log_end = False
             self.refusal = lambda *_: refusal._replace(error=ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
     def _serve(self, *, is_new: bool) -> Steps[None]:

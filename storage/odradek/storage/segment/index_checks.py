@@ -66,7 +66,8 @@ def do_ends_match(file: File, size: int, offsets: OffsetIndex, times: TimeIndex)
 
 def _has_newer(batches: bytes, timestamp: int) -> bool:
     """Whether a batch before any damage has a record that is newer than `timestamp`. The last one may be cut off."""
-    position, last_position = 0, len(batches) - HEADER_SIZE
+    position = 0
+    last_position = len(batches) - HEADER_SIZE
     expected_offset = None
     while position <= last_position:
         offset, length, _, _, _, _, delta, _, newest_ms, _, _, _, _ = unpack_header(batches, position)

@@ -133,7 +133,7 @@ class QueueLane:
             raise first_of(failed) from None
 
     async def _with_enough_deliveries(self, joined: JoinedQueue) -> JoinedQueue:
-        """Raise a limit that nobody has chosen, if the program's policy needs more. Returns the queue's settings."""
+        """Raise the queue's default limit of deliveries if the program's policy needs more. Returns its settings."""
         retry = self._plan.retry
         if retry is None or retry.max_attempts <= joined.max_deliveries:
             return joined
