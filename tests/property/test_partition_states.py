@@ -39,7 +39,13 @@ from odradek.node.controller.partitions.isr import (
 )
 from odradek.node.controller.partitions.reassignment import alter_reassignments
 from odradek.node.controller.state import MetadataState
-from odradek.node.metadata.image import LOST_DIRECTORY, MetadataImage, PartitionImage
+from odradek.node.metadata.image import (
+    LOST_DIRECTORY,
+    NO_LEADER,
+    MetadataImage,
+    PartitionCounts,
+    PartitionImage,
+)
 from odradek.proto.kafka.errors import ErrorCode
 
 BROKERS = st.integers(1, 4)
@@ -76,7 +82,7 @@ class Partitions(RuleBasedStateMachine):
             old = before.topics_by_name["t"].partitions[number]
             self.check_step(old, new, proposed=proposed, unclean=unclean or self.world.rules.unclean)
             self.check_state(new)
-        self.check_layouts(after)
+        self.check_counts(after)
 
     def check_step(self, old: PartitionImage, new: PartitionImage, *, proposed: bool, unclean: bool) -> None:
         told = f"{shown(old)} -> {shown(new)}"
@@ -110,8 +116,19 @@ class Partitions(RuleBasedStateMachine):
         if not eligible_brokers.uses_elr:
             assert isr and not elr, told
 
-    def check_layouts(self, image: MetadataImage) -> None:
-        assert image.layouts == Counter(one.layout for one in image.topics_by_name["t"].partitions)
+    def check_counts(self, image: MetadataImage) -> None:
+        partitions = image.topics_by_name["t"].partitions
+        offline = [one for one in partitions if one.leader == NO_LEADER]
+        assert image.partition_counts == PartitionCounts(
+            total=len(partitions),
+            replicated=sum(len(one.replicas) > 1 for one in partitions),
+            offline=len(offline),
+            reassigning=sum(one.is_reassigning for one in partitions),
+            replicas=Counter(broker_id for one in partitions for broker_id in one.replicas),
+            preferred=Counter(one.replicas[0] for one in partitions),
+            displaced=Counter(one.replicas[0] for one in partitions if one.leader != one.replicas[0]),
+            leaderless=Counter(broker_id for one in offline for broker_id in one.replicas),
+        )
 
     # -- brokers
 

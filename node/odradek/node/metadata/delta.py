@@ -37,6 +37,7 @@ from odradek.node.metadata.image import (
     may_collide,
 )
 from odradek.node.metadata.partition_changes import apply_change, decode_indexes, decoded
+from odradek.node.metadata.partition_counts import updated_counts
 from odradek.node.metadata.persistent_map import PersistentMap
 from odradek.node.metadata.queue_kinds import changeable_options
 from odradek.node.metadata.records import (
@@ -113,7 +114,9 @@ class MetadataDelta:
         self.snapshot_index = -1
         """The last log index that the snapshot covers, if the replayed records come from a snapshot."""
         self._interned: Interned = {} if interned is None else interned
-        self._layouts = defaultdict(int, before.layouts)
+        self._counts = before.partition_counts
+        self._layouts: defaultdict[Layout, int] = defaultdict(int)
+        """How many partitions each layout has gained or lost since `_counts`."""
         self._of_runs: dict[int, tuple[PartitionRun, PartitionImage, Layout]] = {}
         """Caches the state of each run of equal partitions by the run's `id()`. Holding the run keeps the id unique."""
 
@@ -182,8 +185,7 @@ class MetadataDelta:
             next_producer_id=self.next_producer_id,
             features=features,
             data_level=features.get(DATA_VERSION, 0),
-            partition_count=sum(self._layouts.values()),
-            layouts={layout: count for layout, count in self._layouts.items() if count},
+            partition_counts=(yield from updated_counts(self._counts, self._layouts)),
             acls=(yield from self._acls.build()),
             has_had_scram_users=before.has_had_scram_users or "scram" in self._changed_rows,
             amqp_binding_index=binding_index,
@@ -423,7 +425,7 @@ def delta_between(before: MetadataImage, after: MetadataImage) -> Steps[Metadata
     """Compute the delta between two images, after a snapshot was loaded or for a listener that subscribes late."""
     delta = MetadataDelta(before)
     delta.is_replayed = False
-    delta._layouts = defaultdict(int, after.layouts)
+    delta._counts = after.partition_counts
     delta.cluster_id = after.cluster_id
     delta.predates_http_api = after.predates_http_api
     delta.next_producer_id = after.next_producer_id

@@ -124,7 +124,28 @@ class BrokerImage:
 
 
 Layout = tuple[tuple[int, ...], int, bool]
-"""A partition's replicas, its leader, and whether it is being reassigned. A cluster has few distinct layouts."""
+"""A partition's replicas, its leader, and whether it is being reassigned: all that `PartitionCounts` depends on."""
+
+
+@dataclass(frozen=True, slots=True)
+class PartitionCounts:
+    """The numbers of partitions of all topics, so that no reader needs a scan for them.
+
+    The mappings are by broker id, and lack the brokers whose count is 0."""
+
+    total: int = 0
+    replicated: int = 0
+    """Partitions with more than one replica."""
+    offline: int = 0
+    """Partitions without a leader."""
+    reassigning: int = 0
+    replicas: Mapping[int, int] = field(default_factory=dict)
+    preferred: Mapping[int, int] = field(default_factory=dict)
+    """Partitions whose preferred leader the broker is."""
+    displaced: Mapping[int, int] = field(default_factory=dict)
+    """Those of `preferred` that the broker does not lead."""
+    leaderless: Mapping[int, int] = field(default_factory=dict)
+    """Offline partitions that have a replica on the broker."""
 
 
 class PartitionImage(NamedTuple):
@@ -205,10 +226,9 @@ class TopicImage:
 class MetadataImage:
     """All committed metadata of the cluster, as of the entry `applied_index` of the metadata log.
 
-    `next_producer_id` is the first id no broker has been given. `partition_count` is the number of partitions of all
-    topics. `layouts` counts them by replica list and leader, which gives each broker's load without a scan. The maps of
-    ACLs, users, tokens and quotas stay the same object until they change. `has_had_scram_users` stays true when the
-    last user is deleted. Read `predates_http_api` through the function of that name in `controller/features`."""
+    `next_producer_id` is the first id no broker has been given. The maps of ACLs, users, tokens and quotas stay the
+    same object until they change. `has_had_scram_users` stays true when the last user is deleted. Read
+    `predates_http_api` through the function of that name in `controller/features`."""
 
     applied_index: int = 0
     cluster_id: str = ""
@@ -221,8 +241,7 @@ class MetadataImage:
     features: Mapping[str, int] = field(default_factory=dict)
     data_level: int = 0
     """The level of `odradek.data.version` in `features` (`metadata/data_levels`)."""
-    partition_count: int = 0
-    layouts: Mapping[Layout, int] = field(default_factory=dict)
+    partition_counts: PartitionCounts = PartitionCounts()
     acls: AclTable = field(default_factory=PersistentMap)
     scram: PersistentMap[str, ScramRecord] = field(default_factory=PersistentMap)
     has_had_scram_users: bool = False
@@ -248,6 +267,10 @@ class MetadataImage:
     sns_subscription_index: SubscriptionIndex = field(default_factory=PersistentMap)
     sns_fifo_sources: PersistentMap[str, int] = field(default_factory=PersistentMap)
     """How many FIFO topics each standard queue subscribes to, by its key. It deduplicates in their place."""
+
+    @property
+    def partition_count(self) -> int:
+        return self.partition_counts.total
 
     def topic(self, name: str) -> TopicImage | None:
         return self.topics_by_name.get(name)

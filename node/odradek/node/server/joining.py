@@ -171,7 +171,7 @@ async def drop_former_processes(node: Node) -> None:
     """Unregister the processes that this host had and no longer runs. Raises ConfigError if they have replicas."""
     ids = sorted(one.broker_id for one in node.image.brokers.values() if one.first_process_id == node.node_id)
     former = [one for one in ids if one not in node.config.process_ids]
-    used = [one for one in former if any(one in replicas for replicas, _, _ in node.image.layouts)]
+    used = [one for one in former if one in node.image.partition_counts.replicas]
     if used:
         raise ConfigError(
             f"this node ran with {len(ids) + 1} processes, and those that would be left out have partitions (node"

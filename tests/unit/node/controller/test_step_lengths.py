@@ -11,6 +11,7 @@ from odradek.node.controller.brokers import brokers
 from odradek.node.controller.partitions import elections
 from odradek.node.controller.state import MetadataState
 from odradek.node.controller.topics import topics
+from odradek.node.metadata.image import PartitionCounts
 from odradek.node.metadata.records import EMPTY_FRAME, append_records
 
 
@@ -29,13 +30,13 @@ def life(world, names, partitions):
         Random(1),
     )
     yield from change(brokers.fence_broker, 1, world.image.brokers[1].epoch, world.rules_of, {2, 3})
-    assert 1 not in {leader for _, leader, _ in world.image.layouts}
+    assert 1 not in {one.leader for name in names for one in world.image.topic(name).partitions}
     yield from change(elections.elect_leaders, None, world.rules_of)
     restored = MetadataState(lambda delta, image: None)
     yield from restored.restore(b"".join((yield from collect(world.state.snapshot()))))
-    assert restored.image.layouts == world.image.layouts
+    assert restored.image.partition_counts == world.image.partition_counts
     yield from change(topics.delete_topics, names, [])
-    assert not world.image.layouts
+    assert world.image.partition_counts == PartitionCounts()
 
 
 @pytest.mark.ci

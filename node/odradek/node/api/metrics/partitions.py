@@ -14,7 +14,6 @@ from typing import Final
 from odradek.common.slices import Steps
 from odradek.node.api.metrics.text import Page, labels
 from odradek.node.metadata.image import (
-    NO_LEADER,
     MetadataImage,
     TopicImage,
     is_under_replicated,
@@ -121,11 +120,9 @@ def _write_counts(page: Page, image: MetadataImage) -> Iterator[None]:
     up = page.gauge("odradek_broker_up", "1 if the broker with this node id is in service, 0 if it is fenced")
     for node_id, broker in sorted(image.brokers.items()):
         up.add(int(not broker.fenced), labels(node_id=node_id))
-    active, offline, not_preferred = len(image.live_brokers), 0, 0
-    for (replicas, leader, _), count in image.layouts.items():
-        offline += count * (leader == NO_LEADER)
-        not_preferred += count * (leader != replicas[0])
         yield
+    active = len(image.live_brokers)
+    counts = image.partition_counts
     for name, documentation, value in (
         ("activebrokercount", "Number of brokers that are in service", active),
         (
@@ -135,11 +132,11 @@ def _write_counts(page: Page, image: MetadataImage) -> Iterator[None]:
         ),
         ("globaltopiccount", "Number of topics in the cluster", len(image.topics_by_name)),
         ("globalpartitioncount", "Number of partitions in the cluster", image.partition_count),
-        ("offlinepartitionscount", "Partitions without a leader", offline),
+        ("offlinepartitionscount", "Partitions without a leader", counts.offline),
         (
             "preferredreplicaimbalancecount",
             "Partitions whose leader is not their preferred leader",
-            not_preferred,
+            sum(counts.displaced.values()),
         ),
     ):
         page.gauge(_CONTROLLER + name, documentation).add(value)

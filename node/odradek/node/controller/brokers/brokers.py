@@ -404,7 +404,7 @@ def _elect_where_leaderless(
     image: MetadataImage, back: BrokerImage, rules_of: RulesOf
 ) -> Steps[list[Record]]:
     """Elect leaders for the leaderless partitions that have a replica on the newly active broker `back`."""
-    if not any(leader == NO_LEADER and back.broker_id in replicas for replicas, leader, _ in image.layouts):
+    if back.broker_id not in image.partition_counts.leaderless:
         return []
     eligible_brokers = EligibleBrokers.of(image, back)
 

@@ -246,7 +246,7 @@ def need_of(image: MetadataImage, host_id: int, rules_of: RulesOf) -> Steps[Host
 
 def _may_set_aside(image: MetadataImage, host_id: int) -> bool:
     """Whether the cluster could gain by it. Without replicas, a fence stops more partitions than a link does."""
-    has_replicas = any(len(replicas) > 1 for replicas, _, _ in image.layouts)
+    has_replicas = image.partition_counts.replicated > 0
     return has_replicas and host_id in image.brokers and _most_remain(image, host_id)
 
 

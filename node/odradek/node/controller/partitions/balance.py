@@ -19,7 +19,7 @@ ELECTIONS_PER_ENTRY_MAX: Final = 100
 
 
 def needs_balance(image: MetadataImage) -> bool:
-    return any(leader != replicas[0] for replicas, leader, _ in image.layouts)
+    return bool(image.partition_counts.displaced)
 
 
 def balance_leaders(
@@ -27,8 +27,7 @@ def balance_leaders(
 ) -> Steps[ControllerResult[bool]]:
     """Elect the preferred leaders of at most `limit` partitions. The response says whether more are left."""
     eligible_brokers = EligibleBrokers.of(image)
-    displaced = {replicas[0] for replicas, leader, _ in image.layouts if leader != replicas[0]}
-    ready = set(filter(eligible_brokers.is_active, displaced))
+    ready = set(filter(eligible_brokers.is_active, image.partition_counts.displaced))
     changes = PartitionChanges()
     for topic in image.topics_by_id.values() if ready else ():
         for number, partition in enumerate(topic.partitions):

@@ -329,16 +329,15 @@ def change_partitions(
 
 
 def find_partitions(
-    image: MetadataImage, is_wanted: Callable[[Ids, int, bool], bool]
+    image: MetadataImage, is_wanted: Callable[[PartitionImage], bool], count: int
 ) -> Steps[list[tuple[str, list[int]]]]:
-    """Return (topic, partition numbers), sorted by topic, where `is_wanted(replicas, leader, is_reassigning)`."""
-    wanted = {layout for layout in image.layouts if is_wanted(*layout)}
+    """Return (topic, partition numbers), sorted by topic, of the `count` partitions that are wanted."""
     found: dict[str, list[int]] = {}
-    for topic in image.topics_by_id.values() if wanted else ():
+    for topic in image.topics_by_id.values() if count else ():
         for number, partition in enumerate(topic.partitions):
             if number % PARTITIONS_PER_STEP == 0:
                 yield
-            if partition.layout in wanted:
+            if is_wanted(partition):
                 found.setdefault(topic.name, []).append(number)
     return (yield from in_order(found.items()))
 
@@ -372,9 +371,12 @@ def elect_leaders(
     if partitions is not None:
         asked = yield from _by_topic(partitions)
     elif unclean:
-        asked = yield from find_partitions(image, lambda replicas, leader, _: leader == NO_LEADER)
+        asked = yield from find_partitions(
+            image, lambda one: one.leader == NO_LEADER, image.partition_counts.offline
+        )
     else:
-        asked = yield from find_partitions(image, lambda replicas, leader, _: leader != replicas[0])
+        displaced = sum(image.partition_counts.displaced.values())
+        asked = yield from find_partitions(image, lambda one: one.leader != one.replicas[0], displaced)
     for name, numbers in asked:
         topic = image.topic(name)
         rules = rules_of(name)

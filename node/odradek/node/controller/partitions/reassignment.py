@@ -115,7 +115,9 @@ def list_reassignments(
     """List the ongoing reassignments of the given (topic, partitions), or with None of all partitions."""
     found: list[OngoingReassignment] = []
     if topics is None:
-        topics = yield from find_partitions(image, lambda replicas, leader, is_reassigning: is_reassigning)
+        topics = yield from find_partitions(
+            image, lambda one: one.is_reassigning, image.partition_counts.reassigning
+        )
     for name, numbers in topics:
         for number in numbers:
             yield

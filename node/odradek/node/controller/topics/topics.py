@@ -465,11 +465,8 @@ def _grow(
 
 
 def load_of(image: MetadataImage) -> BrokerLoad:
-    """Count the replicas and preferred leaderships of all topics."""
-    load = BrokerLoad()
-    for (replicas, _, _), count in image.layouts.items():
-        load.add(replicas, count)
-    return load
+    """Return the replicas and preferred leaderships of all topics."""
+    return BrokerLoad(image.partition_counts.replicas, image.partition_counts.preferred)
 
 
 def _runs(

@@ -19,7 +19,8 @@ from odradek.node.api.metrics import cluster
 from odradek.node.api.metrics.text import Page
 from odradek.node.groups.records import OffsetCommitRecord
 from odradek.node.groups.shard import GroupShard
-from odradek.node.metadata.image import PartitionImage, TopicImage
+from odradek.node.metadata.image import PartitionCounts, PartitionImage, TopicImage
+from odradek.node.metadata.partition_counts import updated_counts
 from odradek.node.runtime.metrics import LoopLag
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.messages.produce import ProduceRequest
@@ -161,8 +162,10 @@ async def test_replicas_are_counted_by_their_leader_and_the_rest_by_the_active_c
     image = node.controller.image
     brokers = {**image.brokers, 2: replace(image.brokers[1], fenced=True)}
     topics = {"t": TopicImage("t", image.topic("t").topic_id, places)}
-    layouts = Counter(one.layout for one in places)
-    node.controller.machine.image = replace(image, brokers=brokers, topics_by_name=topics, layouts=layouts)
+    counts = finish(updated_counts(PartitionCounts(), Counter(one.layout for one in places)))
+    node.controller.machine.image = replace(
+        image, brokers=brokers, topics_by_name=topics, partition_counts=counts
+    )
     found = await scrape(server)
     monkeypatch.setattr(type(node.controller), "is_active", False)
     follower = await scrape(server, Content.NODE)

@@ -239,7 +239,7 @@ async def retire_node(
         reason = f"node {node.node_id} cannot get the current metadata"
     elif node.config.is_controller and (not node.quorum.groups or node.node_id in node.quorum.voters):
         reason = f"node {node.node_id} is a voter"
-    elif not image.cluster_id or any(not own.isdisjoint(replicas) for replicas, _, _ in image.layouts):
+    elif not image.cluster_id or not own.isdisjoint(image.partition_counts.replicas):
         reason = f"node {node.node_id} has replicas"
     elif not all(map(image.is_cordoned, own & image.brokers.keys())):
         reason = f"node {node.node_id} is not cordoned, and could get replicas"
