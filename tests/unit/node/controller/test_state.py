@@ -23,7 +23,10 @@ ENTRIES = [
         TopicRecord(
             name=name,
             topic_id=name.encode() * 16,
-            partitions=[PartitionRun(count=3, replicas=[1], leader=1), PartitionRun(count=1, leader=-1)],
+            partitions=[
+                PartitionRun(count=3, replicas=[1], leader=1),
+                PartitionRun(count=1, replicas=[2], leader=-1),
+            ],
         )
         for name in "zax"
     ],
