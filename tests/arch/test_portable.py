@@ -8,6 +8,7 @@ from tests.support.places import ROOT
 #: Only `odradek start` and a test broker with data on disk come here.
 ONLY_FOR_A_NODE = (
     "node/cli.py",
+    "node/net/handoff.py",
     "node/runtime/output.py",
     "node/runtime/signals.py",
     "node/runtime/supervisor.py",

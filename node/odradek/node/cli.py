@@ -237,8 +237,14 @@ def _run_processes(configs: Sequence[NodeConfig], options: argparse.Namespace) -
     from odradek.node.runtime.reports import Registered
     from odradek.node.server.processes import HostProcesses
     from odradek.node.server.server import Server  # before the fork, so that all processes share it
+    from odradek.node.server.shared_port import open_shared_ports
+    from odradek.storage.disk.descriptors import raise_limit
+
+    raise_limit()
+    shared_ports = open_shared_ports(configs[0])
 
     def run(config: NodeConfig, is_restart: bool, parent: Parent) -> int:
+        inlets = {port.name: port.inlet_of(config.node_id) for port in shared_ports}
         _start_log(options, config.value("odradek.log.format"), parent)
         # What the operator has confirmed holds for this start, not for whatever is lost later.
         open_node = partial(
@@ -246,6 +252,7 @@ def _run_processes(configs: Sequence[NodeConfig], options: argparse.Namespace) -
             force_voters=options.force_voters and config is configs[0] and not is_restart,
             lost_directories=() if is_restart else options.lost_directory,
             on_registered=partial(parent.send, Registered()),
+            inlets=inlets,
         )
         return run_node(config, open_node, parent=parent)
 
@@ -253,7 +260,7 @@ def _run_processes(configs: Sequence[NodeConfig], options: argparse.Namespace) -
         ports = [str(split_address(node.addresses[0])[1]) for node in serving]
         _announce(configs[0], serving[0], options.parent, ports)
 
-    return EXIT_CLEAN if HostProcesses(configs, run, announce).run() else EXIT_FAILED
+    return EXIT_CLEAN if HostProcesses(configs, run, announce, shared_ports).run() else EXIT_FAILED
 
 
 def _announce(

@@ -193,6 +193,7 @@ class NodeConfig:
     amqp_hold_tasks = _Setting("odradek.amqp.hold.tasks", bool)
     amqp_max_bindings = _Setting("odradek.amqp.max.bindings", int)
     aws_required = _Setting("odradek.aws.required", bool)
+    spreads_connections = _Setting("odradek.processes.spread.connections", bool)
     definitions_path = _Setting("odradek.definitions", str)
     http_advertised_port = _Setting("odradek.http.advertised.port", int)
     http_required = _Setting("odradek.http.required", bool)

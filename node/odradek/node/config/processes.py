@@ -2,7 +2,7 @@
 
 The first process is the node as it is configured, so its data also opens without the option. Each other one is a node
 with only the broker role: its id and its ports are higher by a fixed step, and its data is in a folder inside each of
-the node's directories.
+the node's directories. The ports of AMQP and SQS are the same for all (`server/shared_port`).
 
 A node without `process.roles` has neither a controller listener nor a login for other nodes. Its processes get private
 listeners on 127.0.0.1, with a user and a password that exist only in their memory. The supervisor keeps those sockets
@@ -143,11 +143,12 @@ def _of_broker(config: NodeConfig, node_id: int, number: int) -> dict[str, str]:
         "odradek.grpc.internal.listener": config.grpc_internal and address(*config.grpc_internal),
     }
     http = _http_of_all(config)
-    return {name: text for name, text in settings.items() if text} | {
-        "odradek.http.listener": address(*http) if http else "",
-        "odradek.amqp.listener": "",  # the first process serves all queues
-        "odradek.aws.listener": "",
-    }
+    changed = {name: text for name, text in settings.items() if text}
+    changed["odradek.http.listener"] = address(*http) if http else ""
+    if not config.spreads_connections:
+        changed["odradek.amqp.listener"] = ""
+        changed["odradek.aws.listener"] = ""
+    return changed
 
 
 def _http_of_all(config: NodeConfig) -> tuple[str, int] | None:

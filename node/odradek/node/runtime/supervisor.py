@@ -12,9 +12,10 @@ from __future__ import annotations
 import gc
 import os
 import signal
+import socket
 import sys
 import threading
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import partial
 from multiprocessing.connection import Connection, Pipe, wait
@@ -110,11 +111,17 @@ class Supervisor:
         finally:
             os._exit(status)  # the rest of the stack, and the exit handlers, are the supervisor's
 
-    def next_event(self, deadline_s: float | None = None) -> tuple[str, object] | None:
+    def next_event(
+        self,
+        deadline_s: float | None = None,
+        readers: Mapping[socket.socket, Callable[[], None]] | None = None,
+    ) -> tuple[str, object] | None:
         """Wait for a child's next message or its `Exited`, and return that with the child's name. Returns None at
-        `deadline_s`, a time of `monotonic`. Raises StopRequestedError."""
+        `deadline_s`, a time of `monotonic`, or after it has called the functions of the `readers` that are readable.
+        Raises StopRequestedError."""
+        readers = readers or {}
         while ready := wait(
-            [self._signals, *self._links], None if deadline_s is None else deadline_s - monotonic()
+            [self._signals, *self._links, *readers], None if deadline_s is None else deadline_s - monotonic()
         ):
             if self._signals in ready:
                 # A closing terminal may send SIGHUP several times, which must not cut the stop short.
@@ -122,7 +129,11 @@ class Supervisor:
                     self._is_stopping = True
                     raise StopRequestedError
                 continue
-            link = next(link for link in self._links if link in ready)
+            for readable in readers.keys() & ready:
+                readers[readable]()
+            link = next((link for link in self._links if link in ready), None)
+            if link is None:
+                return None
             try:
                 return self._links[link], link.recv()
             except (EOFError, OSError):

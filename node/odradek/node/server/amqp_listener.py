@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from typing import TYPE_CHECKING, cast
 
 from odradek.node.config.listeners import AMQP_LISTENER
@@ -17,8 +18,8 @@ if TYPE_CHECKING:
 class AmqpListener(ProtocolListener):
     """Accepts the connections of RabbitMQ's clients, with the logins of a Kafka listener. Raises ConfigError."""
 
-    def __init__(self, node: Node) -> None:
-        super().__init__(node, AMQP_LISTENER, is_required=node.config.amqp_required)
+    def __init__(self, node: Node, inlet: socket.socket | None) -> None:
+        super().__init__(node, AMQP_LISTENER, inlet, is_required=node.config.amqp_required)
         self.is_serving = False
         if node.config.security_of(AMQP_LISTENER).uses_sasl:
             node.authenticator.prepare(AMQP_LISTENER)
@@ -51,9 +52,9 @@ class AmqpListener(ProtocolListener):
         self.close_connections()
 
 
-async def bind_amqp_listener(node: Node) -> AmqpListener | None:
+async def bind_amqp_listener(node: Node, inlet: socket.socket | None) -> AmqpListener | None:
     """Return the listener, if the node has one. It accepts no connections yet. Raises ConfigError."""
     if node.config.amqp_listener is None:
         return None
-    listener = AmqpListener(node)
+    listener = AmqpListener(node, inlet)
     return listener if await listener.open(*node.config.amqp_listener) else None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections import Counter
 from typing import TYPE_CHECKING, Final, cast
 
@@ -24,8 +25,8 @@ class AwsListener(ProtocolListener):
 
     receive_bytes = 64 * 1024
 
-    def __init__(self, node: Node) -> None:
-        super().__init__(node, AWS_LISTENER, is_required=node.config.aws_required)
+    def __init__(self, node: Node, inlet: socket.socket | None) -> None:
+        super().__init__(node, AWS_LISTENER, inlet, is_required=node.config.aws_required)
         self.answers: AnswerCounts = Counter()
         self._acls: object = None
         self._keys: object = None
@@ -68,11 +69,11 @@ class AwsListener(ProtocolListener):
         self.close_connections()
 
 
-async def bind_aws_listener(node: Node) -> AwsListener | None:
+async def bind_aws_listener(node: Node, inlet: socket.socket | None) -> AwsListener | None:
     """Return the listener, if the node has one. It accepts no connections yet. Raises ConfigError."""
     if node.config.aws_listener is None:
         return None
-    listener = AwsListener(node)
+    listener = AwsListener(node, inlet)
     if not await listener.open(*node.config.aws_listener):
         return None
     node.aws_listener = listener

@@ -2,6 +2,8 @@
 
 The first process starts alone. It checks the settings and the directories, so that a mistake is reported once and
 nothing is written to a wrong place. It may be the only controller, so it stops last.
+
+The same loop serves the ports that the processes share (`server/shared_port`).
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.processes import port_offset
 from odradek.node.runtime.reports import Listening, Registered, StartFailed
 from odradek.node.runtime.supervisor import Exited, Parent, StopRequestedError, Supervisor
+from odradek.node.server.shared_port import SharedPort
 
 FIRST_PAUSE_S = 0.1
 PAUSE_S_MAX: Final = 10.0
@@ -48,11 +51,16 @@ class HostProcesses:
     """Keeps the processes of one host running. `announce` gets the addresses of all, once they serve."""
 
     def __init__(
-        self, configs: Sequence[NodeConfig], run: RunProcess, announce: Callable[[Sequence[Listening]], None]
+        self,
+        configs: Sequence[NodeConfig],
+        run: RunProcess,
+        announce: Callable[[Sequence[Listening]], None],
+        ports: Sequence[SharedPort] = (),
     ) -> None:
         self._processes = {f"node {config.node_id}": _Process(config) for config in configs}
         self._run = run
         self._announce = announce
+        self._ports = ports
         self._supervisor = Supervisor()
         self._has_served = False
 
@@ -69,6 +77,8 @@ class HostProcesses:
                 is_asked = True
                 log.info("stopping all processes; a second signal ends them at once")
             finally:
+                for port in self._ports:
+                    port.close()
                 is_clean = supervisor.stop(others, [first])
                 for name in supervisor.pids:
                     log.error("%s has not stopped, and is killed", name)
@@ -80,8 +90,7 @@ class HostProcesses:
                 if process.due_s is not None and process.due_s <= monotonic():
                     process.due_s, process.started_s = None, monotonic()
                     self._supervisor.start(name, partial(self._run, process.config, self._has_served))
-            due = (one.due_s for one in self._processes.values() if one.due_s is not None)
-            match self._supervisor.next_event(min(due, default=None)):
+            match self._next_event():
                 case _, Registered():
                     for process in self._processes.values():
                         if not process.started_s:
@@ -90,8 +99,22 @@ class HostProcesses:
                     self._on_listening(name, listening)
                 case name, StartFailed(reason):
                     self._processes[name].refusal = reason
-                case name, Exited(status) if not self._plan_restart(name, status):
-                    return
+                case name, Exited(status):
+                    for port in self._ports:
+                        port.on_exit(self._processes[name].config.node_id)
+                    if not self._plan_restart(name, status):
+                        return
+
+    def _next_event(self) -> tuple[str, object] | None:
+        """Serve the ports, and wait for a child's event, for a planned start or for the ports' next work."""
+        readers = {}
+        times = [process.due_s for process in self._processes.values()]
+        for port in self._ports:
+            port.advance(monotonic())
+            readers.update(port.readers)
+            times.append(port.due_s)
+        deadline_s = min((one for one in times if one is not None), default=None)
+        return self._supervisor.next_event(deadline_s, readers)
 
     def _on_listening(self, name: str, listening: Listening) -> None:
         self._processes[name].listening = listening

@@ -1,17 +1,31 @@
-"""Binds the listener of a protocol beside Kafka's, which a node may have without being asked for it."""
+"""Binds the listener of a protocol beside Kafka's, which a node may have without being asked for it.
+
+With `--processes`, the supervisor has the port (`server/shared_port`), and offers connections at the `inlet`.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import logging
+import socket
 from functools import partial
+from itertools import islice
 from typing import NoReturn
 
 from odradek.common.addresses import format_address
 from odradek.node.config.listeners import cannot_listen
+from odradek.node.net.handoff import (
+    OFFERS_MAX,
+    HandoffKind,
+    HandoffMessage,
+    received_handoffs,
+    send_handoff,
+)
 from odradek.node.net.limits import connection_limits
 from odradek.node.net.listener import SocketListener
 from odradek.node.node import Node
 from odradek.node.security.tls import transport as tls
+from odradek.storage.disk.descriptors import refusal
 
 log = logging.getLogger(__name__)
 
@@ -21,10 +35,13 @@ class ProtocolListener(SocketListener):
 
     Its methods raise ConfigError."""
 
-    def __init__(self, node: Node, name: str, *, is_required: bool) -> None:
+    def __init__(self, node: Node, name: str, inlet: socket.socket | None, *, is_required: bool) -> None:
         limits = connection_limits(node.config, name)
         super().__init__(name, limits, _no_session, node.memory, node.quotas.admit, node.connections)
         self.node = node
+        self._inlet = inlet
+        self._has_port = asyncio.Event()
+        self._adoptions: set[asyncio.Task[None]] = set()
         self._is_required = is_required
         self._setting = f"odradek.{name.lower()}.listener"
         if node.config.security_of(name).uses_tls:
@@ -33,6 +50,9 @@ class ProtocolListener(SocketListener):
 
     async def open(self, host: str, port: int) -> bool:
         """Bind the socket without accepting connections yet, and return whether that has worked."""
+        if self._inlet is not None:
+            self.host = host
+            return True
         for one in port, 0:
             try:
                 await self.bind(host, one, self.node.config.socket_listen_backlog_size)
@@ -46,6 +66,11 @@ class ProtocolListener(SocketListener):
         return False
 
     async def start(self) -> None:
+        if self._inlet is not None:
+            asyncio.get_running_loop().add_reader(self._inlet, self._read_offers, self._inlet)
+            send_handoff(self._inlet, HandoffMessage(HandoffKind.OPENED))
+            await self._has_port.wait()
+            return
         try:
             await self.accept()
         except OSError as error:  # another process has bound the same address meanwhile
@@ -54,6 +79,45 @@ class ProtocolListener(SocketListener):
             self.stop_accepting()
             await self.bind(self.host, 0)
             await self.accept()
+
+    def stop_accepting(self) -> None:
+        super().stop_accepting()
+        if self._inlet is not None:
+            asyncio.get_running_loop().remove_reader(self._inlet)
+            send_handoff(self._inlet, HandoffMessage(HandoffKind.CLOSED))
+
+    def _read_offers(self, end: socket.socket) -> None:
+        for message in islice(received_handoffs(end), OFFERS_MAX):
+            if message.kind is HandoffKind.PROBE:
+                self.port = message.number
+                self._has_port.set()
+                send_handoff(end, HandoffMessage(HandoffKind.READY))
+            else:
+                self._answer(end, message)
+
+    def _answer(self, end: socket.socket, offer: HandoffMessage) -> None:
+        connection = offer.connection
+        if connection is None:
+            send_handoff(end, HandoffMessage(HandoffKind.DECLINED, offer.number))
+            return
+        # A broker that is fenced or out of service holds no lease.
+        can_serve = self.node.lease.is_held() and refusal(connection.fileno()) is None
+        if can_serve or offer.kind is HandoffKind.LAST_OFFER:
+            send_handoff(end, HandoffMessage(HandoffKind.TAKEN, offer.number))
+            adoption = asyncio.create_task(self._adopt(connection))
+            self._adoptions.add(adoption)
+            adoption.add_done_callback(self._adoptions.discard)
+        else:
+            connection.close()
+            send_handoff(end, HandoffMessage(HandoffKind.DECLINED, offer.number))
+
+    async def _adopt(self, connection: socket.socket) -> None:
+        loop = asyncio.get_running_loop()
+        try:
+            connection.setblocking(False)
+            await loop.connect_accepted_socket(lambda: self.wrap(self.new_connection()), connection)
+        except OSError:  # the client has left already
+            connection.close()
 
 
 def _no_session(connection: object) -> NoReturn:

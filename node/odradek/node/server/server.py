@@ -13,7 +13,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection
+import socket
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
@@ -22,7 +23,7 @@ from weakref import WeakSet
 from odradek.node.api.kafka.handlers.envelope import answer_node
 from odradek.node.api.kafka.table import TABLE
 from odradek.node.config import ConfigError, ListenerConfig, NodeConfig
-from odradek.node.config.listeners import cannot_listen
+from odradek.node.config.listeners import AMQP_LISTENER, AWS_LISTENER, cannot_listen
 from odradek.node.log_dirs.identity import (
     META_PROPERTIES,
     NodeIdentity,
@@ -114,11 +115,13 @@ class Server:
         lost_directories: Collection[str] = (),
         on_registered: Callable[[], None] = lambda: None,
         definitions: bytes | None = None,
+        inlets: Mapping[str, socket.socket] | None = None,
     ) -> None:
         """Construct the node, without starting it. `force_voters` makes it the only voter, after the others are lost.
         `lost_directories`: ids of log directories whose partitions may start empty if they have no other replica.
         `on_registered` is called when the broker has registered, before it accepts connections.
-        `definitions` stands in for the file of `odradek.definitions`."""
+        `definitions` stands in for the file of `odradek.definitions`.
+        `inlets` has the sockets over which a supervisor passes connections on, by the listener's name."""
         if force_voters and not config.is_controller:
             raise ConfigError("--force-voters is for a node with the role controller")
         self._definitions = _read_definitions(config, definitions)
@@ -141,6 +144,7 @@ class Server:
         self._identity: NodeIdentity | None = None
         self._lost_directories = lost_directories
         self._on_registered = on_registered
+        self._inlets = inlets or {}
         self._log_dirs = LogDirs(
             self._disk,
             config.log_dirs,
@@ -286,8 +290,8 @@ class Server:
             raise ConfigError(
                 f"the data in {', '.join(config.log_dirs)} is in use by another process"
             ) from None
-        self._amqp = await bind_amqp_listener(self._node)
-        self._aws = await bind_aws_listener(self._node)
+        self._amqp = await bind_amqp_listener(self._node, self._inlets.get(AMQP_LISTENER))
+        self._aws = await bind_aws_listener(self._node, self._inlets.get(AWS_LISTENER))
 
     async def _open_metadata(self, identity: NodeIdentity) -> None:
         node = self._node

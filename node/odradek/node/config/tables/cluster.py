@@ -200,6 +200,9 @@ ROWS = (
     Row("odradek.processes.port.step", "INT", "10", "1..10000", SUPPORTED,
         doc="Amount by which each process's ports exceed those of the previous process, if odradek.processes is above"
         " 1."),
+    Row("odradek.processes.spread.connections", "BOOLEAN", "true", "", SUPPORTED,
+        doc="Whether all processes take turns at the connections of AMQP, SQS and SNS, if odradek.processes is above"
+        " 1. If false, the first process serves them all, which can be faster for a single busy queue."),
     Row("odradek.reassignment.throttled.rate", "LONG", "9223372036854775807", ">=1", SUPPORTED, CLUSTER_WIDE,
         doc="Maximum bytes per second that a node sends when partitions move between nodes. The same limit applies"
         " to the bytes that a node receives for such moves."),
