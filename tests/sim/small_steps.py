@@ -19,7 +19,12 @@ LIMITS = {
     "node.groups.pending": {"_STEP_ITEMS": 1},
     "node.groups.stored": {"STEP_ITEMS": 1, "_UNPAUSED_OFFSETS_MAX": 2},
     "node.coordinator.records": {"_STEP_BYTES": 30},
-    "node.coordinator.runtime": {"_ANSWERS_AT_ONCE": 1},
+    "node.coordinator.runtime": {
+        "_ANSWERS_AT_ONCE": 1,
+        "_ENTRY_RESULTS_MAX": 3,
+        "_ENTRY_BYTES": 300,
+        "_APPLIED_AT_ONCE_BYTES": 30,
+    },
     "node.transactions.states": {"EPOCH_MAX": 5},
     "node.api.kafka.handlers.fetch": {
         "_DECODED_AT_ONCE_BYTES_MAX": 100,

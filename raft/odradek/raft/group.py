@@ -80,6 +80,8 @@ class RaftGroup:
         self._snapshot_running = False
         self._snapshot_waits = False  # for the end of the entry that is being applied
         self._failure: BaseException | None = None
+        self._before_write: Callable[[], None] | None = None
+        self._is_before_write = False
         # The last configuration that `on_membership` was called for.
         self._told: Configuration = raft.configuration
 
@@ -166,8 +168,24 @@ class RaftGroup:
             )
         else:
             future.set_exception(NotLeaderError(self.leader_id))
-        self._context.wake(self)
+        if not self._is_before_write:  # else `process` is about to write the entry
+            self._context.wake(self)
         return future
+
+    def before_write(self, propose: Callable[[], None]) -> None:
+        """Call `propose` once, just before the group's next write. It replaces a callback that still waits.
+
+        So a caller can collect the commands of a turn of the event loop in one proposal, without delaying any."""
+        self._before_write = propose
+        if self._failure is None:
+            self._context.wake(self)
+        else:
+            asyncio.get_running_loop().call_soon(self._call_before_write)
+
+    def _call_before_write(self) -> None:
+        propose, self._before_write = self._before_write, None
+        if propose is not None:
+            propose()
 
     def _refusal(self, proposals: Sequence[bytes]) -> Exception | None:
         if self._failure is not None:
@@ -202,6 +220,7 @@ class RaftGroup:
         """
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         raft = self.raft
+        self._call_before_write()  # the transfer would refuse what was collected
         if self._failure is not None:
             future.set_exception(stopped(self.group_id, self._failure))
         elif raft.transfer_leadership(to, self._context.now_ms()):
@@ -329,6 +348,11 @@ class RaftGroup:
         """Do the writes and sends that the Raft core has pending. Raises DiskError, ApplyError."""
         if self._failure is not None:
             return
+        if (propose := self._before_write) is not None:
+            self._before_write = None
+            self._is_before_write = True
+            propose()
+            self._is_before_write = False
         raft, requests = self.raft, self._requests
         ready = None if self._installing else raft.ready()
         # A change may be complete because it removed this node: that comes before the loss of the leadership.
@@ -375,6 +399,8 @@ class RaftGroup:
         self._failure = failure
         self._leading_term = None
         self._requests.on_stopped(failure)
+        if self._before_write is not None:
+            asyncio.get_running_loop().call_soon(self._call_before_write)  # its proposal fails too
 
     # -- parts of process
 

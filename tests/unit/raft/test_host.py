@@ -67,6 +67,30 @@ class TestOneNode:
         assert asyncio.get_running_loop().time() == 0
 
     @in_virtual_time
+    async def test_a_proposal_before_the_write_is_in_that_write(self):
+        group, machine = await open_one(host_on(new_disk()))
+        await asyncio.sleep(0.01)
+        proposed = []
+        group.before_write(lambda: proposed.append(group.propose(b"a")))
+        assert not proposed
+        await asyncio.sleep(0)
+        assert proposed and group.raft.ready() is None
+        await asyncio.wait_for(proposed[0], 0.001)
+        assert machine.items == [b"a"] and len(proposed) == 1
+
+    @pytest.mark.parametrize("is_stopped_first", [False, True])
+    @in_virtual_time
+    async def test_a_proposal_before_a_write_that_never_comes_fails(self, is_stopped_first):
+        group, _ = await open_one(host := host_on(new_disk()))
+        proposed = []
+        if is_stopped_first:
+            await host.stop()
+        group.before_write(lambda: proposed.append(group.propose(b"a")))
+        await host.stop()
+        await asyncio.sleep(0)
+        assert isinstance(proposed[0].exception(), RaftStoppedError)
+
+    @in_virtual_time
     async def test_a_commit_of_more_than_one_ready_is_applied_without_a_further_input(self):
         group, machine = await open_one(host_on(new_disk()))
         group.raft.config = replace(group.raft.config, apply_bytes_max=1)

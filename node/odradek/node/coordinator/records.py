@@ -1,6 +1,6 @@
 """Encodes and decodes the entries of a coordinator shard's Raft log. A snapshot is one entry.
 
-An entry is a sequence of records that take effect together:
+An entry is a sequence of records that commit together, of one command or of several:
 
     int8 layout (0), then per record: int16 type, int16 version, int32 size, body
 
@@ -56,6 +56,11 @@ def encode_entry_steps(records: Iterable[Message]) -> Steps[bytes]:
         parts.append(_HEADER.pack(record.INFO.key, version, sum(map(len, body))))
         parts.extend(body)
     return b"".join(parts)
+
+
+def join_entries(entries: Iterable[bytes]) -> bytes:
+    """Return one entry with the records of several, in their order."""
+    return bytes((LAYOUT,)) + b"".join([entry[1:] for entry in entries])
 
 
 def encode_pieces(records: Iterable[Message]) -> Iterator[bytes]:

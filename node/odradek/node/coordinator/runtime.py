@@ -9,7 +9,8 @@ Invariants:
     commit, so the client's retry must be harmless.
 3. If the log fails, the leader state is dropped, and rebuilt once all entries in flight are committed. An entry that
     the log merely refuses fails only the requests that wait for it, if the state machine can undo it.
-4. Entries are proposed in the order in which their results were made, even if encoding one yields to the event loop.
+4. Records are proposed in the order in which their results were made, even if encoding some yields to the event loop.
+    The results of one turn of the event loop share an entry, and no result is split between two.
 5. An error that expels a member from its group waits until a quorum has confirmed this leader. One that was replaced
     without knowing it has not seen the members and epochs of its successor.
 
@@ -30,7 +31,13 @@ from typing import Any, Final, TypeVar
 
 from odradek.common.slices import Steps, finish, spawn
 from odradek.node.coordinator.machine import Machine
-from odradek.node.coordinator.records import encode_entry, encode_entry_steps, record_types, replay_entry
+from odradek.node.coordinator.records import (
+    encode_entry,
+    encode_entry_steps,
+    join_entries,
+    record_types,
+    replay_entry,
+)
 from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.coordinator.timers import Timers
 from odradek.node.metadata.delta import MetadataDelta
@@ -63,6 +70,13 @@ EXPELLING: Final = (
     ErrorCode.GROUP_MAX_SIZE_REACHED,
 )
 _CACHED_KEY_LENGTH_MAX: Final = 255
+_ENTRY_RESULTS_MAX: Final = 64
+"""The most results in one entry. All of them are settled and answered without a yield to the event loop."""
+_ENTRY_BYTES: Final = 32 * 1024
+"""An entry of this size takes no further result. A result of this size gets an entry of its own, so that it fails
+alone if it is too large for the log."""
+_APPLIED_AT_ONCE_BYTES: Final = 2048
+"""The leader yields between the results of its own entry after so many bytes."""
 _ANSWERS_AT_ONCE: Final = 8
 """More responses than this are sent with yields to the event loop, because each is encoded and written to a socket."""
 _LONGEST_PAUSE_MS = 600_000
@@ -101,6 +115,10 @@ def _replayer(machines: Sequence[Machine]) -> Callable[[bytes], Steps[None]]:
     return partial(replay_entry, types=types, apply=lambda record: owners[type(record)].apply(record))
 
 
+_Change = tuple[Machine, Result[object], bytes]
+"""A result on its way into the log: the state machine that made it, and its records as an entry of their own."""
+
+
 class Shard:
     """One coordinator shard: applies a Raft log to the group and transaction state machines, and runs commands."""
 
@@ -115,9 +133,11 @@ class Shard:
         self._next_token: Token = 0
         self._due: dict[Token, Deferred[Any]] = {}
         self._load_epoch = 0  # grows when the leader state is built or dropped, which voids older work
-        self._unproposed: deque[tuple[Machine, Result[object]]] = deque()
+        self._unencoded: deque[tuple[Machine, Result[object]]] = deque()
+        self._next_entry: list[_Change] = []
+        self._next_entry_bytes = 0
         self._in_flight: asyncio.Future[int] | None = None  # the last entry that the log has accepted
-        self._frozen: deque[tuple[bytes, Machine, Result[object]]] = deque()  # entries that need no decoding
+        self._unapplied: deque[tuple[bytes, list[_Change]]] = deque()  # this leader's entries in the log
         self._is_on_deadline = False
         self._reads_until_ms = 0
 
@@ -131,12 +151,22 @@ class Shard:
     # The log's state machine
 
     def apply(self, index: int, data: bytes) -> Steps[None]:
-        if self._frozen and self._frozen[0][0] is data:
-            _, machine, result = self._frozen.popleft()
-            for record in result.records:
-                yield from machine.apply(record) or ()
-        else:
+        if not self._unapplied or self._unapplied[0][0] is not data:
             yield from self._replay(data)
+            return
+        # Go result by result, so that no command finds a small one half applied.
+        _, changes = self._unapplied.popleft()
+        step_bytes = 0
+        for machine, result, encoded in changes:
+            if step_bytes >= _APPLIED_AT_ONCE_BYTES:
+                step_bytes = 0
+                yield
+            step_bytes += len(encoded)
+            if result.is_frozen:
+                for record in result.records:
+                    yield from machine.apply(record) or ()
+            else:
+                yield from self._replay(encoded)
 
     def snapshot(self) -> Iterator[bytes]:
         # Start all snapshots now, not lazily, so that together they have either all records of an entry or none.
@@ -292,9 +322,9 @@ class Shard:
         if not result.records:
             self._settle(machine, result)
         else:
-            self._unproposed.append((machine, result))
-            if len(self._unproposed) == 1:
-                self._begin(self._propose())
+            self._unencoded.append((machine, result))
+            if len(self._unencoded) == 1:
+                self._begin(self._encode())
             self._watch(machine)
 
     def _watch(self, machine: Machine) -> None:
@@ -302,41 +332,70 @@ class Shard:
         if (deadline_ms := machine.next_deadline_ms) is not None and deadline_ms < self.scheduled_ms:
             self._runtime.schedule(self)
 
-    def _propose(self) -> Steps[None]:
-        assert self.log is not None
-        while self._unproposed:
-            machine, result = self._unproposed[0]
+    def _encode(self) -> Steps[None]:
+        """Encode the waiting results in their order, and add them to the next entry."""
+        epoch = self._load_epoch
+        while True:
+            machine, result = self._unencoded[0]
             try:
-                committed = self.log.propose(data := (yield from encode_entry_steps(result.records)))
+                encoded = yield from encode_entry_steps(result.records)
             except EncodeError as error:
-                committed = asyncio.get_running_loop().create_future()
-                committed.set_exception(ProposalTooLargeError(str(error)))
-            on_proposed = partial(self._on_proposed, machine, result, epoch := self._load_epoch)
-            if committed.done() and committed.exception():
-                on_proposed(committed)  # at once, because the next entry may depend on this refused one
-                if epoch != self._load_epoch:
-                    return
+                self._on_refused([(machine, result, b"")], ProposalTooLargeError(str(error)))
             else:
-                self._in_flight = committed
-                if result.is_frozen:
-                    self._frozen.append((data, machine, result))
-                committed.add_done_callback(on_proposed)
-            self._unproposed.popleft()
-            if self._unproposed:
-                yield
+                self._add_to_entry((machine, result, encoded), len(encoded))
+            if epoch != self._load_epoch:
+                return
+            self._unencoded.popleft()
+            if not self._unencoded:
+                return
+            yield
 
-    def _on_proposed(
-        self, machine: Machine, result: Result[object], epoch: int, future: asyncio.Future[int]
-    ) -> None:
-        error = None if future.cancelled() else future.exception()
-        if epoch != self._load_epoch:
-            return  # the requests of that epoch have all been answered
-        if error is None and not future.cancelled():
-            self._settle(machine, result)
-            return
+    def _add_to_entry(self, change: _Change, size: int) -> None:
         assert self.log is not None
-        if self.log.is_leader and error is not None and self._undo_refused(machine, result, error):
+        if size >= _ENTRY_BYTES:
+            epoch = self._load_epoch
+            self._propose()
+            if epoch != self._load_epoch:
+                return
+        if not self._next_entry:
+            self.log.before_write(self._propose)
+        self._next_entry.append(change)
+        self._next_entry_bytes += size
+        if self._next_entry_bytes >= _ENTRY_BYTES or len(self._next_entry) >= _ENTRY_RESULTS_MAX:
+            self._propose()
+
+    def _propose(self) -> None:
+        """Hand the collected results to the log as one entry."""
+        assert self.log is not None
+        changes = self._next_entry
+        if not changes:
             return
+        self._next_entry = []
+        self._next_entry_bytes = 0
+        data = changes[0][2] if len(changes) == 1 else join_entries([encoded for _, _, encoded in changes])
+        committed = self.log.propose(data)
+        if committed.done() and (error := committed.exception()):
+            self._on_refused(changes, error)  # at once, because the next entry may depend on this refused one
+            return
+        self._in_flight = committed
+        self._unapplied.append((data, changes))
+        committed.add_done_callback(partial(self._on_proposed, changes, self._load_epoch))
+
+    def _on_proposed(self, changes: list[_Change], epoch: int, future: asyncio.Future[int]) -> None:
+        error = asyncio.CancelledError() if future.cancelled() else future.exception()
+        if error is None:
+            for machine, result, _ in changes:
+                if epoch == self._load_epoch:  # else the requests of that epoch have all been answered
+                    self._settle(machine, result)
+        elif epoch == self._load_epoch:
+            self._reload_after(error)  # the entry may still commit, so it cannot be undone
+
+    def _on_refused(self, changes: list[_Change], error: BaseException) -> None:
+        assert self.log is not None
+        if not (self.log.is_leader and self._undo_refused(changes, error)):
+            self._reload_after(error)
+
+    def _reload_after(self, error: BaseException) -> None:
         log.warning("coordinator shard %d reloads its groups after an error: %r", self.index, error)
         self.reload()
 
@@ -352,18 +411,26 @@ class Shard:
         if epoch == self._load_epoch and self.log is not None and self.log.is_leader:
             self._lead()
 
-    def _undo_refused(self, machine: Machine, result: Result[object], error: BaseException) -> bool:
+    def _undo_refused(self, changes: list[_Change], error: BaseException) -> bool:
         """Fail only the requests of an entry that the log refused, because it was too large or the queue was full.
-        Returns False if the state machine cannot undo the command."""
+        Returns False if a state machine cannot undo its command."""
         code = ErrorCode.COORDINATOR_NOT_AVAILABLE
         if isinstance(error, ProposalTooLargeError):
             code = ErrorCode.UNKNOWN_SERVER_ERROR
-        follow_up = machine.on_refused(result, code, self._runtime.now())
-        if follow_up is None:
-            return False
+        # Undo all before the first answer, from which a connection may start its next command.
+        follow_ups = []
+        for machine, result, _ in reversed(changes):
+            follow_up = machine.on_refused(result, code, self._runtime.now())
+            if follow_up is None:
+                return False
+            follow_ups.append((machine, follow_up))
         log.warning("coordinator shard %d: a change was rejected: %s", self.index, error)
-        self._answer([(token, code) for token, _ in result.replies])
-        self._execute(machine, follow_up)
+        epoch = self._load_epoch
+        for machine, follow_up in follow_ups:
+            if epoch == self._load_epoch:
+                self._execute(machine, follow_up)
+        if epoch == self._load_epoch:
+            self._answer([(token, code) for _, result, _ in changes for token, _ in result.replies])
         return True
 
     def _settle(self, machine: Machine, result: Result[object]) -> None:
@@ -413,8 +480,10 @@ class Shard:
     def _drop(self) -> None:
         self._load_epoch += 1
         self.is_leading = self._is_on_deadline = False
-        self._unproposed.clear()
-        self._frozen.clear()
+        self._unencoded.clear()
+        self._next_entry = []
+        self._next_entry_bytes = 0
+        self._unapplied.clear()
         for machine in self._machines:
             spawn(step for step in machine.resign())
         self._answer([(token, ErrorCode.NOT_COORDINATOR) for token in self._due])

@@ -6,8 +6,8 @@ only committed offsets (`stored`). While a commit is in flight, neither its grou
 
 Invariant: only a later record (a commit or a tombstone) replaces an offset, so an older commit never wins.
 
-A commit of any size is one Raft entry, so it takes effect as a whole, even across a crash. The cost is that the shard's
-other groups wait while a large commit is applied.
+A commit of any size is in one Raft entry, so it takes effect as a whole, even across a crash. The cost is that
+the shard's other groups wait while a large commit is applied.
 
 Source: KIP-211 (retention), KIP-496 (deletion), KIP-848 (errors of version 9); Kafka 4.3's `OffsetMetadataManager`.
 """

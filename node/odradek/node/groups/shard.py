@@ -352,6 +352,7 @@ class GroupShard(Machine):
                 stored = self.stored.offsets_of(command.group_id)
                 keep_only_missing(prepared.record, stored, self.stored.pending.partitions(command.group_id))
             self._offsets.commit(command, prepared, token, now, out)
+            out.is_frozen = not command.is_restore  # which may add the records of a group
         return out
 
     def end_transaction(

@@ -13,7 +13,7 @@ from tests.unit.raft.raft_cluster import in_virtual_time
 
 from odradek.common.slices import finish
 from odradek.node.coordinator.machine import Machine
-from odradek.node.coordinator.records import encode_entry, encode_pieces
+from odradek.node.coordinator.records import encode_entry, encode_pieces, record_types, replay_entry
 from odradek.node.coordinator.result import Result
 from odradek.node.coordinator.runtime import CoordinatorRuntime, java_hash, shard_of
 from odradek.node.coordinator.timers import Timers
@@ -47,6 +47,8 @@ class MemoryLog:
         self._machine = machine
         self._waiting = []
         self._index = 0
+        self._before_write = None
+        self.entries = []
 
     def propose(self, data):
         future = asyncio.get_running_loop().create_future()
@@ -54,9 +56,20 @@ class MemoryLog:
             future.set_exception(self.refusal)
             return future
         self._waiting.append((data, future))
+        self.entries.append(data)
         if self.auto:
             self.commit()
         return future
+
+    def before_write(self, propose):
+        self._before_write = propose
+        asyncio.get_running_loop().call_soon(self.write)
+
+    def write(self):
+        """End Raft's turn."""
+        propose, self._before_write = self._before_write, None
+        if propose:
+            propose()
 
     def read_index(self, applied):
         self.waits_for_apply = applied
@@ -66,6 +79,7 @@ class MemoryLog:
         return self.asked_ahead
 
     def commit(self):
+        self.write()
         for data, future in self._waiting:
             self._index += 1
             finish(self._machine.apply(self._index, data))
@@ -217,6 +231,70 @@ async def test_an_answer_waits_for_its_records(start):
     assert committed(runtime) == 5
 
 
+def offsets_in(entry):
+    """Return the first offset of each commit in an entry."""
+    records = []
+    finish(replay_entry(entry, record_types(GroupShard.RECORD_TYPES), records.append))
+    return [record.topics[0].partitions[0].offset for record in records]
+
+
+def commit_with(value, metadata, partitions=1):
+    offsets = (OffsetToCommit("t", bytes(16), index, value, -1, metadata) for index in range(partitions))
+    return commit()._replace(offsets=tuple(offsets))
+
+
+async def test_the_commands_of_a_turn_share_an_entry_which_a_follower_applies_alike(start):
+    runtime, log = start()
+    answers = [write(runtime, GroupShard.commit, commit_with(value, "é", 2)) for value in (3, 1)]
+    lock(runtime)
+    answers.append(write(runtime, GroupShard.commit, commit()._replace(group_id="other")))
+    await turn()
+    assert not any(any(answer.value.errors) for answer in answers)
+    (entry,) = log.entries
+    follower = start(lead=False)[0].shard("g")
+    finish(follower.apply(1, entry))
+    assert b"".join(follower.snapshot()) == b"".join(runtime.shard("g").snapshot())
+    offsets = follower.machine(GroupShard).committed_offsets("g")["t"]
+    assert {index: one.offset for index, one in offsets.items()} == {1: 1}
+
+
+async def test_an_entry_has_a_limited_number_of_results(start):
+    runtime, log = start()
+    for value in range(130):
+        write(runtime, GroupShard.commit, commit(value))
+    await turn()
+    assert list(map(offsets_in, log.entries)) == [list(range(64)), list(range(64, 128)), [128, 129]]
+
+
+async def test_an_entry_has_a_limited_size_and_a_large_result_has_its_own(start):
+    runtime, log = start()
+    for value, partitions in enumerate((5, 5, 1, 9, 1)):
+        answer = write(runtime, GroupShard.commit, commit_with(value, "m" * 4000, partitions))
+    await answer.wait()
+    assert list(map(offsets_in, log.entries)) == [[0, 1], [2], [3], [4]]
+
+
+async def test_records_that_cannot_be_encoded_fail_alone(start):
+    runtime, log = start()
+    first, bad, last = (write(runtime, GroupShard.commit, commit(value)) for value in (1, 1 << 70, 3))
+    await turn()
+    assert bad.value is ErrorCode.UNKNOWN_SERVER_ERROR
+    assert first.value == last.value == CommitResult((ErrorCode.NONE,))
+    assert list(map(offsets_in, log.entries)) == [[1, 3]]
+
+
+async def test_all_results_of_a_refused_entry_are_undone_before_the_first_answer(start):
+    runtime, log = start()
+    log.refusal = ProposalQueueFullError("full")
+    answers = [write(runtime, GroupShard.commit, commit(value)) for value in range(3)]
+    commits = runtime.read(GroupShard, "g").groups["g"].commits
+    in_flight = [commits.in_flight]
+    answers[0].then(lambda _: in_flight.append(commits.in_flight))
+    await turn()
+    assert in_flight == [3, 0]
+    assert {answer.value for answer in answers} == {ErrorCode.COORDINATOR_NOT_AVAILABLE}
+
+
 async def test_a_shard_is_loading_until_it_leads_and_belongs_to_whom_its_log_names(start):
     runtime, log = start(lead=False)
     loading = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
@@ -248,10 +326,12 @@ async def test_lost_leadership_answers_everything_and_keeps_what_is_committed(st
     runtime, log = start(auto=False)
     parked = write(runtime, GroupShard.join, join()._replace(group_id="other"))
     proposed = write(runtime, GroupShard.commit, commit())
+    log.write()
+    collected = write(runtime, GroupShard.commit, commit())
     log.lose_leadership()
-    assert parked.value is ErrorCode.NOT_COORDINATOR
-    assert proposed.value is ErrorCode.NOT_COORDINATOR
+    assert {parked.value, proposed.value, collected.value} == {ErrorCode.NOT_COORDINATOR}
     await turn()
+    assert len(log.entries) == 1
     log.is_leader = True
     runtime.state_machines()[0].on_leadership(True, 3)
     assert committed(runtime) is None
@@ -293,6 +373,7 @@ async def test_the_next_leader_takes_over_the_deadlines_of_each_machine(start):
     runtime, log = start()
     await lock(runtime, ttl_ms=60_000, topic="long").wait()
     lock(runtime, ttl_ms=1)
+    log.write()
     log.lose_leadership()
     assert runtime.state_machines()[0].next_deadline_ms is None
     other, _ = start(lead=False, initial_rebalance_delay_ms=60_000)
@@ -347,12 +428,13 @@ async def test_state_that_ran_ahead_of_a_refusing_log_is_made_anew(start):
     runtime, log = start()
     await write(runtime, GroupShard.commit, commit()).wait()
     log.refusal = ProposalQueueFullError("full")
+    neighbour = write(runtime, GroupShard.commit, commit()._replace(group_id="other"))
     answer = await write(runtime, GroupShard.delete_group, DeleteGroup("g")).wait()
-    assert answer is ErrorCode.NOT_COORDINATOR
+    assert answer is neighbour.value is ErrorCode.NOT_COORDINATOR
     log.refusal = None
     await turn()
     shard = runtime.read(GroupShard, "g")
-    assert isinstance(shard, GroupShard) and "g" in shard.groups
+    assert isinstance(shard, GroupShard) and list(shard.groups) == ["g"]
     assert await write(runtime, GroupShard.delete_group, DeleteGroup("g")).wait() is ErrorCode.NONE
 
 
@@ -361,8 +443,9 @@ async def test_state_is_made_anew_only_when_the_entries_in_flight_are_applied(st
     await write(runtime, GroupShard.commit, commit()).wait()
     log.auto = False
     write(runtime, GroupShard.commit, commit()._replace(group_id="late"))
+    log.write()
     log.refusal = ProposalQueueFullError("full")
-    assert write(runtime, GroupShard.delete_group, DeleteGroup("g")).value is ErrorCode.NOT_COORDINATOR
+    assert await write(runtime, GroupShard.delete_group, DeleteGroup("g")).wait() is ErrorCode.NOT_COORDINATOR
     await turn()
     assert runtime.read(GroupShard, "g") is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
     log.commit()
@@ -390,6 +473,7 @@ async def test_machines_see_the_image_and_on_the_leader_its_changes(start):
     runtime.on_image(MetadataDelta(EMPTY_IMAGE), first := MetadataImage(cluster_id="first"))
     assert await lock(runtime, topic="u").wait() is first and committed(runtime) == 5
     runtime.on_image(deletion(), EMPTY_IMAGE)
+    await turn()
     assert committed(runtime) is None
 
 
@@ -436,9 +520,10 @@ async def test_what_commits_around_a_change_of_leadership_is_settled_once(start)
     """The entry is applied, leadership goes and comes back, and only then does the proposal's future call."""
     problems = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: problems.append(context))
-    runtime, _ = start()
+    runtime, log = start()
     machine = runtime.state_machines()[0]
     answer = write(runtime, GroupShard.commit, commit())
+    log.write()
     machine.on_leadership(False, 2)
     machine.on_leadership(True, 3)
     await turn()
@@ -545,6 +630,7 @@ async def test_frozen_records_are_applied_for_their_own_entry_and_without_a_copy
     runtime, log = start(auto=False)
     shard, record = runtime.shard("b"), LockRecord(topic="b", ttl_ms=1)
     shard.write(Locks, frozen, LockRecord(topic="lost", ttl_ms=1))
+    log.write()
     log.lose_leadership()
     log.is_leader = True
     shard.on_leadership(True, 3)

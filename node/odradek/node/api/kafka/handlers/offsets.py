@@ -1,6 +1,6 @@
 """Handles OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete. It resolves topics for `groups/offsets`.
 
-A request is one entry of the shard's log, so it takes effect as a whole or not at all.
+A request is within one entry of the shard's log, so it takes effect as a whole or not at all.
 From version 10 on (TxnOffsetCommit: 6), topics are named by id.
 
 Source: KIP-211, KIP-447, KIP-709, KIP-848; Kafka's `KafkaApis` for topic resolution.
