@@ -71,11 +71,16 @@ JEPSEN += --acknowledged 200000 --rate 1875
 # With the handshakes and logins of all workloads, two slow cores commit no transaction in time.
 JEPSEN_SECURE := --secure --workload queue,groups,transactions,share,amqp --nemesis default --seconds 240
 JEPSEN_SECURE += --at-least all=15,power=4,power-all=2 --acknowledged 40000 --rate 600
+# Six brokers leave the clients less of two cores, so this run has fewer workloads and a lower rate.
+JEPSEN_PROCESSES := --processes 2 --workload queue,groups,transactions,amqp,sqs --nemesis default --seconds 150
+JEPSEN_PROCESSES += --spacing 2-6 --at-least kill-process=8,pause-process=2,power=2 --acknowledged 15000 --rate 450
+JEPSEN_FOR_ARGS = $(if $(filter --secure,$(ARGS)),$(JEPSEN_SECURE),$(if $(filter --processes,$(ARGS)),$(JEPSEN_PROCESSES),$(JEPSEN)))
 
 jepsen: $(VENV)/.installed-test ## inject faults into real nodes, as root (SEED=7, ARGS="--nodes 5")
 	@scripts/jepsen-tools
-	$(PY) -m odradek.jepsen run $(if $(filter --secure,$(ARGS)),$(JEPSEN_SECURE),$(JEPSEN)) $(if $(SEED),--seed $(SEED)) $(ARGS)
+	$(PY) -m odradek.jepsen run $(JEPSEN_FOR_ARGS) $(if $(SEED),--seed $(SEED)) $(ARGS)
 	$(if $(ARGS),,$(PY) -m odradek.jepsen run $(JEPSEN_SECURE) $(if $(SEED),--seed $(SEED)))
+	$(if $(ARGS),,$(PY) -m odradek.jepsen run $(JEPSEN_PROCESSES) $(if $(SEED),--seed $(SEED)))
 
 bench: $(VENV)/.installed-$(if $(filter console,$(SUITE)),browser,test) ## measure beside Apache Kafka (SUITE=cluster): docs/benchmark-method.md
 	$(PY) -m tests.bench $(or $(SUITE),node) $(ARGS)

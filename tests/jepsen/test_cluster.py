@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 from tests.support.waiting import wait_until
 
-from odradek.jepsen.db import leftovers, network
+from odradek.jepsen.db import leftovers, network, proc_files
 from odradek.jepsen.db.capabilities import probe
 from odradek.jepsen.db.cluster import ServerCluster, cluster
 from odradek.jepsen.db.odradek import Odradek
@@ -131,6 +131,52 @@ def test_a_paused_leader_is_not_asked_and_goes_on_afterwards(three: ServerCluste
     three.nodes[leader].resume()
     three.await_in_sync(TOPIC, 3)
     assert three.nodes[leader].pid == before
+
+
+@pytest.fixture(scope="module")
+def supervised(_able: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerCluster]:
+    """One node with two processes."""
+    folder, tag = tmp_path_factory.mktemp("supervised"), _tag("f")
+    with cluster(Odradek(), 1, folder, tag, image_mib=32, processes=2) as nodes:
+        yield nodes
+    assert _left_of(tag, folder) == []
+
+
+def _serving_pid(nodes: ServerCluster, process: int, other_than: int | None = None) -> int:
+    node = nodes.nodes[1]
+    wait_until(lambda: node.pid_of(process) not in (None, other_than), 60, f"process {process} serves")
+    pid = node.pid_of(process)
+    assert pid is not None
+    return pid
+
+
+def test_a_pause_and_a_kill_reach_every_process_of_a_node(supervised: ServerCluster) -> None:
+    supervised.start()
+    node = supervised.nodes[1]
+    assert sorted(supervised.view([])) == [1, 1001]
+    pids = leftovers.processes_in([node.namespace])
+    assert len(pids) == 3
+    node.pause()
+    assert all(map(proc_files.is_stopped, pids))
+    node.resume()
+    assert not any(map(proc_files.is_stopped, pids))
+    node.pause()  # a paused process does not end with its supervisor
+    node.kill()
+    assert leftovers.processes_in([node.namespace]) == []
+
+
+def test_a_restart_of_a_process_is_reported_unless_a_fault_killed_it(supervised: ServerCluster) -> None:
+    supervised.start()
+    node = supervised.nodes[1]
+    first, second = _serving_pid(supervised, 1), _serving_pid(supervised, 1001)
+    assert node.pause_process(1001)
+    assert (proc_files.is_stopped(first), proc_files.is_stopped(second)) == (False, True)
+    assert node.kill_process(1001)
+    restarted = _serving_pid(supervised, 1001, other_than=second)
+    assert (node.pid_of(1), node.ended_by_itself) == (first, ())
+    os.kill(restarted, signal.SIGKILL)
+    wait_until(lambda: bool(node.ended_by_itself), 60, "the supervisor logs the exit")
+    assert [(end.start, end.status) for end in node.ended_by_itself] == [(node.starts, -signal.SIGKILL)]
 
 
 RUN = """

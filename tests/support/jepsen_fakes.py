@@ -24,8 +24,14 @@ class FakeNode:
         self.folder = folder
         self.data = folder / "data"
         self.pid = 1000 + node
+        self.paused = False
+        self.children = []
         self.environment = {}
         self._notes = notes
+
+    @property
+    def pids(self):
+        return [] if self.pid is None else [self.pid, *self.children]
 
     def spawn(self):
         self._notes.append(f"spawn {self.id}")
@@ -40,6 +46,20 @@ class FakeNode:
 
     def resume(self):
         self._notes.append(f"resume {self.id}")
+
+    def pid_of(self, process):
+        return None if self.pid is None else 3000 + process
+
+    def kill_process(self, process):
+        self._notes.append(f"kill process {process}")
+        return self.pid is not None
+
+    def pause_process(self, process):
+        self._notes.append(f"pause process {process}")
+        return self.pid is not None
+
+    def resume_process(self, process):
+        self._notes.append(f"resume process {process}")
 
     def stop(self, timeout_s=30.0):
         self._notes.append(f"stop {self.id}")
@@ -60,10 +80,10 @@ class FakeCluster:
     grpc = ""
     ca = ""
 
-    def __init__(self, size=3, leads=None, folder=Path("/nowhere")):
+    def __init__(self, size=3, leads=None, folder=Path("/nowhere"), processes=1):
         self.notes = []
         self.fakes = {node: FakeNode(node, self.notes, folder / f"node{node}") for node in range(1, size + 1)}
-        self.roles = Roles.of(range(1, size + 1))
+        self.roles = Roles.of(range(1, size + 1), processes=processes)
         self.leads = leads
         self.asked = []
 

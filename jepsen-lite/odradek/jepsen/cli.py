@@ -110,6 +110,7 @@ def _add_run(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> N
         "N",
         "run N nodes only as controllers, and the rest only as brokers; with 0, each node has both roles",
     )
+    add("--processes", 1, "N", "run N processes on each broker, as `odradek start --processes` does")
     add("--workload", "queue", "W,...", _WORKLOAD_HELP)
     add(
         "--nemesis",
@@ -321,6 +322,7 @@ def options_of(given: argparse.Namespace) -> Options:
         folder=folder,
         nodes=given.nodes,
         controllers=given.controllers,
+        processes=given.processes,
         workloads=_workloads(given.workload, given.secure, given.cluster),
         nemeses=tuple(_split(given.nemesis)),
         seconds=given.seconds,

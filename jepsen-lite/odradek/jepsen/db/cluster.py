@@ -1,7 +1,8 @@
 """Sets up, queries and tears down the cluster under test.
 
 However a run ends, `cluster` leaves only the nodes' logs and settings on the machine. Nodes are queried from inside
-their own network namespaces, so network faults and the proxy do not affect these queries.
+their own network namespaces, so network faults and the proxy do not affect these queries. A query goes to a
+process, which is named by its id (see `process_ids`).
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from odradek.jepsen.db import control_groups, leftovers, network, requests
 from odradek.jepsen.db.image import LoopImage
 from odradek.jepsen.db.node import Flavour, ServerNode, await_starts
 from odradek.jepsen.db.odradek import CLIENT, CONTROLLER, GRPC
+from odradek.jepsen.db.process_ids import node_of, port_of
 from odradek.jepsen.db.roles import Roles
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.metadata import MetadataResponse
@@ -48,12 +50,17 @@ class ServerCluster:
     """The cluster under test: its nodes, and the hosts of the clients and of the proxy."""
 
     def __init__(
-        self, flavour: Flavour, net: network.Network, nodes: Mapping[int, ServerNode], controllers: int = 0
+        self,
+        flavour: Flavour,
+        net: network.Network,
+        nodes: Mapping[int, ServerNode],
+        controllers: int = 0,
+        processes: int = 1,
     ) -> None:
         self._flavour = flavour
         self._network = net
         self._nodes = MappingProxyType(dict(nodes))
-        self.roles = Roles.of(list(nodes), controllers)
+        self.roles = Roles.of(list(nodes), controllers, processes)
         self.ca = ""
         """The file with the certificate of the nodes if they are secured: see `run.secured`."""
 
@@ -82,14 +89,18 @@ class ServerCluster:
     @property
     def bootstrap(self) -> str:
         """The addresses of all brokers' CLIENT listeners, as HOST:PORT,..."""
-        return ",".join(f"{self.nodes[node].address}:{self.ports[CLIENT]}" for node in self.roles.brokers)
+        return self._addresses(CLIENT)
 
     @property
     def grpc(self) -> str:
         """The addresses of the gRPC listeners as HOST:PORT,..., or "" if there are none."""
-        if GRPC not in self.ports:
-            return ""
-        return ",".join(f"{self.nodes[node].address}:{self.ports[GRPC]}" for node in self.roles.brokers)
+        return self._addresses(GRPC) if GRPC in self.ports else ""
+
+    def _addresses(self, listener: str) -> str:
+        return ",".join("{}:{}".format(*self._address(broker, listener)) for broker in self.roles.broker_ids)
+
+    def _address(self, process: int, listener: str) -> tuple[str, int]:
+        return self.nodes[node_of(process)].address, port_of(process, self.ports[listener])
 
     # -- actions
 
@@ -146,13 +157,13 @@ class ServerCluster:
         expected: type[requests.M],
         timeout_s: float = _ANSWER_S,
     ) -> requests.M:
-        """Send a Kafka request to one node and return the response. Raises OSError if none arrives in time."""
-        namespace, address = self.nodes[node].namespace, self.address_of(node)
+        """Send a Kafka request to one process and return the response. Raises OSError if none arrives in time."""
+        namespace, address = self.nodes[node_of(node)].namespace, self.address_of(node)
         return requests.ask(namespace, address, message, version, expected, timeout_s, self.ca)
 
     def address_of(self, node: int) -> tuple[str, int]:
-        """Return the address for admin requests to a node."""
-        return self.nodes[node].address, self.ports[CLIENT if node in self.roles.brokers else CONTROLLER]
+        """Return the address for admin requests to a process."""
+        return self._address(node, CLIENT if node in self.roles.broker_ids else CONTROLLER)
 
     def ask_all(
         self,
@@ -169,13 +180,16 @@ class ServerCluster:
                 return self.ask(node, message, version, expected, timeout_s)
             return None
 
-        named = self.roles.brokers if nodes is None else sorted(nodes)
-        asked = [node for node in named if self.nodes[node].pid is not None and not self.nodes[node].paused]
+        named = self.roles.broker_ids if nodes is None else sorted(nodes)
+        asked = [process for process in named if self._runs(node_of(process))]
         if not asked:
             return {}
         with ThreadPoolExecutor(len(asked)) as pool:
             answers = dict(zip(asked, pool.map(one, asked)))
         return {node: answer for node, answer in answers.items() if answer is not None}
+
+    def _runs(self, node: int) -> bool:
+        return self.nodes[node].pid is not None and not self.nodes[node].paused
 
     def starting(self) -> list[int]:
         """Return the controllers whose processes run, but do not listen yet.
@@ -223,7 +237,7 @@ class ServerCluster:
         self, topics: Mapping[str, int], size: int
     ) -> Mapping[int, Mapping[str, requests.Seen]] | None:
         views = self.view(list(topics))
-        everyone = len(views) == len(self.roles.brokers)
+        everyone = len(views) == len(self.roles.broker_ids)
         return (
             views if everyone and all(requests.all_in_sync(v, topics, size) for v in views.values()) else None
         )
@@ -246,15 +260,16 @@ class ServerCluster:
         self._until(look, deadline, lambda: str(self.view(list(topics))))
 
     def await_serving(self, nodes: Sequence[int] | None = None, timeout_s: float = 60.0) -> None:
-        """Wait until the nodes serve. Raises TimeoutError, at once if one has exited.
+        """Wait until all processes of the nodes serve. Raises TimeoutError, at once if a node has exited.
 
         A node that is only a controller serves when it responds and has caught up with the quorum's log.
         """
-        left = set(self.nodes if nodes is None else nodes)
-        wanted = left & set(self.roles.brokers)
+        named = self.nodes if nodes is None else nodes
+        left = {process for node in named for process in self.roles.ids_on(node)}
+        wanted = left & set(self.roles.broker_ids)
 
         def look() -> bool:
-            ended = [node for node in left if self.nodes[node].pid is None]
+            ended = [node for node in set(map(node_of, left)) if self.nodes[node].pid is None]
             if ended:
                 status = {node: self.nodes[node].exit_status for node in ended}
                 raise TimeoutError(f"nodes do not run (exit status {status})\n{self.log_tails(ended)}")
@@ -279,7 +294,7 @@ class ServerCluster:
         )
 
     def log_tails(self, nodes: Iterable[int] | None = None, size: int = 2000) -> str:
-        chosen = self.nodes if nodes is None else sorted(nodes)
+        chosen = self.nodes if nodes is None else sorted(set(map(node_of, nodes)))
         return "\n".join(f"-- node {node}\n{self.nodes[node].log_tail(size)}" for node in chosen)
 
     def _until(self, look: Callable[[], bool], deadline: float, what: Callable[[], str]) -> None:
@@ -293,14 +308,20 @@ class ServerCluster:
             for node in self.roles.brokers:
                 if time.monotonic() > deadline:
                     raise TimeoutError(f"{what}: no answer that counts")
-                if self.nodes[node].pid is not None and not self.nodes[node].paused:
+                if self._runs(node):
                     yield node
             time.sleep(_POLL_S)
 
 
 @contextlib.contextmanager
 def cluster(
-    flavour: Flavour, nodes: int, folder: Path, tag: str, image_mib: int = 128, controllers: int = 0
+    flavour: Flavour,
+    nodes: int,
+    folder: Path,
+    tag: str,
+    image_mib: int = 128,
+    controllers: int = 0,
+    processes: int = 1,
 ) -> Iterator[ServerCluster]:
     """Set up a cluster in `folder`/node<id> without starting it, and tear it down on exit.
 
@@ -313,10 +334,10 @@ def cluster(
             for node, host in net.nodes.items():
                 own = folder.resolve() / f"node{node}"
                 image = LoopImage(own / leftovers.IMAGE, own / leftovers.MOUNT_POINT, image_mib)
-                made.append(ServerNode(node, host, own, image, flavour, addresses, controllers))
+                made.append(ServerNode(node, host, own, image, flavour, addresses, controllers, processes))
                 image.create()
                 image.mount()
-            yield ServerCluster(flavour, net, {node.id: node for node in made}, controllers)
+            yield ServerCluster(flavour, net, {node.id: node for node in made}, controllers, processes)
         finally:
             with leftovers.uninterrupted():
                 await_starts()

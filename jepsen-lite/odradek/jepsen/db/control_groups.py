@@ -9,6 +9,7 @@ import contextlib
 import os
 import re
 import time
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 _OURS = re.compile(r"(?:odradek-jepsen|odk-probe)-(\d+)(?:-.*)?")
@@ -46,6 +47,20 @@ def members(group: Path) -> list[str]:
     with contextlib.suppress(FileNotFoundError):
         return (group / "cgroup.procs").read_text().split()
     return []
+
+
+def move_into(group: Path, pids: Callable[[], Sequence[int]]) -> bool:
+    """Move the processes that `pids` lists into a group, and return whether there were any. Raises OSError.
+
+    The list is read twice, because a process may start another before it is moved.
+    """
+    has_moved = False
+    for _ in range(2):
+        for pid in pids():
+            with contextlib.suppress(ProcessLookupError):
+                (group / "cgroup.procs").write_text(str(pid))
+                has_moved = True
+    return has_moved
 
 
 def remove(group: Path) -> None:

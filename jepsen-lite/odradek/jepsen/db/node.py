@@ -3,6 +3,8 @@
 * The started process execs the server, so its id is the server's. It gets SIGKILL when the run dies.
 * It leads its own process group, so Ctrl-C at the terminal does not reach it, and a kill reaches its children.
 * An exit that neither `kill` nor `stop` caused is remembered across restarts.
+* With several processes, the server is their supervisor. They have sessions of their own, so each gets its own signal.
+  They end with the supervisor, except for a paused one, which `leftovers.sweep` finds.
 * It does not start unless its image is mounted, because its data would land on the host's disk.
 """
 
@@ -15,11 +17,13 @@ import signal
 import subprocess
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
+from odradek.jepsen.db import proc_files, supervisor_log
 from odradek.jepsen.db.image import LoopImage
 from odradek.jepsen.db.network import Host, entering
 from odradek.jepsen.db.roles import Roles
@@ -74,21 +78,23 @@ class ServerNode:
         flavour: Flavour,
         addresses: Mapping[int, str],
         controllers: int = 0,
+        processes: int = 1,
     ) -> None:
         self._id = node
         self._host = host
         self._folder = folder
         self._image = image
         self._flavour = flavour
-        self._properties = flavour.properties(
-            node, addresses, Roles.of(list(addresses), controllers), self.data
-        )
+        roles = Roles.of(list(addresses), controllers, processes)
+        self._process_ids = roles.ids_on(node)
+        self._properties = flavour.properties(node, addresses, roles, self.data)
         self._environment: dict[str, str | None] = {}
         self._process: subprocess.Popen[bytes] | None = None
         self._lock = threading.RLock()
         self._noticing = threading.Lock()
         self._accounted: subprocess.Popen[bytes] | None = None  # its exit is intended or recorded
         self._ended: list[Ended] = []
+        self._kills: Counter[tuple[int, int]] = Counter()  # of single processes, by start and id
         self.starts = 0
         #: The numbers of the starts whose process ignored `stop`, although not paused, and had to be killed.
         self.deaf: list[int] = []
@@ -138,11 +144,37 @@ class ServerNode:
         return None
 
     @property
+    def pids(self) -> list[int]:
+        """The ids of the server process and of those that it supervises, or [] if it is not running."""
+        pid = self.pid
+        return [] if pid is None else [pid, *self._supervised()]
+
+    @property
+    def _is_supervisor(self) -> bool:
+        return len(self._process_ids) > 1
+
+    def _supervised(self) -> list[int]:
+        pid = self.pid
+        return proc_files.children_of(pid) if pid is not None and self._is_supervisor else []
+
+    @property
     def ended_by_itself(self) -> Sequence[Ended]:
-        """The exits that neither `kill` nor `stop` caused, in order."""
+        """The exits that the harness did not cause: of the server, and then of the processes that it restarted."""
         if self._process is not None:
             self._notice(self._process)
-        return tuple(self._ended)
+        return (*self._ended, *self._restarted_unasked())
+
+    def _restarted_unasked(self) -> list[Ended]:
+        if not self._is_supervisor or not self.starts:
+            return []
+        kills = self._kills.copy()
+        unasked = []
+        for one in supervisor_log.exits(self.log.read_text(errors="replace")):
+            if one.status == -signal.SIGKILL and kills[one.start, one.process]:
+                kills[one.start, one.process] -= 1
+            else:
+                unasked.append(Ended(one.start, one.status, one.line))
+        return unasked
 
     def _notice(self, process: subprocess.Popen[bytes]) -> None:
         # A separate lock, so that a status query does not wait for a slow `stop`.
@@ -175,7 +207,7 @@ class ServerNode:
     def paused(self) -> bool:
         """Whether the process is stopped by a signal, whoever sent it."""
         pid = self.pid
-        return pid is not None and _stands(Path(f"/proc/{pid}/stat"))
+        return pid is not None and proc_files.is_stopped(pid)
 
     def log_tail(self, size: int = 3000) -> str:
         with contextlib.suppress(FileNotFoundError), self.log.open("rb") as log:
@@ -206,9 +238,8 @@ class ServerNode:
             command = self._flavour.command(config, self.data)
             self.starts += 1
             with self.log.open("ab") as log:
-                log.write(
-                    f"-- start {self.starts} at {time.monotonic_ns()} ns: {' '.join(command)}\n".encode()
-                )
+                heading = f"{supervisor_log.START}{self.starts} at {time.monotonic_ns()} ns"
+                log.write(f"{heading}: {' '.join(command)}\n".encode())
                 log.flush()
                 _starter.submit(self._start, command, log.fileno()).result()
 
@@ -228,26 +259,78 @@ class ServerNode:
         """Send SIGKILL and wait for the exit. This works on a paused process too."""
         with self._lock:
             if self._ends_now():
+                self._kill_supervised()
                 self._signal(signal.SIGKILL, whole_group=True)
             if self._process is not None:
                 self._process.wait()
 
+    def _kill_supervised(self) -> None:
+        if not self._is_supervisor:
+            return
+        self._pause_server()  # so that it restarts none
+        children = self._supervised()
+        _send(children, signal.SIGKILL)
+        while not all(map(proc_files.has_exited, children)):
+            time.sleep(_POLL_S)
+
     def pause(self) -> None:
         """Send SIGSTOP and wait until all threads have stopped. Raises TimeoutError after 10 s."""
         with self._lock:
-            if not self._signal(signal.SIGSTOP):
-                return
-            assert self._process is not None
-            tasks = Path(f"/proc/{self._process.pid}/task")
-            deadline = time.monotonic() + _STAND_S
-            while self.pid is not None and not all(_stands(task / "stat") for task in _entries(tasks)):
-                if time.monotonic() > deadline:
-                    raise TimeoutError(f"node {self._id} did not stop on SIGSTOP within {_STAND_S} s")
-                time.sleep(_POLL_S)
+            self._pause_server()  # first, so that it starts no process that would be missed
+            self._pause_all(self._supervised())
+
+    def _pause_server(self) -> None:
+        if (pid := self.pid) is not None:
+            self._pause_all([pid])
+
+    def _pause_all(self, pids: Sequence[int]) -> None:
+        _send(pids, signal.SIGSTOP)
+        deadline = time.monotonic() + _STAND_S
+        while not all(map(proc_files.is_stopped, pids)):
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"node {self._id} did not stop on SIGSTOP within {_STAND_S} s")
+            time.sleep(_POLL_S)
 
     def resume(self) -> None:
         with self._lock:
-            self._signal(signal.SIGCONT)
+            _send(self.pids, signal.SIGCONT)
+
+    def pid_of(self, process: int) -> int | None:
+        """Return the pid of the supervised process with this id, or None unless it serves.
+
+        The result is also None until all have served once, because until then the supervisor ends with any of them.
+        """
+        supervisor = self.pid
+        if supervisor is None:
+            return None
+        pids = supervisor_log.pids(self.log.read_text(errors="replace"))
+        if len(pids) < len(self._process_ids):
+            return None
+        pid = pids[process]
+        return pid if proc_files.parent_of(pid) == supervisor and not proc_files.has_exited(pid) else None
+
+    def kill_process(self, process: int) -> bool:
+        """Send SIGKILL to one process, which the supervisor then restarts. Return False if `pid_of` finds none."""
+        with self._lock:
+            if (pid := self.pid_of(process)) is None:
+                return False
+            self._kills[self.starts, process] += 1
+            _send([pid], signal.SIGKILL)
+            return True
+
+    def pause_process(self, process: int) -> bool:
+        """Do what `pause` does to one process. Return False if `pid_of` finds none."""
+        with self._lock:
+            if (pid := self.pid_of(process)) is None:
+                return False
+            self._pause_all([pid])
+            return True
+
+    def resume_process(self, process: int) -> None:
+        """Resume one process, unless the whole node is paused."""
+        with self._lock:
+            if (pid := self.pid_of(process)) is not None and not self.paused:
+                _send([pid], signal.SIGCONT)
 
     def stop(self, timeout_s: float = 30.0) -> None:
         """Send SIGTERM and wait. After the timeout, kill the process, and list it in `deaf` unless it was paused."""
@@ -284,20 +367,7 @@ def environment(inherited: Mapping[str, str], own: Mapping[str, str | None]) -> 
     return {name: value for name, value in merged.items() if value is not None}
 
 
-def _entries(folder: Path) -> list[Path]:
-    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-        return list(folder.iterdir())
-    return []
-
-
-def _stands(stat: Path) -> bool:
-    """Return whether the thread with this stat file is stopped or has exited."""
-    try:
-        return stands(stat.read_text())
-    except (FileNotFoundError, ProcessLookupError):
-        return True
-
-
-def stands(stat: str) -> bool:
-    """Return whether the text of /proc/PID/stat shows a process that is stopped or has exited."""
-    return stat.rpartition(") ")[2][0] in "TZX"
+def _send(pids: Iterable[int], number: signal.Signals) -> None:
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from odradek.jepsen.db.process_ids import port_of
 from odradek.jepsen.db.roles import Roles
 
 CLIENT, INTERNAL, CONTROLLER, GRPC, HTTP = "CLIENT", "INTERNAL", "CONTROLLER", "GRPC", "HTTP"
@@ -30,6 +31,13 @@ GROUP_SETTINGS: Mapping[str, str] = {
 
 def has_listener(roles: Roles, node: int, listener: str) -> bool:
     return node in (roles.controllers if listener == CONTROLLER else roles.brokers)
+
+
+def ports_on(roles: Roles, node: int, listener: str, port: int) -> dict[int, int]:
+    """Return the ports of a node's listener by the id of their process. A port that all share counts as the first's."""
+    if listener in (CONTROLLER, AMQP_LISTENER, AWS_LISTENER):
+        return {node: port}
+    return {process: port_of(process, port) for process in roles.ids_on(node)}
 
 
 def common_properties(node: int, addresses: Mapping[int, str], roles: Roles, data: Path) -> dict[str, str]:
@@ -92,6 +100,8 @@ class Odradek:
             own["odradek.amqp.listener"] = f"{addresses[node]}:{AMQP_PORT}"
         if AWS_LISTENER in self.ports:
             own["odradek.aws.listener"] = f"{addresses[node]}:{AWS_PORT}"
+        if roles.processes > 1:
+            own["odradek.processes"] = str(roles.processes)
         return common_properties(node, addresses, roles, data) | (own if node in roles.brokers else {})
 
     def command(self, config: Path, data: Path) -> Sequence[str]:

@@ -1,4 +1,4 @@
-"""CPU starvation: a cgroup quota on a node's process, or busy loops (burners) that compete with all nodes.
+"""CPU starvation: a cgroup quota on a node's processes together, or busy loops (burners) that compete with all nodes.
 
 Healing moves a throttled process back and removes its group, even if the process has died. Burners exit by themselves
 if they are never stopped.
@@ -20,7 +20,7 @@ from random import Random
 from typing import Final, NamedTuple
 
 from odradek.jepsen.db.cluster import ServerCluster
-from odradek.jepsen.db.control_groups import cgroup_folder, group_name, group_of, members, remove
+from odradek.jepsen.db.control_groups import cgroup_folder, group_name, group_of, members, move_into, remove
 from odradek.jepsen.nemesis.targets import Target, told
 
 _PERIOD_US = 100_000
@@ -73,7 +73,7 @@ class Cpu:
         self._random = random
         self._target = target
         self._where = where or hierarchy()
-        self._throttled: list[tuple[int, Path, Path]] = []  # pid, its group, the group where it was
+        self._throttled: list[tuple[Path, Path]] = []  # a node's group, and the group where it was
         self._burners: list[subprocess.Popen[bytes]] = []
 
     def start(self) -> Mapping[str, object]:
@@ -102,14 +102,10 @@ class Cpu:
                 (where.root / "cgroup.subtree_control").write_text("+cpu")
         group = where.root / group_name(f"{self._number}-{node}")
         group.mkdir(exist_ok=True)
-        self._throttled.append((pid, group, before))
+        self._throttled.append((group, before))
         for name, value in where.quota(share).items():
             (group / name).write_text(value)
-        try:
-            (group / "cgroup.procs").write_text(str(pid))
-        except ProcessLookupError:  # killed just now
-            return False
-        return True
+        return move_into(group, lambda: self._cluster.nodes[node].pids)
 
     def stop(self) -> Mapping[str, object]:
         nodes = sorted(self._target.nodes) if self._throttled else sorted(self._cluster.nodes)
@@ -118,12 +114,12 @@ class Cpu:
         for burner in self._burners:
             burner.wait()
         self._burners = []
-        for pid, group, before in self._throttled:
-            if str(pid) in members(group):
+        for group, before in self._throttled:
+            for pid in members(group):
                 # An earlier fault on this node may have removed that group. Then `remove` moves the process.
                 with contextlib.suppress(ProcessLookupError, FileNotFoundError):
-                    (before / "cgroup.procs").write_text(str(pid))
+                    (before / "cgroup.procs").write_text(pid)
         while self._throttled:  # after an error, the next stop removes the rest
-            remove(self._throttled[-1][1])
+            remove(self._throttled[-1][0])
             self._throttled.pop()
         return {"nodes": nodes}

@@ -15,7 +15,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from odradek.jepsen.db.cluster import ServerCluster
-from odradek.jepsen.db.odradek import has_listener
+from odradek.jepsen.db.odradek import has_listener, ports_on
+from odradek.jepsen.db.process_ids import node_of, port_of
 from odradek.jepsen.proxy.behaviour import Behaviour
 from odradek.jepsen.proxy.controller import Proxy
 
@@ -25,7 +26,7 @@ _STANDING: Final = "standing"
 
 
 class Link(NamedTuple):
-    """The connections from one node (or CLIENTS) to one listener of a node."""
+    """The connections from one node (or CLIENTS) to one listener of a process, whose id is `node`."""
 
     dialler: int
     node: int
@@ -92,7 +93,8 @@ def links_to(
             by_clients = listener in ("CLIENT", "GRPC", "AMQP", "AWS")
             peers = cluster.roles.brokers if listener == "INTERNAL" else sorted(cluster.nodes)
             diallers = [CLIENTS] if by_clients else [other for other in peers if other != node]
-            found += [Link(one, node, listener) for one in diallers if dialler in (None, one)]
+            for process in ports_on(cluster.roles, node, listener, cluster.ports[listener]):
+                found += [Link(one, process, listener) for one in diallers if dialler in (None, one)]
     return found
 
 
@@ -234,7 +236,8 @@ class Diversions:
         return self._proxy.close(str(link), deliver=deliver)
 
     def _target(self, link: Link) -> tuple[str, int]:
-        return self._cluster.nodes[link.node].address, self._cluster.ports[link.listener]
+        address = self._cluster.nodes[node_of(link.node)].address
+        return address, port_of(link.node, self._cluster.ports[link.listener])
 
     def _namespace(self, link: Link) -> str:
         host = self._cluster.clients if link.dialler == CLIENTS else self._cluster.nodes[link.dialler]

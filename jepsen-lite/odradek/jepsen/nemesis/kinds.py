@@ -33,6 +33,7 @@ class Kind(NamedTuple):
     `alone`: no other fault runs at the same time.
     `only`: it has an effect only on nodes with this role.
     `reads_frames`: the proxy must parse Kafka's requests, which it cannot do through TLS.
+    `hits_process`: it hits one of a node's processes, so the nodes must have several.
     """
 
     name: str
@@ -46,6 +47,7 @@ class Kind(NamedTuple):
     alone: bool = False
     only: Literal["brokers", "controllers"] | None = None
     reads_frames: bool = False
+    hits_process: bool = False
 
 
 class UnknownKindError(ValueError):
@@ -64,6 +66,10 @@ def _corrupting(name: str) -> Kind:
     return Kind(name, ("disk", "corruption"), ("one",), (0.2, 5), takes=True, damages=True, empties=True)
 
 
+def _of_process(name: str, aims: tuple[Aim, ...], hold: tuple[float, float], *, takes: bool) -> Kind:
+    return Kind(name, ("process",), aims, hold, takes=takes, only="brokers", hits_process=True)
+
+
 def _sick(name: str, needs: frozenset[str] = _NETWORK, only: Literal["brokers"] | None = None) -> Kind:
     hold = (SICK_HOLD_S, SICK_HOLD_S)
     return Kind(name, (SICK,), ("leader", "controller"), hold, needs, alone=True, only=only)
@@ -75,6 +81,8 @@ KINDS: Final[dict[str, Kind]] = {
         Kind("kill", ("process",), (*_ONE_OR_FOUND, "minority", "all"), (0.2, 10), takes=True),
         Kind("pause", ("process",), (*_ONE_OR_FOUND, "minority"), (0.1, 15)),
         Kind("pause-kill", ("process", "composite"), ("order",), (1, 8), takes=True),
+        _of_process("kill-process", (*_ONE_OR_FOUND, "some"), (1, 3), takes=True),
+        _of_process("pause-process", _ONE_OR_FOUND, (0.1, 15), takes=False),
         Kind("partition-one", ("partition",), _ONE_OR_FOUND, (1, 20), _NETWORK),
         Kind("partition-halves", ("partition",), ("half",), (1, 20), _NETWORK),
         Kind("partition-ring", ("partition",), ("order",), (1, 20), _NETWORK),

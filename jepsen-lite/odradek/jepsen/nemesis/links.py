@@ -8,6 +8,7 @@ from random import Random
 from typing import Final
 
 from odradek.jepsen.db.cluster import ServerCluster
+from odradek.jepsen.db.process_ids import node_of
 from odradek.jepsen.nemesis.diversions import Diversions, Link, links_to
 from odradek.jepsen.nemesis.targets import Target
 from odradek.jepsen.proxy.behaviour import Behaviour, Hold, Pace, Replay, same
@@ -83,7 +84,7 @@ class _Fault:
         got = self._diversions.divert(self._number, wanted)
         behaviours = {str(link): brief(wanted[link]) for link in got}
         return {
-            "nodes": sorted({link.node for link in got}),
+            "nodes": sorted({node_of(link.node) for link in got}),
             "links": behaviours,
             "refused": len(wanted) - len(got),
             **({} if got else {"did": False}),
@@ -197,7 +198,7 @@ class RequestDelayed(_Fault):
         apis, listener = DELAYED[case]
         links = links_to(self._cluster, struck, [listener])
         if case == "replica-fetch":  # more at once would be an outage, which other faults are for
-            leader = self._target._replace(aim="leader").found(self._cluster, random)
+            leader = self._target._replace(aim="leader").processes(self._cluster, random)
             led = [link for link in links if link.node in leader]
             links = self._some(led or links, 1)
         chance = random.uniform(0.05, 1.0)

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from random import Random
 
+from odradek.jepsen.db.process_ids import node_of
 from odradek.jepsen.db.requests import Seen
 from odradek.jepsen.nemesis.administration import Administration, Quorum
 from odradek.jepsen.nemesis.targets import Target
@@ -216,13 +217,16 @@ def topics_of(keys: Sequence[str]) -> list[str]:
     return sorted({key.rpartition("/")[0] for key in keys})
 
 
-def other_replicas(random: Random, replicas: Sequence[int], nodes: Sequence[int]) -> list[int]:
-    """Draw a different replica list of the same length, unless there is only one node."""
-    if len(nodes) < 2:
+def other_replicas(random: Random, replicas: Sequence[int], brokers: Sequence[int]) -> list[int]:
+    """Draw a different replica list of the same length, with at most one process of each node, if there is one."""
+    nodes = set(map(node_of, brokers))
+    if len(brokers) < 2:
         return list(replicas)
     while True:
-        chosen = random.sample(list(nodes), len(replicas))
-        if chosen != list(replicas):
+        chosen = random.sample(list(brokers), len(replicas))
+        # A partition that is being moved may have more replicas than there are nodes.
+        is_spread = len(set(map(node_of, chosen))) == min(len(chosen), len(nodes))
+        if is_spread and chosen != list(replicas):
             return chosen
 
 

@@ -15,6 +15,7 @@ from random import Random
 from typing import Final, NamedTuple
 
 from odradek.jepsen.db.cluster import ServerCluster
+from odradek.jepsen.db.odradek import ports_on
 from odradek.jepsen.nemesis.diversions import Enter, removal
 from odradek.jepsen.nemesis.targets import Target, told
 
@@ -126,7 +127,7 @@ class Partition:
     def start(self) -> Mapping[str, object]:
         struck = self._target.found(self._cluster, self._random)
         cuts = cuts_of(self._kind, struck, sorted(self._cluster.nodes), self._random)
-        ports = self._broker_ports() if self._kind == "partition-brokers" else []
+        ports = self._ports_of(BROKER_LISTENERS) if self._kind == "partition-brokers" else []
         self._drop(cuts, ports)
         down = cut_off(cuts, sorted(self._cluster.nodes))
         did = told(self._cluster, down)
@@ -163,8 +164,15 @@ class Partition:
         clients = self._cluster.clients
         return {**nodes, CLIENTS: Place(clients.namespace, clients.address)}
 
-    def _broker_ports(self) -> list[int]:
-        return [self._cluster.ports[name] for name in BROKER_LISTENERS if name in self._cluster.ports]
+    def _ports_of(self, listeners: Collection[str]) -> list[int]:
+        """Return the ports of these listeners in all processes of a broker."""
+        roles = self._cluster.roles
+        return [
+            port
+            for name, first_port in self._cluster.ports.items()
+            if name in listeners
+            for port in ports_on(roles, roles.brokers[0], name, first_port).values()
+        ]
 
 
 def cuts_of(kind: str, struck: Sequence[int], nodes: Sequence[int], random: Random) -> set[Cut]:

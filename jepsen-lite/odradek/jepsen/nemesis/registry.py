@@ -20,7 +20,7 @@ from odradek.jepsen.nemesis.cpu import Cpu
 from odradek.jepsen.nemesis.diversions import Diversions, Enter
 from odradek.jepsen.nemesis.kinds import GROUPS, KINDS, Kind, UnknownKindError, resolve
 from odradek.jepsen.nemesis.membership import LeaderMove, Membership, Reassign
-from odradek.jepsen.nemesis.processes import Kill, Pause
+from odradek.jepsen.nemesis.processes import Kill, KillProcess, Pause, PauseProcess
 from odradek.jepsen.nemesis.schedule import Step
 from odradek.jepsen.nemesis.sickness import SickDisk, SickNetwork
 from odradek.jepsen.nemesis.targets import Target, minority
@@ -154,6 +154,8 @@ def _partition_kill(order: _Order) -> Nemesis:
 _FACTORIES: Final[dict[str, Callable[[_Order], Nemesis]]] = {
     "kill": lambda order: Kill(order.cluster, order.random, order.target),
     "pause": lambda order: Pause(order.cluster, order.random, order.target),
+    "kill-process": lambda order: KillProcess(order.cluster, order.random, order.target),
+    "pause-process": lambda order: PauseProcess(order.cluster, order.random, order.target),
     "pause-kill": _pause_kill,
     "pause-power-cut": _pause_power_cut,
     "partition-kill": _partition_kill,
@@ -183,7 +185,7 @@ _FACTORIES: Final[dict[str, Callable[[_Order], Nemesis]]] = {
     "cpu": lambda order: Cpu(order.step.number, order.cluster, order.random, order.target),
     "membership": lambda order: Membership(order.administration, order.target),
     "reassign": lambda order: Reassign(
-        order.administration, order.random, order.scene.keys, order.cluster.roles.brokers
+        order.administration, order.random, order.scene.keys, order.cluster.roles.broker_ids
     ),
     "leader-move": lambda order: LeaderMove(order.administration, order.random, order.scene.keys),
     "client-crash": lambda order: ClientCrash(order.workers, order.random),

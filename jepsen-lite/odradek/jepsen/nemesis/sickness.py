@@ -30,7 +30,7 @@ class SickNetwork(Partition):
         cuts = self._cuts_around(node)
         if self._kind == "sick-port":
             # Only the destination port, so that the node's own connections to the others keep working.
-            self._drop(cuts, [self._cluster.ports[INTERNAL]], ends=("dport",))
+            self._drop(cuts, self._ports_of([INTERNAL]), ends=("dport",))
         else:
             self._drop(cuts)
         return {"nodes": [node], "aim": self._target.aim, "cuts": [list(cut) for cut in sorted(cuts)]}
@@ -89,7 +89,7 @@ class SickDisk:
             (group / "io.max").write_text(f"{disk} wiops={WRITES_PER_S}")
         else:
             (group / "blkio.throttle.write_iops_device").write_text(f"{disk} {WRITES_PER_S}")
-        (group / "cgroup.procs").write_text(str(node.pid))
+        control_groups.move_into(group, lambda: node.pids)
         return {"nodes": self._struck, "aim": self._target.aim, "writes_per_s": WRITES_PER_S}
 
     def stop(self) -> Mapping[str, object]:

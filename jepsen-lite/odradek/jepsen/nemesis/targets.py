@@ -7,6 +7,7 @@ from random import Random
 from typing import NamedTuple
 
 from odradek.jepsen.db.cluster import ServerCluster
+from odradek.jepsen.db.process_ids import node_of
 from odradek.jepsen.nemesis.kinds import Aim
 
 
@@ -19,12 +20,20 @@ class Target(NamedTuple):
 
     def found(self, cluster: ServerCluster, random: Random) -> tuple[int, ...]:
         """Return the target nodes as of now, or the planned ones if no leader is known."""
-        node = None
+        leader = self._leader(cluster, random)
+        return self.nodes if leader is None else (node_of(leader),)
+
+    def processes(self, cluster: ServerCluster, random: Random) -> tuple[int, ...]:
+        """Return the id of one process of each target node: the leader if the aim has one, or else any."""
+        leader = self._leader(cluster, random)
+        if leader is not None:
+            return (leader,)
+        return tuple(random.choice(cluster.roles.ids_on(node)) for node in self.nodes)
+
+    def _leader(self, cluster: ServerCluster, random: Random) -> int | None:
         if self.aim == "leader" and self.keys:
-            node = cluster.leader_of(random.choice(self.keys))
-        elif self.aim == "controller":
-            node = cluster.controller()
-        return self.nodes if node is None else (node,)
+            return cluster.leader_of(random.choice(self.keys))
+        return cluster.controller() if self.aim == "controller" else None
 
 
 def told(cluster: ServerCluster, down: Collection[int], **more: object) -> Mapping[str, object]:

@@ -21,6 +21,7 @@ from odradek.jepsen.db.image import quiet_writeback
 from odradek.jepsen.db.kafka import Kafka
 from odradek.jepsen.db.node import Flavour, ServerNode
 from odradek.jepsen.db.odradek import Odradek
+from odradek.jepsen.db.process_ids import data_of
 from odradek.jepsen.history import NEMESIS
 from odradek.jepsen.nemesis import clocks
 from odradek.jepsen.nemesis.kinds import GROUPS
@@ -126,6 +127,7 @@ class Run:
                 tag,
                 options.image_mib,
                 options.controllers,
+                options.processes,
             ) as nodes,
             prepared(nodes, self._steps, options.seed, loses_answers=self._loses_answers) as (
                 build,
@@ -394,7 +396,7 @@ class Run:
             self._trouble(GAVE_UP, f"no node knows the ISR of {', '.join(unseen)}")
 
     def _read_replicas(self, nodes: Mapping[int, ServerNode]) -> None:
-        """Read the logs of the stopped nodes. An unreadable node becomes a trouble of the run."""
+        """Read the logs of all processes of the stopped nodes. An unreadable node becomes a trouble of the run."""
         read: dict[int, Mapping[str, Replica]] = {}
         for number, node in nodes.items():
             if not node.image.mounted:
@@ -403,7 +405,8 @@ class Run:
                 )
                 continue
             try:
-                read[number] = read_node(node.data, self.recorded.keys)
+                for process in self._options.roles.ids_on(number):
+                    read[process] = read_node(data_of(process, node.data), self.recorded.keys)
             except OSError as error:
                 self._trouble(GAVE_UP, f"the replicas of node {number} cannot be read: {error}")
         self.recorded.replicas = read

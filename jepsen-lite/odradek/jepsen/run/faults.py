@@ -15,7 +15,7 @@ from odradek.jepsen.ports import Nemesis
 from odradek.jepsen.run.journal import Journal
 
 _HEALED_AGAIN = 2
-_SHOWN = ("worker", "share", "burners")
+_SHOWN = ("processes", "worker", "share", "burners")
 _DAMAGING = frozenset({*GROUPS["disk"], *GROUPS["corruption"]})
 
 

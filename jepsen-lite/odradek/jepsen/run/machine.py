@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from odradek.jepsen.checkers import verdict
 from odradek.jepsen.db.capabilities import Capabilities
-from odradek.jepsen.db.roles import Roles
 from odradek.jepsen.nemesis.kinds import KINDS, SICK, Kind, resolve
 from odradek.jepsen.nemesis.registry import lacking
 from odradek.jepsen.run.options import Options, OptionsError
@@ -50,7 +49,7 @@ def survey(options: Options, found: Capabilities) -> Survey:
     if options.flavour == "kafka" and "kafka" not in found.names:
         raise CannotRun(f"this machine cannot run Apache Kafka: {found.detail('kafka')}")
     unreadable = _unreadable(options)
-    kinds = [kind for kind in resolve(options.nemeses) if kind.name not in unreadable]
+    kinds = [kind for kind in _asked_for(options) if kind.name not in unreadable]
     lacks = lacking(kinds, found.names)
     able = [kind.name for kind in kinds if kind.name not in lacks and _has_place(kind, options)]
     loses_answers = _WITH_LOST_ANSWERS in options.workloads
@@ -70,6 +69,19 @@ def survey(options: Options, found: Capabilities) -> Survey:
         )
     told = [verdict.Capability(one.name, one.present, f"{one.use}: {one.detail}") for one in found.found]
     return Survey(able, told, lines, loses_answers)
+
+
+def _asked_for(options: Options) -> list[Kind]:
+    """Return the kinds of `--nemesis`. A group includes those that hit single processes only if nodes have several.
+
+    Raises OptionsError if such a kind was requested by name for nodes of one process.
+    """
+    if options.processes > 1:
+        return list(resolve(options.nemeses))
+    for name in (*options.nemeses, *options.at_least):
+        if name in KINDS and KINDS[name].hits_process:
+            raise OptionsError(f"the fault {name} needs --processes 2 or more")
+    return [kind for kind in resolve(options.nemeses) if not kind.hits_process]
 
 
 def _unreadable(options: Options) -> list[str]:
@@ -97,7 +109,6 @@ def _has_place(kind: Kind, options: Options) -> bool:
 
 def _can_be_judged(kind: Kind, options: Options) -> bool:
     """Return whether the cluster should survive a sick fault. Kafka does not promise to: it gets one only by name."""
-    roles = Roles.of(range(1, options.nodes + 1), options.controllers)
-    has_three_replicas = all(len(group) >= 3 for group in roles.groups)
+    has_three_replicas = all(len(group) >= 3 for group in options.roles.groups)
     is_named = bool({SICK, kind.name} & {*options.nemeses})
     return has_three_replicas and (options.flavour == "odradek" or is_named)

@@ -6,9 +6,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from odradek.jepsen.db.roles import Roles
 from odradek.jepsen.workloads.spec import ACCESS
 
 MOST_NODES = 7
+MOST_PROCESSES = 8
 FLAVOURS = ("odradek", "kafka")
 
 
@@ -21,6 +23,7 @@ class Options:
     """The options of one run. `seconds` is the time under faults, without set-up, healing and final reads.
 
     The first `controllers` nodes are only controllers and the rest only brokers; with 0, all are both.
+    Each broker runs `processes` processes under a supervisor, unless that is 1.
     `at_least` counts faults that the plan must hold, by kind or group of kinds. `acknowledged` is the number of
     acknowledged records below which a run says "unknown", as an empty history proves nothing. `command` replaces the
     command that starts a node (a planted fault, another build); `properties` are lines for every server.properties,
@@ -31,6 +34,7 @@ class Options:
     folder: Path
     nodes: int = 3
     controllers: int = 0
+    processes: int = 1
     workloads: tuple[str, ...] = ("queue",)
     nemeses: tuple[str, ...] = ("kill",)
     seconds: int = 60
@@ -57,6 +61,7 @@ class Options:
                 f"--controllers {self.controllers}: allowed are 0 to {self.nodes - 1}, because --nodes"
                 f" {self.nodes} counts the controllers and the brokers"
             )
+        self._check_processes()
         if self.seconds < 5:
             raise OptionsError(f"--seconds {self.seconds}: the least is 5")
         if not self.workloads:
@@ -72,3 +77,18 @@ class Options:
             raise OptionsError("--secure cannot be used with --cluster kafka")
         if ACCESS in self.workloads and not self.secure:
             raise OptionsError(f"--workload {ACCESS} needs --secure")
+
+    def _check_processes(self) -> None:
+        if not 1 <= self.processes <= MOST_PROCESSES:
+            raise OptionsError(f"--processes {self.processes}: allowed are 1 to {MOST_PROCESSES}")
+        if self.processes == 1:
+            return
+        if self.flavour != "odradek":
+            raise OptionsError("--processes cannot be used with --cluster kafka")
+        for name in ("odradek.processes", "odradek.processes.port.step"):
+            if name in self.properties:
+                raise OptionsError(f"--set {name} cannot be used with --processes")
+
+    @property
+    def roles(self) -> Roles:
+        return Roles.of(range(1, self.nodes + 1), self.controllers, self.processes)

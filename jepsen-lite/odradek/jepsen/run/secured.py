@@ -18,7 +18,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from odradek.jepsen import logins, wire
 from odradek.jepsen.db.cluster import ServerCluster
 from odradek.jepsen.db.network import sockets_in
-from odradek.jepsen.db.odradek import CONTROLLER, HTTP, INTERNAL, KAFKA_PORTS, has_listener
+from odradek.jepsen.db.odradek import CONTROLLER, HTTP, INTERNAL, KAFKA_PORTS, has_listener, ports_on
+from odradek.jepsen.db.process_ids import node_of
 from odradek.jepsen.workloads import metadata
 from odradek.jepsen.workloads.spec import ACCESS, AMQP, AMQP_EXCHANGE, GUARDED_QUEUE, WorkerSpec
 from odradek.proto.kafka.messages.acls import CreateAclsRequest, CreateAclsResponse
@@ -106,7 +107,7 @@ def admit(cluster: ServerCluster, workers: Sequence[WorkerSpec]) -> None:
     if any(one.error_code for one in created.results) or any(one.error_code for one in altered.results):
         raise OSError(f"the cluster does not store the ACLs and users: {created} {altered}")
     deadline = time.monotonic() + _ANSWER_S
-    for node in cluster.nodes:
+    for node in sorted({*cluster.nodes, *cluster.roles.broker_ids}):
         # Nodes apply changes in their order: one that has the last user has the ACLs too.
         while not all(_logs_in(cluster, node, login) for login in logins.LATER):
             if time.monotonic() > deadline:
@@ -115,7 +116,7 @@ def admit(cluster: ServerCluster, workers: Sequence[WorkerSpec]) -> None:
 
 
 def _logs_in(cluster: ServerCluster, node: int, login: logins.Login) -> bool:
-    with sockets_in(cluster.nodes[node].namespace):
+    with sockets_in(cluster.nodes[node_of(node)].namespace):
         connection = wire.Wire(_ANSWER_S)
     with connection, contextlib.suppress(OSError):
         connection.connect(cluster.address_of(node), cluster.ca, login)
@@ -186,10 +187,11 @@ def _needs(spec: WorkerSpec) -> Iterator[tuple[logins.Login, int, int, str]]:
 
 
 def listeners(cluster: ServerCluster) -> list[tuple[int, str, str, int]]:
-    """Return the node, name, host and port of every listener of every node."""
+    """Return the id, name, host and port of every listener of every process."""
     return [
-        (node.id, name, node.address, port)
+        (process, name, node.address, port)
         for node in cluster.nodes.values()
-        for name, port in {**cluster.ports, HTTP: _HTTP_PORT}.items()
+        for name, first_port in {**cluster.ports, HTTP: _HTTP_PORT}.items()
         if name == HTTP or has_listener(cluster.roles, node.id, name)
+        for process, port in ports_on(cluster.roles, node.id, name, first_port).items()
     ]

@@ -63,7 +63,7 @@ class AmqpClient:
 
     def live(self) -> bool:
         """Use one connection until it ends. Return whether it ended because the client was done with it."""
-        hosts = [address.rpartition(":")[0] for address in self._spec.bootstrap.split(",")]
+        hosts = self._spec.hosts
         host = self._random.choice([one for one in hosts if one != self._failed_host] or hosts)
         op = self._recorder.invoke("amqp-connection", host)
         self._ends_ns = time.monotonic_ns() + self._lives.stay_ns()
@@ -223,7 +223,7 @@ class AmqpDrain(AmqpConsumer):
 
 
 def _declare(spec: WorkerSpec) -> None:
-    host = spec.bootstrap.split(",")[0].rpartition(":")[0]
+    host = spec.hosts[0]
     wanted = parameters(host, spec.options.get("port", AMQP_PORT), spec.ca, ADMIN)
     wanted.heartbeat, wanted.stack_timeout = 0, spec.options["limit_s"]
     with pika.BlockingConnection(wanted) as connection:

@@ -90,6 +90,11 @@ class WorkerSpec:
         return keys_of(self.topics)
 
     @property
+    def hosts(self) -> list[str]:
+        """The address of each node in `bootstrap`, which has one entry for each of its processes."""
+        return list(dict.fromkeys(address.rpartition(":")[0] for address in self.bootstrap.split(",")))
+
+    @property
     def first_value(self) -> int:
         """The value of the first record that this incarnation sends. Later ones count up from it."""
         return self.number * VALUES_OF_A_WORKER + self.incarnation * VALUES_OF_AN_INCARNATION

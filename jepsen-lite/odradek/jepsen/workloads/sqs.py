@@ -312,7 +312,7 @@ def _drain(spec: WorkerSpec, writer: Writer, consumers: list[_Consumer], stoppin
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> int:
     """Run the role. Options: "port", and "limit_s" for the set-up and the final drain."""
-    hosts = [address.rpartition(":")[0] for address in spec.bootstrap.split(",")]
+    hosts = spec.hosts
     port = spec.options.get("port", AWS_PORT)
     if spec.role == "sqs-setup":
         (node,) = clients_of(hosts[:1], port, spec.options["limit_s"])

@@ -17,7 +17,7 @@ from tests.unit.jepsen.db.scripted_node import HEARS, WAITS, Disk, Script, start
 
 from odradek.jepsen.db import node as node_module
 from odradek.jepsen.db.network import Host
-from odradek.jepsen.db.node import ServerNode, stands
+from odradek.jepsen.db.node import ServerNode
 
 DEAF = "import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN)\n"
 
@@ -199,10 +199,3 @@ def test_it_survives_the_thread_that_asked_for_it_and_not_the_run(tmp_path):
     run.wait()
     wait_until(lambda: _state(pid) in "ZX")
     run.stdin.close(), run.stdout.close()
-
-
-@pytest.mark.parametrize(
-    ("state", "still"), [("T", True), ("t", False), ("S", False), ("R", False), ("Z", True)]
-)
-def test_a_thread_stands_when_a_signal_stopped_it(state, still):
-    assert stands(f"17 (a (strange) name) {state} 1 17 17") is still

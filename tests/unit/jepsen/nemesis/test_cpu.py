@@ -42,6 +42,17 @@ def test_the_hierarchy_of_a_machine(tmp_path):
     assert hierarchy(mounts) is None
 
 
+def test_all_processes_of_a_node_go_into_its_group(tmp_path, monkeypatch):
+    cluster = FakeCluster()
+    cluster.nodes[2].pid = os.getpid()
+    cluster.nodes[2].children = [7, 8]
+    written = set()
+    monkeypatch.setattr(Path, "write_text", lambda path, text: written.add((path.name, text)))
+    where = Hierarchy(tmp_path, unified=False)
+    Cpu(4, cluster, Random(seed_that(burns=False)), Target("one", (2,)), where).start()
+    assert {int(text) for name, text in written if name == "cgroup.procs"} == {os.getpid(), 7, 8}
+
+
 def test_a_process_goes_into_a_group_and_back(tmp_path, monkeypatch):
     cluster = FakeCluster()
     cluster.nodes[2].pid = os.getpid()

@@ -7,6 +7,7 @@ from odradek.jepsen.nemesis.diversions import (
     CLIENTS,
     Diversions,
     Link,
+    links_to,
 )
 from odradek.jepsen.proxy.behaviour import Behaviour, Pace, same
 
@@ -113,3 +114,16 @@ def test_what_cannot_be_healed_is_told_after_all_else_is():
     assert len(raised.value.exceptions) == 2
     assert set(world.namespaces.tables) == {("clients", "link_1")}
     assert set(world.proxy.links) == {str(A)}
+
+
+def test_each_process_has_links_of_its_own_except_at_the_ports_that_a_node_has_once():
+    world = _World()
+    cluster = named_cluster({"CLIENT": 9092, "AMQP": 9095})
+    cluster.roles = cluster.roles._replace(processes=2)
+    diversions = Diversions(cluster, world.proxy, world.namespaces)
+    diversions.divert(7, dict.fromkeys(links_to(cluster, [2]), SLOW))
+    assert [entry[1:] for entry in world.journal if entry[0] == "open"] == [
+        ("clients->2/CLIENT", ("10.77.0.12", 9092)),
+        ("clients->1002/CLIENT", ("10.77.0.12", 9102)),
+        ("clients->2/AMQP", ("10.77.0.12", 9095)),
+    ]

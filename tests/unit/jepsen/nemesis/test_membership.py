@@ -84,6 +84,13 @@ def test_replicas_change_and_their_number_stays():
     assert other_replicas(Random(1), [1], [1]) == [1]
 
 
+def test_replicas_move_between_processes_but_never_two_to_one_node():
+    brokers = [1, 1001, 2, 1002, 3, 1003]
+    drawn = [other_replicas(Random(seed), [1, 2, 3], brokers) for seed in range(20)]
+    assert {broker for chosen in drawn for broker in chosen} == set(brokers)
+    assert all(sorted(broker % 1000 for broker in chosen) == [1, 2, 3] for chosen in drawn)
+
+
 def test_the_next_replica_comes_first():
     assert next_first([1, 2, 3], 1) == [2, 3, 1]
     assert next_first([1, 2, 3], 3) == [1, 2, 3]

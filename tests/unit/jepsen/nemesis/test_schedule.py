@@ -41,7 +41,8 @@ def test_the_seed_is_the_plan():
 
 def test_one_plan_as_it_is():
     """A change of the drawing changes what every seed of the track record means: this test says so."""
-    shown = [(step.number, step.name, step.targets) for step in plan(["process"], 40, 1, NODES)]
+    steps = plan(["kill", "pause", "pause-kill"], 40, 1, NODES)
+    shown = [(step.number, step.name, step.targets) for step in steps]
     assert shown == SHOWN, shown
 
 

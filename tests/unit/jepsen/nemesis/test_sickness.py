@@ -39,3 +39,12 @@ def test_a_link_ends_at_the_controller_only_if_the_fault_hits_it():
     assert drawn("sick-link", 1) == {frozenset({(1, 2), (2, 1)})}
     assert drawn("sick-link-one-way", 1) == {frozenset({(1, 2)}), frozenset({(2, 1)})}
     assert drawn("sick-link", CONTROLLER) == {frozenset({(3, 1), (1, 3)}), frozenset({(3, 2), (2, 3)})}
+
+
+def test_a_port_is_blocked_in_every_process_of_the_node():
+    scripts = []
+    cluster = FakeCluster(processes=2)
+    SickNetwork(
+        "sick-port", 1, cluster, Random(1), Target("one", (1,)), lambda *_, stdin: scripts.append(stdin)
+    ).start()
+    assert ["tcp dport { 9093, 9103 } drop" in script for script in scripts] == [True] * 3

@@ -90,6 +90,18 @@ def test_a_node_that_cannot_be_read_is_told(tmp_path):
     ]
 
 
+def test_the_replicas_of_every_process_are_read(tmp_path):
+    (tmp_path / "q-0").mkdir()
+    (tmp_path / "node1001" / "q-1").mkdir(parents=True)
+    run = _run(nodes=1, processes=2)
+    run.recorded.topics = {"queue": {"q": 2}}
+    run._read_replicas({1: SimpleNamespace(image=SimpleNamespace(mounted=True), data=tmp_path)})
+    assert {process: list(held) for process, held in run.recorded.replicas.items()} == {
+        1: ["q/0"],
+        1001: ["q/1"],
+    }
+
+
 def test_the_load_goes_on_for_a_while_after_the_last_heal():
     assert quiet_end(60, 61.0, 100, None) == 60
     healed_ns = 70_000_000_000

@@ -59,7 +59,7 @@ def test_faults_that_need_more_nodes_or_another_cluster_are_left_out():
 
 
 def test_a_secured_run_leaves_out_what_must_read_frames():
-    told = survey(_options(secure=True, workloads=("idempotent",), nemeses=("all",)), _machine())
+    told = survey(_options(secure=True, processes=2, workloads=("idempotent",), nemeses=("all",)), _machine())
     assert set(KINDS) - set(told.able) == {"acks-dropped", "request-delayed"} and not told.loses_answers
     assert told.lines[-1].endswith(
         "SKIPPED: acks-dropped, request-delayed, lost answers of idempotent producers"
@@ -70,6 +70,13 @@ def test_a_secured_run_leaves_out_what_must_read_frames():
 def test_a_secured_run_refuses_such_a_fault_by_name(asked):
     with pytest.raises(OptionsError, match="cannot be used with --secure"):
         survey(_options(secure=True, **asked), _machine())
+
+
+def test_faults_for_single_processes_need_nodes_that_have_several():
+    assert survey(_options(nemeses=("process",)), _machine()).able == ["kill", "pause", "pause-kill"]
+    assert "kill-process" in survey(_options(nemeses=("process",), processes=2), _machine()).able
+    with pytest.raises(OptionsError, match="kill-process needs --processes 2"):
+        survey(_options(nemeses=("kill-process",)), _machine())
 
 
 def test_without_its_jars_there_is_no_apache_kafka():
