@@ -7,6 +7,7 @@ State and rules belong to the parts: this file only passes events from one to an
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
 from operator import attrgetter
@@ -147,6 +148,8 @@ class Node:
         """Sends the broker's heartbeats. Set at the registration, in a cluster of several nodes."""
         self.aws_listener: SocketListener | None = None
         """The listener for SQS and SNS."""
+        self.aws_answers: Counter[tuple[str, str, str]] = Counter()
+        """What that listener has answered, by service, action and outcome."""
 
         # Each of these is loaded by the first use of the property of its name.
         self.loaded_amqp: AmqpService | None = None

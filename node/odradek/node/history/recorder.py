@@ -49,7 +49,7 @@ class HistoryRecorder:
         self._coordinators = coordinators
         self._traffic = traffic
         self._wall_ms = wall_ms
-        self._started_ms = wall_ms()
+        self.started_ms = wall_ms()
         self._reports = TrafficReports(router, controller.node_id)
         self._samples: deque[ClusterSample] = deque(maxlen=KEPT_MS // INTERVAL_MS)
         self._has_copied = False
@@ -72,7 +72,7 @@ class HistoryRecorder:
         records_in, bytes_in, bytes_out = self._traffic.of_clients()
         of_kafka, of_others = self._router.durations[ApiKey.PRODUCE], self._traffic.produce_durations
         return ReportTrafficResponse(
-            started_ms=self._started_ms,
+            started_ms=self.started_ms,
             monotonic_ms=int(after(0) * 1000),
             wall_ms=self._wall_ms(),
             records_in=records_in,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections import Counter
 from typing import TYPE_CHECKING, Final, cast
 
 from odradek.node.config.listeners import AWS_LISTENER
@@ -15,7 +14,6 @@ from odradek.node.server.protocol_listener import ProtocolListener
 
 if TYPE_CHECKING:
     from odradek.node.api.aws.connection import AwsConnection
-    from odradek.node.api.aws.request import AnswerCounts
 
 _STOP_S: Final = 3.0
 
@@ -27,7 +25,6 @@ class AwsListener(ProtocolListener):
 
     def __init__(self, node: Node, inlet: socket.socket | None) -> None:
         super().__init__(node, AWS_LISTENER, inlet, is_required=node.config.aws_required)
-        self.answers: AnswerCounts = Counter()
         self._acls: object = None
         self._keys: object = None
         node.authenticator.open_logins.add(self._close_logins)
@@ -52,7 +49,7 @@ class AwsListener(ProtocolListener):
     def new_connection(self) -> Admitted:
         from odradek.node.api.aws.connection import AwsConnection
 
-        return AwsConnection(self.node, self, self.answers)
+        return AwsConnection(self.node, self, self.node.aws_answers)
 
     def send_clients_away(self, reason: str) -> None:
         for connection in cast("list[AwsConnection]", self.connections):

@@ -483,7 +483,6 @@ class Server:
             self._listeners,
             self._failure,
             is_joined=lambda: self._is_joined,
-            aws_answers={} if self._aws is None else self._aws.answers,
         )
         self._http = HttpServer(sources, self._load_apis)
         try:

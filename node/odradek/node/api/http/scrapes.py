@@ -17,6 +17,7 @@ from odradek.common.slices import Steps, release, run, spawn
 from odradek.node.api.http.connection import response_headers
 from odradek.node.api.metrics.cluster import UnreadFinder, collect_offsets, write_cluster
 from odradek.node.api.metrics.families import write_node
+from odradek.node.api.metrics.host import HostMetrics
 from odradek.node.api.metrics.partitions import ReplicaMetrics
 from odradek.node.api.metrics.queues import QueueMetrics
 from odradek.node.api.metrics.sources import Sources
@@ -97,6 +98,7 @@ class Scrapes:
         self._sources = sources
         self._scrapes: WeakValueDictionary[tuple[Content, str], _Scrape] = WeakValueDictionary()
         self._queues = QueueMetrics(sources.node)
+        self._host = HostMetrics(sources.node)
         self._replicas = ReplicaMetrics(sources.node)
         self._unread = UnreadFinder(sources.node)
         self._page_bytes: dict[Content, int] = {}
@@ -116,7 +118,7 @@ class Scrapes:
     async def _fill(self, page: Page, content: Content, claim: MemoryClaim) -> PageResponse:
         def write() -> Steps[list[bytes]]:
             if Content.NODE in content:
-                yield from write_node(page, self._sources)
+                yield from write_node(page, self._sources, self._host.sums())
                 yield from self._replicas.write(page)
                 yield from self._queues.write(page)
             if offsets is not None:
@@ -125,7 +127,7 @@ class Scrapes:
 
         node = self._sources.node
         if Content.NODE in content:
-            await self._queues.refresh()
+            await asyncio.gather(self._queues.refresh(), self._host.refresh())
         offsets = await collect_offsets(node, self._unread) if Content.CLUSTER in content else None
         async with self._scraping:
             # A page is about as large as the one before.

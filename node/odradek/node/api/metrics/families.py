@@ -1,16 +1,15 @@
 """Writes the metrics of a node. Those of its replicas, groups, queues and schemas have modules of their own.
 
-A scrape reads the counters of the node's components, and keeps nothing. A metric has the JMX exporter's name where a
-dashboard may look for it, and the prefix `odradek_` where Kafka has no such metric.
+A scrape reads the counters of the node's components, and the sums of `host`. A metric has the JMX exporter's name
+where a dashboard may look for it, and the prefix `odradek_` where Kafka has no such metric.
 """
 
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 from prometheus_client import PLATFORM_COLLECTOR, PROCESS_COLLECTOR, Metric
 
@@ -20,12 +19,11 @@ from odradek.common.native import COMPILED
 from odradek.common.version import VERSION
 from odradek.node.api.metrics.aws import write_aws
 from odradek.node.api.metrics.groups import write_groups
+from odradek.node.api.metrics.host import HostSums
 from odradek.node.api.metrics.partitions import write_controller
 from odradek.node.api.metrics.schemas import write_schemas
 from odradek.node.api.metrics.sources import Sources
 from odradek.node.api.metrics.text import Family, Page, labels
-from odradek.node.config.listeners import GRPC_LISTENER
-from odradek.node.quotas.buckets import QuotaType
 from odradek.node.runtime import long_turns
 from odradek.node.transactions.shard import TransactionShard
 from odradek.node.transactions.states import TxnState
@@ -48,7 +46,7 @@ _AMQP_MESSAGES: Final = {
 }
 
 
-def write_node(page: Page, sources: Sources) -> Iterator[None]:
+def write_node(page: Page, sources: Sources, host: HostSums) -> Iterator[None]:
     """Write the metrics of the node, yielding to the event loop between groups of them."""
     for write in (
         _process,
@@ -56,10 +54,6 @@ def write_node(page: Page, sources: Sources) -> Iterator[None]:
         _requests,
         _replication,
         _links,
-        _listeners,
-        _amqp,
-        _length_limits,
-        _security,
         _memory,
         _log_dirs,
         _compaction,
@@ -68,8 +62,13 @@ def write_node(page: Page, sources: Sources) -> Iterator[None]:
     ):
         write(page, sources)
         yield
-    yield from _traffic(page, sources)
-    yield from write_aws(page, sources)
+    for write_with_sums in _listeners, _amqp, _security:
+        write_with_sums(page, sources, host)
+        yield
+    _length_limits(page, host)
+    _silent_processes(page, host)
+    yield from _traffic(page, host)
+    yield from write_aws(page, sources.node, host)
     yield from write_controller(page, sources.node)
     yield from write_groups(page, sources.node)
     yield from write_schemas(page, sources.node)
@@ -146,7 +145,7 @@ def _requests(page: Page, sources: Sources) -> None:
             times.add_durations(durations, labels(request=name), ns_per_unit=10**6)
 
 
-def _traffic(page: Page, sources: Sources) -> Iterator[None]:
+def _traffic(page: Page, host: HostSums) -> Iterator[None]:
     """Write bytes, records and requests by topic. As in Kafka, the series without a label is the total of the node."""
     received = page.counter(_TOPICS + "bytesin", "Bytes of record batches that clients produced to this node")
     sent = page.counter(_TOPICS + "bytesout", "Bytes of record batches that this node sent to consumers")
@@ -162,10 +161,7 @@ def _traffic(page: Page, sources: Sources) -> Iterator[None]:
         "odradek_schema_validation_refused_records",
         "Records rejected for a missing or wrong schema id, in total and by `topic` if it has any",
     )
-    traffic, durations = sources.node.replicas.traffic, sources.node.router.durations
-    total = traffic.total()
-    total.produces, total.fetches = (sum(durations[key][:SUM]) for key in (ApiKey.PRODUCE, ApiKey.FETCH))
-    for topic, counters in (("", total), *traffic.topics.items()):
+    for topic, counters in (yield from host.traffic()).items():
         series = labels(topic=topic) if topic else ""
         received.add(counters.bytes_in, series)
         sent.add(counters.bytes_out, series)
@@ -199,7 +195,7 @@ def _replication(page: Page, sources: Sources) -> None:
     left.add(replicas.isr_shrinks)
 
 
-def _listeners(page: Page, sources: Sources) -> None:
+def _listeners(page: Page, sources: Sources, host: HostSums) -> None:
     connections = page.gauge("odradek_listener_connections", "Open connections")
     accepted = page.counter("odradek_listener_accepted_connections", "Accepted connections")
     refused = page.counter(
@@ -212,7 +208,7 @@ def _listeners(page: Page, sources: Sources) -> None:
     same_connections = page.family(
         Metric("kafka_server_socket_server_metrics_connection_count", "Open connections", "unknown")
     )
-    for listener in filter(None, (*sources.listeners, sources.node.aws_listener)):
+    for listener in sources.listeners:
         series = labels(listener=listener.name)
         connections.add(listener.connection_count, series)
         same_connections.add(listener.connection_count, series)
@@ -220,20 +216,20 @@ def _listeners(page: Page, sources: Sources) -> None:
         refused.add(listener.refused, series)
         received.add(listener.bytes_in, series)
         sent.add(listener.bytes_out, series)
+    host.fill(connections, "aws_connections", "listener")
+    host.fill(same_connections, "aws_connections", "listener")
+    host.fill(accepted, "aws_accepted", "listener")
+    host.fill(refused, "aws_refused", "listener")
+    host.fill(received, "aws_bytes_in", "listener")
+    host.fill(sent, "aws_bytes_out", "listener")
 
 
-def _amqp(page: Page, sources: Sources) -> None:
+def _amqp(page: Page, sources: Sources, host: HostSums) -> None:
     node, prefix = sources.node, "odradek_amqp_"
-    clients: list[Any] = list(node.loaded_amqp.clients) if node.loaded_amqp else []
-    counts = node.loaded_amqp.counts if node.loaded_amqp else Counter()
-    for name, count in (
-        ("connections", len(clients)),
-        ("channels", sum(len(one.channels) for one in clients)),
-        ("consumers", sum(one.consumer_count for one in clients)),
-    ):
-        page.gauge(prefix + name, f"Current number of AMQP {name} on this node").add(count)
+    for name in "connections", "channels", "consumers":
+        host.fill(page.gauge(prefix + name, f"Current number of AMQP {name} on this node"), f"amqp_{name}")
     for name, text in _AMQP_MESSAGES.items():
-        page.counter(f"{prefix}{name}_messages", text).add(counts[name])
+        host.fill(page.counter(f"{prefix}{name}_messages", text), f"amqp_{name}")
     if node.controller.is_active:  # so that sums are right; `aws` counts the queues
         for name in "exchanges", "bindings":
             page.gauge(prefix + name, f"Number of AMQP {name} in the cluster").add(
@@ -241,23 +237,28 @@ def _amqp(page: Page, sources: Sources) -> None:
             )
 
 
-def _length_limits(page: Page, sources: Sources) -> None:
-    overflows = sources.node.queues.limits.overflows
+def _length_limits(page: Page, host: HostSums) -> None:
     refused = "Messages that full queues led by this node have refused"
-    page.counter("odradek_queues_refused_messages", refused).add(overflows.refused)
+    host.fill(page.counter("odradek_queues_refused_messages", refused), "queues_refused")
     dropped = "Messages that queues led by this node have given up to stay within their length limits"
-    page.counter("odradek_queues_dropped_messages", dropped).add(overflows.dropped)
+    host.fill(page.counter("odradek_queues_dropped_messages", dropped), "queues_dropped")
 
 
-def _security(page: Page, sources: Sources) -> None:
-    node = sources.node
+def _silent_processes(page: Page, host: HostSums) -> None:
+    silent = page.gauge(
+        "odradek_node_silent_processes",
+        "Processes of this host that are fenced or did not answer in time, and whose latest numbers this scrape lacks",
+    )
+    host.fill(silent, "silent_processes")
+
+
+def _security(page: Page, sources: Sources, host: HostSums) -> None:
     logins = page.counter(
         "odradek_logins", "Successful authentications. Each gRPC or HTTP call counts as one"
     )
     failures = page.counter("odradek_failed_logins", "Failed authentication attempts")
-    for family, counts in (logins, node.authenticator.successes), (failures, node.authenticator.failures):
-        for (listener, mechanism), count in counts.items():
-            family.add(count, labels(listener=listener, mechanism=mechanism))
+    host.fill(logins, "logins", "listener", "mechanism")
+    host.fill(failures, "failed_logins", "listener", "mechanism")
     handshakes = page.counter(
         "odradek_tls_failed_handshakes", "Failed TLS handshakes, except on the gRPC listener"
     )
@@ -265,24 +266,21 @@ def _security(page: Page, sources: Sources) -> None:
         "odradek_tls_certificate_expiry_timestamp_seconds",
         "Unix time at which a listener's certificate expires",
     )
-    for listener, tls in list(node.certificates.loaded.items()):
-        if listener != GRPC_LISTENER:  # gRPC does not report its handshakes
-            handshakes.add(node.certificates.failed_handshakes[listener], labels(listener=listener))
+    host.fill(handshakes, "failed_handshakes", "listener")
+    for listener, tls in list(sources.node.certificates.loaded.items()):
         if tls.expires_ms:
             expiry.add(tls.expires_ms // 1000, labels(listener=listener))
     denials = page.counter(
         "odradek_denials",
         "Operations that the ACLs denied, by the kind of resource, such as a topic or a group",
     )
-    for resource, count in node.access.denials.items():
-        denials.add(count, labels(resource_type=resource))
+    host.fill(denials, "denials", "resource_type")
     throttled = page.counter(
         "odradek_throttle_seconds",
         "Total time by which the node has delayed clients for exceeding a quota (rate limit). The label names"
         " the quota",
     )
-    for quota in QuotaType:
-        throttled.add(node.quotas.throttled_ms[quota] / 1000, labels(quota=quota.value))
+    host.fill(throttled, "throttled_ms", "quota", per_unit=1000)
 
 
 def _memory(page: Page, sources: Sources) -> None:

@@ -15,7 +15,7 @@ ready, because clients must reach it to read and delete records.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from odradek.common.slices import Steps
@@ -35,8 +35,6 @@ class Sources:
     listeners: Sequence[SocketListener]
     failure: asyncio.Future[BaseException]
     is_joined: Callable[[], bool]
-    aws_answers: Mapping[tuple[str, str, str], int] = field(default_factory=dict)
-    """What the listener for SQS and SNS has answered, by service, action and outcome."""
     loop_lag: LoopLag = field(default_factory=lambda: LoopLag(asyncio.get_running_loop()))
     gc_pauses: GcPauses = field(default_factory=GcPauses)
 

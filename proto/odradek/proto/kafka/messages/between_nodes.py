@@ -143,6 +143,8 @@ class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
         is_set_aside: bool = boolean("0+")
         why_out_of_service: str = string("0+")
         unreachable_peers: list[FindQuorumResponse.Peer] = array("Peer", "0+")
+        alarm: str = string("0+", tag=0)
+        """Why the node holds publishers back, for the health checks of the other processes of its host."""
 
     error_code: int = int16("0+")
     node_id: int = int32("0+")
@@ -522,6 +524,14 @@ class ClusterSample(Struct):
     lag_records: int = int64("0+", default=-1)
 
 
+class ReportedCount(Struct):
+    """One number for the metrics. Only the processes of one host exchange it, so a release may choose other names."""
+
+    name: str = string("0+")
+    labels: list[str] = array(string, "0+")
+    value: int = int64("0+")
+
+
 class ReportTrafficResponse(Message, key=10012, versions="0", flexible="0+"):
     error_code: int = int16("0+")
     started_ms: int = int64("0+")
@@ -537,6 +547,8 @@ class ReportTrafficResponse(Message, key=10012, versions="0", flexible="0+"):
     sample_count: int = int32("0+")
     """How many samples its history has."""
     samples: list[ClusterSample] = array(ClusterSample, "0+")
+    counters: list[ReportedCount] = array(ReportedCount, "0+", tag=0)
+    gauges: list[ReportedCount] = array(ReportedCount, "0+", tag=1)
 
 
 class ReportTrafficRequest(Request[ReportTrafficResponse], key=10012, versions="0", flexible="0+"):
@@ -544,6 +556,8 @@ class ReportTrafficRequest(Request[ReportTrafficResponse], key=10012, versions="
 
     samples_after_ms: int = int64("0+", default=-1)
     """Unless -1, also asks for the samples of its history that are later."""
+    wants_counts: bool = boolean("0+", tag=0)
+    """Also asks for `counters` and `gauges`, which the first process of a host sums for its metrics."""
 
 
 class ShardExport(IntEnum):

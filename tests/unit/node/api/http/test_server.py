@@ -60,7 +60,7 @@ async def connect(server):
 
 @pytest.fixture
 def large_page(monkeypatch):
-    def write_node(page, sources):
+    def write_node(page, sources, host):
         page.gauge("large", "").chunks += [b"z" * 100_000] * 200
         yield
 

@@ -11,6 +11,8 @@ from collections.abc import Mapping
 from functools import cache
 from typing import Final
 
+from odradek.common.slices import Steps
+from odradek.node.api.metrics.counts import as_reported, read_gauges, report_counters
 from odradek.node.cluster.addresses import BrokerAddress
 from odradek.node.controller.features import (
     KRAFT_VERSION,
@@ -251,5 +253,9 @@ async def retire_node(
 
 def report_traffic(
     node: Node, context: RequestContext, request: ReportTrafficRequest, version: int
-) -> ReportTrafficResponse:
-    return node.history.report(request.samples_after_ms)
+) -> Steps[ReportTrafficResponse]:
+    report = node.history.report(request.samples_after_ms)
+    if request.wants_counts:
+        report.gauges = list(as_reported(read_gauges(node)))
+        report.counters = yield from report_counters(node)
+    return report
