@@ -5,4 +5,6 @@
 `http` is the HTTP listener, with the logins and the limits of all that it serves. It serves `metrics` itself.
 `http_apis` hands the other requests to `json_api` (the gRPC API as JSON), `management` (RabbitMQ's management API),
 `registry` (the schema registry) and `console`.
+
+`alarms` has what the management API's health checks ask the processes of a host.
 """

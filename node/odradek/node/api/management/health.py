@@ -1,9 +1,10 @@
-"""Handles the health checks. They only read the node's state, and their reasons name no path and no other node."""
+"""Handles the health checks. They change nothing, and their reasons name no path and no other node."""
 
 from __future__ import annotations
 
 from http import HTTPStatus
 
+from odradek.node.api.alarms import host_alarm
 from odradek.node.api.management.answer import ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.vhosts import require_vhost
@@ -18,7 +19,7 @@ async def check_alarms(call: ManagementCall) -> ShortAnswer:
 
 
 async def check_local_alarms(call: ManagementCall) -> ShortAnswer:
-    return _verdict(_why_not_serving(call.node) or _alarm(call.node))
+    return _verdict(_why_not_serving(call.node) or await host_alarm(call.node))
 
 
 async def check_serving(call: ManagementCall) -> ShortAnswer:
@@ -37,15 +38,6 @@ def _why_not_serving(node: Node) -> str:
     is_unfenced = node.lease.is_alone or (node.lifecycle is not None and node.lifecycle.is_serving)
     if not is_unfenced or node.service_state.why_out:
         return "no active controller has confirmed this node's heartbeat"
-    return ""
-
-
-def _alarm(node: Node) -> str:
-    if node.memory.used_bytes > node.memory.limit_bytes:
-        return "the node has reached its memory limit, and blocks publishers"
-    now_ms = node.monotonic_ms()
-    if any(one.error is not None or one.unwritable_reason(now_ms) for one in node.log_dirs.dirs):
-        return "a disk of this node is full, hangs or has failed"
     return ""
 
 

@@ -13,6 +13,7 @@ from typing import Final
 
 from odradek.common.addresses import format_address
 from odradek.common.version import VERSION
+from odradek.node.api.alarms import own_alarm
 from odradek.node.config.listeners import parse_address
 from odradek.node.controller.features import KRAFT_VERSION
 from odradek.node.controller.operations import ControllerError
@@ -176,6 +177,7 @@ def _condition_of(node: Node) -> FindQuorumResponse.Condition:
         is_set_aside=node.service_state.is_set_aside,
         why_out_of_service=node.service_state.why_out,
         unreachable_peers=peers,
+        alarm=own_alarm(node),
     )
 
 
