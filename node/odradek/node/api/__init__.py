@@ -6,5 +6,5 @@
 `http_apis` hands the other requests to `json_api` (the gRPC API as JSON), `management` (RabbitMQ's management API),
 `registry` (the schema registry) and `console`.
 
-`alarms` has what the management API's health checks ask the processes of a host.
+`processes` has what the metrics and the health checks ask the other processes of a host.
 """

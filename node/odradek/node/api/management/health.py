@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from http import HTTPStatus
 
-from odradek.node.api.alarms import host_alarm
 from odradek.node.api.management.answer import ShortAnswer
 from odradek.node.api.management.call import ManagementCall
 from odradek.node.api.management.vhosts import require_vhost
+from odradek.node.api.processes.alarms import host_alarm
 from odradek.node.node import Node
 
 

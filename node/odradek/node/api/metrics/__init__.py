@@ -2,5 +2,5 @@
 
 Start with `families` for the metrics of the node, and `cluster` for those of the whole cluster. `progress` has those of
 backups, standbys and migrations. `sources` has the parts that they read and the health checks, and `text` the format.
-With `--processes`, `host` sums the numbers of `counts` over a host.
+With `--processes`, `host` sums the numbers of `api/processes/counts` over a host.
 """

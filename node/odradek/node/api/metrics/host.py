@@ -1,4 +1,4 @@
-"""Sums the numbers of `counts` over the processes of a host. Only the first has their series, so none counts twice.
+"""Sums `api/processes/counts` over the processes of a host. Only the first has the series, so none counts twice.
 
 Prometheus takes a counter that falls for one that began again at 0, so a plain sum would show a burst whenever a
 process restarts or is silent. The first process therefore adds up how much the counters of the others have grown since
@@ -13,8 +13,8 @@ from collections.abc import Container, Mapping
 from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, run
-from odradek.node.api.metrics.counts import TRAFFIC, Series, read_counters, read_gauges, read_traffic
 from odradek.node.api.metrics.text import Family, labels
+from odradek.node.api.processes.counts import TRAFFIC, Series, read_counters, read_gauges, read_traffic
 from odradek.node.cluster.registration import absent_processes
 from odradek.node.node import Node
 from odradek.node.requests.router import after
@@ -29,6 +29,8 @@ Sums = defaultdict[str, Counter[Series]]
 
 
 class _LastReport(NamedTuple):
+    """What a process last reported: when it started, and its counters by name and series."""
+
     started_ms: int
     counters: dict[tuple[str, Series], int]
 

@@ -1,21 +1,22 @@
-"""The sums over the processes of a host. tests/compat checks them with real processes."""
+"""The sums over the processes of a host. tests/aws/test_host_view.py checks them with real processes."""
 
 import asyncio
 from collections import Counter
 
 import pytest
-from tests.unit.node.api.metrics.test_families import TOPICS, parse
+from prometheus_client.parser import text_string_to_metric_families
 
 from odradek.common.slices import finish
 from odradek.node.api.http.scrapes import Content, Scrapes
 from odradek.node.api.metrics import host
-from odradek.node.api.metrics.counts import TRAFFIC, as_reported
 from odradek.node.api.metrics.host import OtherProcesses
+from odradek.node.api.processes.counts import TRAFFIC, as_reported
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import ReportTrafficRequest, ReportTrafficResponse
 
 STARTED_MS = 1000
 """When the first process started."""
+RECORDS = "kafka_server_brokertopicmetrics_messagesin_total"
 PUBLISHED = "odradek_amqp_published_messages_total"
 
 
@@ -94,7 +95,13 @@ def twin(node, monkeypatch):
 
 
 async def scrape(scrapes):
-    return parse((await scrapes.scrape("", Content.NODE)).chunks)
+    """Values by name, then by the values of the labels, joined by blanks."""
+    text = b"".join((await scrapes.scrape("", Content.NODE)).chunks).decode()
+    found = {}
+    for family in text_string_to_metric_families(text):
+        for sample in family.samples:
+            found.setdefault(sample.name, {})[" ".join(sample.labels.values())] = sample.value
+    return found
 
 
 async def test_the_first_process_shows_the_sums_and_counts_the_silent_processes(server, twin):
@@ -118,7 +125,7 @@ async def test_another_process_shows_none_of_the_sums(server, node, twin, monkey
     monkeypatch.setattr(node.config, "host_id", 1001)
     found = await scrape(Scrapes(server._sources))
     assert not {PUBLISHED, "odradek_failed_logins_total", "odradek_sqs_waiting_polls"} & set(found)
-    assert TOPICS + "messagesin_total" in found and twin.requests == 0
+    assert RECORDS in found and twin.requests == 0
 
 
 @pytest.mark.parametrize(("has_listener", "expected"), [(True, 7), (False, 14)])
@@ -130,4 +137,4 @@ async def test_only_a_process_without_an_http_listener_adds_its_topics(
     if not has_listener:
         monkeypatch.setattr(node.config, "http_listener", None)
     found = await scrape(Scrapes(server._sources))
-    assert found[TOPICS + "messagesin_total"] == {"": expected, "t": expected}
+    assert found[RECORDS] == {"": expected, "t": expected}

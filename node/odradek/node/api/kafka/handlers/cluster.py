@@ -12,7 +12,7 @@ from functools import cache
 from typing import Final
 
 from odradek.common.slices import Steps
-from odradek.node.api.metrics.counts import as_reported, read_gauges, report_counters
+from odradek.node.api.processes.counts import as_reported, read_gauges, report_counters
 from odradek.node.cluster.addresses import BrokerAddress
 from odradek.node.controller.features import (
     KRAFT_VERSION,

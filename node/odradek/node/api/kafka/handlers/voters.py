@@ -13,7 +13,7 @@ from typing import Final
 
 from odradek.common.addresses import format_address
 from odradek.common.version import VERSION
-from odradek.node.api.alarms import own_alarm
+from odradek.node.api.processes.alarms import own_alarm
 from odradek.node.config.listeners import parse_address
 from odradek.node.controller.features import KRAFT_VERSION
 from odradek.node.controller.operations import ControllerError

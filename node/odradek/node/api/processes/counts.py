@@ -1,8 +1,7 @@
 """Reads those counters and gauges of a process that the first process of its host reports for all.
 
 The clients of AMQP and SQS know one port, and any process may get their connections. So their numbers mean something
-only as sums, which `host` makes. A process without an HTTP listener also runs this code, so it must not import
-prometheus-client.
+only as sums, which `api/metrics/host` makes. A process without an HTTP listener also runs this code.
 """
 
 from __future__ import annotations
