@@ -100,9 +100,7 @@ class Metadata(RuleBasedStateMachine):
 
     @rule(name=NAMES, count=st.integers(0, 9))
     def grow(self, name: str, count: int) -> None:
-        result = finish(
-            topics.create_partitions(self.state.image, [topics.NewPartitions(name, count)], self.random)
-        )
+        result = finish(topics.create_partitions(self.state.image, [topics.NewPartitions(name, count)]))
         self.commit(result.records)
         grows = name in self.partitions and count > self.partitions[name]
         assert (result.response[0].error is ErrorCode.NONE) == grows

@@ -224,7 +224,7 @@ class Controller:
         timeout_ms: int = TIMEOUT_MS,
     ) -> list[topics.TopicOutcome]:
         def grow(image: MetadataImage) -> Steps[ControllerResult[list[topics.TopicOutcome]]]:
-            return topics.create_partitions(image, more, self._random)
+            return topics.create_partitions(image, more)
 
         return await self._run_or_try(grow, validate_only, timeout_ms)
 

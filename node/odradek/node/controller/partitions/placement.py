@@ -1,9 +1,13 @@
 """Chooses the brokers for the replicas of new partitions.
 
-Every broker holds and leads the same number of a topic's partitions, give or take one, as far as the racks allow. Ties
-go to the broker with less load in the whole cluster, so that many small topics spread too. Replicas are in as many
-racks as possible. A broker that is fenced or shutting down is chosen only when there are too few active ones, and never
-as the preferred leader. Two replicas of a partition are on processes of one host only if no other host has a broker.
+Each partition gets one of the ring's replica lists (`proto/ring`), so that a broker has few followers. The lists are
+chosen so that every broker holds and leads the same number of a topic's partitions, as far as the racks allow. Ties go
+to the brokers with less load in the whole cluster, so that many small topics spread too. Where that is not enough, as
+after a broker was added, balance wins: a follower with too much load is replaced by the nearest broker with less.
+
+Replicas are in as many racks as possible. Two replicas of a partition are on processes of one host only if no other
+host has a broker. A broker that is fenced or shutting down leaves the ring's order as it is, and others stand in for
+it. It is chosen only when there are too few active ones, and never as the preferred leader.
 
 Brokers without a rack share one rack. Partitions with equal replica lists share one tuple, to save memory.
 
@@ -14,23 +18,31 @@ Source: the goals of Kafka's StripedReplicaPlacer (KIP-36, KIP-631).
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping
-from random import Random
-from typing import Final
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from math import gcd
+from typing import Final, TypeVar
 
 from odradek.common.slices import Steps
 from odradek.node.metadata.image import BrokerImage
+from odradek.proto.ring import Replicas, Ring, RingMember, ring_of
+
+T = TypeVar("T")
 
 
 class PlacementError(Exception):
     """There are too few brokers to place the replicas. The message is meant for the client."""
 
 
-_STEPS_MIN: Final = 100
-_STEPS_MAX: Final = 500
-"""Bounds on how many partitions of a new topic are placed one by one; the remaining ones repeat that pattern. The
-minimum gives varied replica lists, and the maximum ends the search where unequal racks allow no even spread."""
+_PATTERN_LENGTH_MIN: Final = 500
+_PATTERN_LEADERS_MIN: Final = 12
+"""How many partitions of a new topic are placed one by one in an irregular ring, in all and for each broker. The others
+repeat them, which multiplies their unevenness."""
+_TOLERATED_PART: Final = 0.05
+_TOLERATED_REPLICAS: Final = 3
+_TOLERATED_LEADERS: Final = 2
+"""How much more load in the cluster a broker may have than one that could relieve it, before a partition leaves the
+ring: this part of its load, or this number if that is more."""
 _ONE_ON_EACH_HOST: Final = "a host holds at most one replica of a partition while there are other hosts"
 
 
@@ -53,7 +65,6 @@ def place_replicas(
     brokers: Iterable[BrokerImage],
     count: int,
     replication_factor: int,
-    random: Random,
     topic: BrokerLoad | None = None,
     cluster: BrokerLoad | None = None,
     leader: int | None = None,
@@ -71,15 +82,24 @@ def place_replicas(
         raise PlacementError("no broker is available to lead new partitions: all are fenced")
     if len(known) == 1:
         return [(known[0].broker_id,)] * count
-    dealer = _ReplicaPlacer(known, topic or BrokerLoad(), cluster or BrokerLoad(), random, leader)
-    placements: list[tuple[int, ...]] = []
-    while len(placements) < count:
-        yield
-        placements.append(dealer.next(replication_factor))
-        is_long = topic is None and len(placements) >= _STEPS_MIN
-        if is_long and (dealer.is_even or len(placements) >= _STEPS_MAX):
-            break  # a large new topic repeats the balanced pattern
-    return (placements * (count // len(placements) + 1))[:count]
+    # The processes of the only host may share a partition.
+    members = [
+        RingMember(one.broker_id, one.rack or "", one.host_id if hosts > 1 else one.broker_id)
+        for one in known
+    ]
+    active = {broker.broker_id for broker in known if broker.is_active}
+    placer = _ReplicaPlacer(
+        members, active, replication_factor, topic or BrokerLoad(), cluster or BrokerLoad(), leader
+    )
+    repeats = 0 if topic else count // placer.period
+    pattern = yield from placer.place(placer.period if repeats else 0)
+    rest = yield from placer.place(count - repeats * len(pattern))
+    # The order of the followers repeats only when each of them has been the first.
+    orders = max(replication_factor - 1, 1)
+    cycles, further = divmod(repeats, orders)
+    cycle = yield from placer.vary_successors(pattern * orders)
+    end = yield from placer.vary_successors(pattern * further + rest)
+    return cycle * cycles + end
 
 
 def shared_host(brokers: Mapping[int, BrokerImage], replicas: Iterable[int]) -> str | None:
@@ -93,89 +113,183 @@ def shared_host(brokers: Mapping[int, BrokerImage], replicas: Iterable[int]) -> 
 
 
 class _ReplicaPlacer:
-    """Assigns one partition after the other to the least loaded brokers."""
+    """Places the partitions of one topic, and counts the load that they add."""
 
     def __init__(
         self,
-        brokers: list[BrokerImage],
+        members: Sequence[RingMember],
+        active: set[int],
+        factor: int,
         topic: BrokerLoad,
         cluster: BrokerLoad,
-        random: Random,
         leader: int | None,
     ) -> None:
-        self._brokers = brokers
-        self._leader = leader
+        self._members = {one.broker_id: one for one in members}
+        self._active = active
+        self._factor = factor
+        self._ring = _ring_for(members, active, factor)
+        self._places = {broker: place for place, broker in enumerate(self._ring.order)}
+        self._lists = list(self._ring.shares)
+        self._leaders = [leader] if leader in active else list(active)
         self._topic = BrokerLoad(topic.replicas, topic.preferred)
-        self._cluster = cluster
-        self._random = random
-        self._successors: dict[tuple[int, ...], int] = defaultdict(int)
-        racks = [broker.rack for broker in brokers if broker.is_active]
-        self._sizes = {rack: racks.count(rack) for rack in racks}
-        self._of_racks: dict[str | None, int] = defaultdict(int)
-        self._cluster_of_racks: dict[str | None, int] = defaultdict(int)
-        self._processes = Counter(broker.host_id for broker in brokers)
-        self._of_hosts: dict[int, int] = defaultdict(int)
-        for broker in brokers:
-            self._of_hosts[broker.host_id] += topic.replicas[broker.broker_id]
-            self._of_racks[broker.rack] += topic.replicas[broker.broker_id]
-            self._cluster_of_racks[broker.rack] += cluster.replicas[broker.broker_id]
-        self._made: dict[tuple[int, ...], tuple[int, ...]] = {}
+        self._cluster = BrokerLoad(cluster.replicas, cluster.preferred)
+        self._turns = defaultdict(int, cluster.preferred)
 
     @property
-    def is_even(self) -> bool:
-        """Whether all active brokers lead equally many partitions, and those of one rack hold equally many."""
-        live = [broker for broker in self._brokers if broker.is_active]
-        led = {self._topic.preferred[broker.broker_id] for broker in live}
-        held = {(broker.rack, self._topic.replicas[broker.broker_id]) for broker in live}
-        return len(led) == 1 and len(held) == len(self._sizes)
+    def period(self) -> int:
+        """After how many partitions of a new topic the brokers are even, so that the placements can repeat."""
+        if self._ring.is_regular and len(self._leaders) == len(self._lists):
+            return len(self._lists)
+        return len(self._active) * max(_PATTERN_LENGTH_MIN // len(self._active), _PATTERN_LEADERS_MIN)
 
-    def next(self, replication_factor: int) -> tuple[int, ...]:
-        chosen: list[BrokerImage] = []
-        rest = self._random.sample(self._brokers, len(self._brokers))  # ties are broken at random
-        while len(chosen) < replication_factor:
-            broker = min(rest, key=lambda one: self._order(one, chosen))
-            rest.remove(broker)
-            if len(self._processes) > 1:
-                rest = [one for one in rest if one.host_id != broker.host_id]
-            chosen.append(broker)
-            self._of_racks[broker.rack] += 1
-            self._of_hosts[broker.host_id] += 1
-        leader = min(
-            (one for one in chosen if one.is_active),
-            key=lambda one: (
-                one.broker_id != self._leader,
-                *self._led(one),
-                sum([self._successors[one.broker_id, other.broker_id] for other in chosen]),
-            ),
+    def place(self, count: int) -> Steps[list[Replicas]]:
+        placements = []
+        for remaining in range(count, 0, -1):
+            yield
+            placements.append(self._choose(remaining))
+        for index, replicas in enumerate(placements):
+            yield
+            placements[index] = self._relieve(replicas)
+        return placements
+
+    def _choose(self, remaining: int) -> Replicas:
+        """Return the ring's least loaded list for the first of `remaining` partitions."""
+        leaders = self._due_leaders(remaining)
+        choices = [replicas for replicas in self._lists if replicas[0] in leaders]
+        held = self._topic.replicas
+        lightest = _least(choices, lambda one: sum([held[broker] for broker in one]))
+        if self._ring.is_regular and self._factor > 1:
+            # A list begins where another ends. A gap between them could be too short for a later list.
+            adjoining = _least(lightest, lambda one: -self._held_before(self._topic, one))
+            chosen = self._lightest_run(adjoining, remaining)
+        else:
+            chosen = min(lightest, key=self._weigh)
+        self._count(chosen, 1)
+        return chosen
+
+    def _due_leaders(self, remaining: int) -> set[int]:
+        """Return the brokers that lead the least of the topic. If those that lag in the cluster need all `remaining`
+        partitions, return only them."""
+        fewest = _least(self._leaders, self._topic.preferred.__getitem__)
+        led = self._cluster.preferred
+        most = max([led[broker] for broker in self._active])
+        limit = most - max(_TOLERATED_LEADERS, most * _TOLERATED_PART)
+        lagging = sorted([led[broker] for broker in fewest if led[broker] < limit])
+        if len(lagging) < remaining:
+            return set(fewest)
+        return {broker for broker in fewest if led[broker] <= lagging[remaining - 1]}
+
+    def _weigh(self, replicas: Replicas) -> int:
+        """Add up the cluster's replicas on these brokers, and the leaderships of the first. Those weigh more, as they
+        are fewer."""
+        leader = replicas[0]
+        # A follower that is not active will be replaced, so its lack of load must not count.
+        held = sum(
+            [self._cluster.replicas[broker if broker in self._active else leader] for broker in replicas]
         )
-        first = leader.broker_id
-        followers = [broker for broker in chosen if broker is not leader]
-        # The first active follower takes over when the leader fails, so vary it among the leader's partitions.
-        followers.sort(key=lambda one: (not one.is_active, self._successors[first, one.broker_id]))
-        ids = (first, *(broker.broker_id for broker in followers))
-        self._successors[ids[:2]] += 1
-        self._topic.add(ids)
-        return self._made.setdefault(ids, ids)
+        return held + self._cluster.preferred[leader] * self._factor
 
-    def _order(self, broker: BrokerImage, chosen: list[BrokerImage]) -> tuple[float, ...]:
-        """Return the sort key: active brokers, the given leader, unused racks, less loaded racks, hosts, brokers."""
-        rack, number = broker.rack, broker.broker_id
-        size = self._sizes.get(rack, 1)
-        led, led_in_cluster = self._led(broker)
-        # Pick the broker with the fewest leaderships first, then those with the most, so that the first one leads.
-        sign = -1 if chosen else 1
-        return (
-            not broker.is_active,
-            number != self._leader,
-            sum(one.rack == rack for one in chosen),
-            self._of_racks[rack] / size,
-            self._cluster_of_racks[rack] / size,
-            self._of_hosts[broker.host_id] / self._processes[broker.host_id],
-            self._topic.replicas[number],
-            self._cluster.replicas[number],
-            sign * led,
-            sign * led_in_cluster,
+    def _lightest_run(self, starts: Sequence[Replicas], remaining: int) -> Replicas:
+        """Return the list that has the least load in the cluster, together with those that will adjoin it."""
+        if len(starts) == 1:
+            return starts[0]
+        size = len(self._lists)
+        weights = list(map(self._weigh, self._lists))
+        length = min(remaining, size // gcd(size, self._factor))
+
+        def weigh_run(first: Replicas) -> tuple[int, int]:
+            start = self._places[first[0]]
+            weight = sum([weights[(start + step * self._factor) % size] for step in range(length)])
+            return weight, -self._held_before(self._cluster, first)
+
+        return min(starts, key=weigh_run)
+
+    def _held_before(self, load: BrokerLoad, replicas: Replicas) -> int:
+        """Return how many more replicas than the leader the broker before it in the ring has."""
+        leader = replicas[0]
+        return load.replicas[self._ring.order[self._places[leader] - 1]] - load.replicas[leader]
+
+    def _relieve(self, replicas: Replicas) -> Replicas:
+        """Replace those followers of a chosen list that are not active, or have too much load."""
+        for follower in replicas[1:]:
+            others = tuple([broker for broker in replicas if broker != follower])
+            if substitutes := self._substitutes(follower, others):
+                replicas = self._replace(
+                    replicas, (*others, self._nearest_of_lightest(substitutes, replicas[0]))
+                )
+        return replicas
+
+    def _substitutes(self, follower: int, others: Replicas) -> list[int]:
+        """Return the brokers that should rather hold a replica beside `others` than `follower`."""
+        racks = [self._members[broker].rack for broker in others if broker in self._active]
+        hosts = {self._members[broker].host for broker in others}
+
+        def crowding(broker: int) -> int:
+            return racks.count(self._members[broker].rack)
+
+        free = [broker for broker in self._active if self._members[broker].host not in hosts]
+        if follower not in self._active:
+            return _least(free, crowding)
+        lighter = [broker for broker in free if self._is_much_lighter(broker, follower)]
+        return _least([broker for broker in lighter if crowding(broker) <= crowding(follower)], crowding)
+
+    def _is_much_lighter(self, broker: int, follower: int) -> bool:
+        """Whether moving a replica from `follower` to `broker` gains enough to leave the ring."""
+        in_topic = self._topic.replicas[follower] - self._topic.replicas[broker]
+        if in_topic <= 0:
+            return False
+        # The lists of an irregular ring overlap in ways that cannot always be evened out to one.
+        if in_topic > (1 if self._ring.is_regular else 2):
+            return True
+        held = self._cluster.replicas
+        return held[follower] - held[broker] > max(_TOLERATED_REPLICAS, held[follower] * _TOLERATED_PART)
+
+    def _nearest_of_lightest(self, brokers: Sequence[int], leader: int) -> int:
+        lightest = _least(brokers, self._topic.replicas.__getitem__)
+        held = self._cluster.replicas
+        limit = min(held[broker] for broker in lightest) * (1 + _TOLERATED_PART / 2) + 1
+        return min(
+            (broker for broker in lightest if held[broker] <= limit),
+            key=lambda broker: (self._places[broker] - self._places[leader]) % len(self._places),
         )
 
-    def _led(self, broker: BrokerImage) -> tuple[int, int]:
-        return self._topic.preferred[broker.broker_id], self._cluster.preferred[broker.broker_id]
+    def vary_successors(self, pattern: Sequence[Replicas]) -> Steps[list[Replicas]]:
+        """Let the active followers of each leader take turns as the first, which takes over when the leader fails."""
+        made: dict[Replicas, Replicas] = {}
+        placements = []
+        for leader, *followers in pattern:
+            yield
+            active = [broker for broker in followers if broker in self._active]
+            inactive = [broker for broker in followers if broker not in self._active]
+            turn = self._turns[leader] % max(len(active), 1)
+            self._turns[leader] += 1
+            replicas = (leader, *active[turn:], *active[:turn], *inactive)
+            placements.append(made.setdefault(replicas, replicas))
+        return placements
+
+    def _replace(self, old: Replicas, new: Replicas) -> Replicas:
+        self._count(old, -1)
+        self._count(new, 1)
+        return new
+
+    def _count(self, replicas: Replicas, count: int) -> None:
+        self._topic.add(replicas, count)
+        self._cluster.add(replicas, count)
+
+
+def _ring_for(members: Sequence[RingMember], active: set[int], factor: int) -> Ring:
+    """Return the ring of all brokers, closed over the inactive ones if that leaves it regular and in its order."""
+    whole = ring_of(frozenset(members), factor)
+    rest = frozenset([one for one in members if one.broker_id in active])
+    if len(rest) == len(members) or len({one.host for one in rest}) < factor:
+        return whole
+    closed = ring_of(rest, factor)
+    is_in_order = list(closed.order) == [broker for broker in whole.order if broker in active]
+    return closed if closed.is_regular and is_in_order else whole
+
+
+def _least(items: Sequence[T], key: Callable[[T], int]) -> list[T]:
+    """Return all items with the least key."""
+    keys = [key(item) for item in items]
+    least = min(keys, default=0)
+    return [item for item, its_key in zip(items, keys) if its_key == least]

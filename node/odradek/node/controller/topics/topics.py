@@ -211,7 +211,7 @@ def delete_topics(
 
 
 def create_partitions(
-    image: MetadataImage, topics: Sequence[NewPartitions], random: Random
+    image: MetadataImage, topics: Sequence[NewPartitions]
 ) -> Steps[ControllerResult[list[TopicOutcome]]]:
     """Serve CreatePartitions, with one outcome per distinct topic name, in the order of the request."""
     repeated = yield from _repeated(topic.name for topic in topics)
@@ -226,7 +226,7 @@ def create_partitions(
                 raise ItemError(
                     ErrorCode.INVALID_REQUEST, f"topic '{topic.name}' is in the request more than once"
                 )
-            record, added = yield from _grow(image, topic, budget, random, load)
+            record, added = yield from _grow(image, topic, budget, load)
         except ItemError as refused:
             outcomes.append(TopicOutcome(topic.name, refused.error, refused.message))
             continue
@@ -297,7 +297,7 @@ def _create(
         replication = defaults.of_queues if _is_for_queues(configs) else defaults.of_plain_topics
         topic = replace(topic, replication_factor=replication.factor)
         configs = {**replication.configs, **configs}
-    placements = yield from _placements(image, topic, defaults, random, load)
+    placements = yield from _placements(image, topic, defaults, load)
     for placement, count in Counter(placements).items():
         load.add(placement, count)
     topic_id = new_topic_id(random, is_temporary=topic.is_temporary)
@@ -335,7 +335,7 @@ def _is_for_queues(configs: Mapping[str, str]) -> bool:
 
 
 def _placements(
-    image: MetadataImage, topic: NewTopic, defaults: TopicDefaults, random: Random, load: BrokerLoad
+    image: MetadataImage, topic: NewTopic, defaults: TopicDefaults, load: BrokerLoad
 ) -> Steps[list[tuple[int, ...]]]:
     if topic.assignments:
         if topic.num_partitions != -1 or topic.replication_factor != -1:
@@ -355,16 +355,13 @@ def _placements(
             f"the replication factor is {topic.replication_factor}: expected 1 or more, or -1",
         )
     count = defaults.num_partitions if topic.num_partitions == -1 else topic.num_partitions
-    return (
-        yield from _placed(image, count, topic.replication_factor, random, None, load, topic.preferred_leader)
-    )
+    return (yield from _placed(image, count, topic.replication_factor, None, load, topic.preferred_leader))
 
 
 def _placed(
     image: MetadataImage,
     count: int,
     factor: int,
-    random: Random,
     own: BrokerLoad | None,
     load: BrokerLoad,
     leader: int | None = None,
@@ -373,7 +370,7 @@ def _placed(
     cordoned = sorted(filter(image.is_cordoned, image.brokers))
     brokers = [broker for broker in image.brokers.values() if broker.broker_id not in cordoned]
     try:
-        return (yield from place_replicas(brokers, count, factor, random, own, load, leader))
+        return (yield from place_replicas(brokers, count, factor, own, load, leader))
     except PlacementError as error:
         note = f" (not counting the cordoned brokers {cordoned})" if cordoned else ""
         raise ItemError(ErrorCode.INVALID_REPLICATION_FACTOR, f"{error}{note}") from None
@@ -422,7 +419,7 @@ def _check_replicas(image: MetadataImage, index: int, replicas: Sequence[int], e
 
 
 def _grow(
-    image: MetadataImage, topic: NewPartitions, budget: int, random: Random, load: BrokerLoad
+    image: MetadataImage, topic: NewPartitions, budget: int, load: BrokerLoad
 ) -> Steps[tuple[PartitionsRecord, int]]:
     existing = image.topics_by_name.get(topic.name)
     if existing is None and topic.name in INTERNAL_TOPIC_IDS:
@@ -448,7 +445,7 @@ def _grow(
         for partition in existing.partitions:
             own.add(partition.replicas)
             yield
-        placements = yield from _placed(image, added, factor, random, own, load)
+        placements = yield from _placed(image, added, factor, own, load)
     else:
         if len(topic.assignments) != added:
             raise ItemError(

@@ -126,9 +126,7 @@ class TestCreate:
         placed = [topic.partitions[0].replicas for topic in image.topics_by_id.values()]
         assert Counter(one[0] for one in placed) == {1: 4, 2: 4, 3: 4}
         assert Counter(broker for one in placed for broker in one) == {1: 8, 2: 8, 3: 8}
-        grown = after(
-            image, list(finish(topics.create_partitions(image, [NewPartitions("t0", 3)], Random(1))).records)
-        )
+        grown = after(image, list(finish(topics.create_partitions(image, [NewPartitions("t0", 3)])).records))
         assert {partition.replicas[0] for partition in grown.topics_by_name["t0"].partitions} == {1, 2, 3}
 
 
@@ -144,7 +142,7 @@ class TestDelete:
 
 class TestGrow:
     def grow(self, image, *more):
-        result = finish(topics.create_partitions(image, more, Random(1)))
+        result = finish(topics.create_partitions(image, more))
         return list(result.records), result.response
 
     @pytest.mark.parametrize(
