@@ -32,7 +32,7 @@ LIMITS = {
         "_PARTITIONS_PER_STEP": 1,
     },
     "node.api.kafka.handlers.markers": {"_MARKERS_PER_STEP": 1},
-    "node.api.kafka.handlers.produce": {"_BULK_FROM": 1, "_UNPAUSED_PARTITIONS": 0},
+    "node.api.kafka.handlers.produce": {"_BULK_FROM": 1, "_UNPAUSED_PARTITIONS": 0, "_GROUP_SIZE": 2},
     "node.net.connection": {"_FRAMES_PER_STEP": 1, "_REST_FROM_BYTES": 500},
     "node.net.limits": {"allowed_bytes": lambda: 160_000},
     "node.net.outbox": {"DIRECT_BYTES_MAX": 100, "PIECE_BYTES": 30_000, "_LARGE_PIECE_BYTES": 30_000},

@@ -91,7 +91,9 @@ class ProduceRuns:
     def open_run(
         self, key: PartitionKey, terms: Terms, version: int, is_collected: bool = True
     ) -> Run | None:
-        """Return an empty run for a partition. None if the request needs the handler, to wait or for its error."""
+        """Return an empty run for a partition. None if the request needs the handler, to wait or for its error.
+
+        Unless the run `is_collected` until the turn's end, the caller checks the lease and appends it."""
         replicas = self._replicas
         runs = self.open
         partition = replicas.by_key.get(key)
@@ -111,11 +113,11 @@ class ProduceRuns:
             or partition.topic == SCHEMAS_TOPIC
         ):
             return None
-        if not runs and not replicas.is_lease_held:
-            return None
         run = Run()
         if is_collected:
             if not runs:
+                if not replicas.is_lease_held:
+                    return None
                 self._call_soon(self._end_turn)
             runs[key] = run
         run.produce = self._produce
@@ -137,6 +139,8 @@ class ProduceRuns:
             return None
         acks, timeout_ms, batches, response = split
         self.append_all()
+        if not self._replicas.is_lease_held:
+            return None
         request: RunRequest = new_request(pipeline, acks, response, len(batches), 0)
         runs: dict[PartitionKey, Run] = {}
         for key, records, at in batches:

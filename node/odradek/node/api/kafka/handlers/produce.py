@@ -2,6 +2,7 @@
 
 `dataplane/produce` has the rules of both paths. The fast path appends in runs (`dataplane/produce_runs`), and leaves
 transactions, long work, the wait for a lease, length limits and the validation of schema ids to the handler.
+It also leaves requests of many partitions. The handler appends those in time slices, but with the fast path's checks.
 
 A request has one batch per partition. With acks=0 it gets no response, and a failure closes the connection.
 Version 5 adds the log start offset, 8 record errors, 9 is flexible, 10 names the current leader (KIP-951), 12 adds the
@@ -19,7 +20,7 @@ from struct import pack
 from typing import cast
 
 from odradek.common.native import COMPILED
-from odradek.common.slices import Steps, Wait, begin, finish, release, run
+from odradek.common.slices import Steps, Wait, begin, finish, run
 from odradek.common.work_time import running
 from odradek.node.api.kafka.leader_hints import add_leader_hint
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
@@ -27,6 +28,7 @@ from odradek.node.dataplane.produce import SMALL_BYTES, PartitionWrite, Records
 from odradek.node.dataplane.produce_pipeline import Pipeline, collect_produce, receive_produces
 from odradek.node.dataplane.produce_runs import BATCHES_MAX, Run
 from odradek.node.metadata import guards
+from odradek.node.metadata.image import PARTITIONS_PER_STEP
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.node import Node
 from odradek.node.partition.partition import LocalPartition
@@ -57,6 +59,8 @@ _NAMED_TWICE = AppendResult.failed(ErrorCode.INVALID_REQUEST, "the request names
 _BULK_FROM = 33
 """From this many partitions on, a request's logs sync after those of small requests (`storage/directory/backlog`)."""
 _UNPAUSED_PARTITIONS = 8
+_GROUP_SIZE = 16
+"""How many small batches of a wide request are appended as a group, without yielding to the event loop."""
 _COLLECTED_BYTES_MAX = 32 * 1024 if COMPILED else 2 * 1024
 """The batches of a request up to this size wait for the end of the turn. A larger request is appended at once."""
 _FAST_BYTES_MAX = LARGE_BYTES if COMPILED else SMALL_BYTES
@@ -118,7 +122,9 @@ class _PendingProduce(Deferred[Outcome]):
         self._topics: list[_Topic] = []
         self._results: list[AppendResult] = []
         self._waiting: dict[LocalPartition, int] = {}  # -> its index in `_results`
-        self._timed_out: list[int] = []
+        self._failures: dict[int, ErrorCode] = {}
+        """For batches that are appended but cannot be acknowledged: the error, by their index in `_results`."""
+        self._seen: set[LocalPartition] = set()
         self._verified: Verified | None = None
 
     def begin_verification(self, request: ProduceRequest) -> asyncio.Future[None] | None:
@@ -173,45 +179,89 @@ class _PendingProduce(Deferred[Outcome]):
             self.resolve(CloseConnection("its Produce request failed"))
 
     def append_all(self, request: ProduceRequest) -> Steps[None]:
-        produces, by_id = self._node.produce, self._version >= _FIRST_WITH_TOPIC_IDS
+        """Append the batches in their order. In a wide request, those that the fast path would take go in groups."""
+        by_id = self._version >= _FIRST_WITH_TOPIC_IDS
         is_transactional = request.transactional_id is not None
-        seen: set[LocalPartition] = set()
+        may_group = not self._is_small and not is_transactional
+        group: deque[Run] = deque()  # empty at each yield, after which its checks would be out of date
         for topic in request.topic_data:
             name = self._name_of(topic)
-            self._topics.append((name, topic.topic_id, []))
+            topic_id = topic.topic_id if by_id else None
+            indexes: list[int] = []
+            self._topics.append((name, topic.topic_id, indexes))
             for asked in topic.partition_data:
-                self._topics[-1][2].append(asked.index)
+                indexes.append(asked.index)
                 records = cast("Records | None", asked.records)
-                found = yield from produces.find(name, asked.index)
-                if isinstance(found, LocalPartition) and found.log.config.awaits_arrival_format:
-                    if records and (yield from needs_arrival(records, produces.clock())):
-                        yield from self._node.data_format.try_arrivals()
-                    found = yield from produces.find(name, asked.index)
-                partition = produces.check(found, topic.topic_id if by_id else None, self._acks)
-                if isinstance(partition, AppendResult):
-                    is_internal = partition.error is found and self._node.internal_topics.has(
-                        name, asked.index
-                    )
-                    self._results.append(_INTERNAL if is_internal else partition)
-                elif partition in seen:
-                    self._results.append(_NAMED_TWICE)
-                elif refusal := (yield from self._refusal(partition, records, is_transactional)):
-                    self._refuse(partition, records, refusal)
-                else:
-                    seen.add(partition)
-                    if records and produces.takes_long(partition, records):
-                        append, at = partial(self._append, partition, records), len(self._results)
-                        yield from produces.append_long(partition, records, self._version, append)
-                        assert len(self._results) > at, f"{partition}: failed in another request's step"
-                    else:
-                        self._append(partition, records, None)
+                quick = self._run_for((topic_id or name, asked.index), records) if may_group else None
+                if quick is not None:
+                    group.append(quick)
+                    if len(group) < _GROUP_SIZE:
+                        continue
+                if group:
+                    self._append_group(group)
+                if quick is None:
+                    yield from self._append_alone(name, topic_id, asked.index, records, is_transactional)
                 if not self._is_small or len(records or ()) > 8 * SMALL_BYTES:
                     yield
-            if not self._is_small:
+            if not indexes and not self._is_small:
+                self._append_group(group)
                 yield
+        if group:
+            self._append_group(group)
         self._is_appended = True
         if not self._waiting:
             self._end()
+
+    def _run_for(self, key: PartitionKey, records: Records | None) -> Run | None:
+        """Return a run of this one batch, if it needs no wait, no check of the handler's and no new file."""
+        quick = self._node.produce_runs.open_run(key, (self._acks, self._timeout_ms), self._version, False)
+        if quick is None or not records or len(records) > SMALL_BYTES:
+            return None
+        partition = quick.partition
+        if partition in self._seen or partition.log.local is None:
+            return None
+        if self._node.produce.takes_long(partition, records):
+            return None
+        self._seen.add(partition)
+        quick.batches.append(records)
+        return quick
+
+    def _append_group(self, group: deque[Run]) -> None:
+        """Append the runs, and leave `group` empty."""
+        runs = list(group)
+        for at, one in enumerate(runs, len(self._results)):
+            self._waiting[one.partition] = at
+        has_lease = self._node.replicas.is_lease_held
+        while (final := self._node.produce.append(group, has_lease, self, self._bulk)) is not None:
+            self._waiting.pop(final.partition, None)
+        self._results += [one.result for one in runs]
+
+    def _append_alone(
+        self, name: str, topic_id: bytes | None, index: int, records: Records | None, is_transactional: bool
+    ) -> Steps[None]:
+        """Append one batch of any kind, with every check and every wait."""
+        produces = self._node.produce
+        found = yield from produces.find(name, index)
+        if isinstance(found, LocalPartition) and found.log.config.awaits_arrival_format:
+            if records and (yield from needs_arrival(records, produces.clock())):
+                yield from self._node.data_format.try_arrivals()
+            found = yield from produces.find(name, index)
+        partition = produces.check(found, topic_id, self._acks)
+        if isinstance(partition, AppendResult):
+            is_internal = partition.error is found and self._node.internal_topics.has(name, index)
+            self._results.append(_INTERNAL if is_internal else partition)
+        elif partition in self._seen:
+            self._results.append(_NAMED_TWICE)
+        elif refusal := (yield from self._refusal(partition, records, is_transactional)):
+            self._refuse(partition, records, refusal)
+        else:
+            self._seen.add(partition)
+            if records and produces.takes_long(partition, records):
+                append, at = partial(self._append, partition, records), len(self._results)
+                yield from produces.append_long(partition, records, self._version, append)
+                assert len(self._results) > at, f"{partition}: failed in another request's step"
+            else:
+                self._append(partition, records, None)
 
     def _refusal(
         self, partition: LocalPartition, records: Records | None, is_transactional: bool
@@ -279,11 +329,11 @@ class _PendingProduce(Deferred[Outcome]):
     def on_failed(self, partition: LocalPartition, error: ErrorCode) -> None:
         at = self._waiting.get(partition)
         if at is not None:
-            self._results[at] = self._results[at].with_error(error)
+            self._failures[at] = error
             self.on_passed(partition)
 
     def expire(self) -> None:
-        self._timed_out += self._waiting.values()
+        self._failures |= dict.fromkeys(self._waiting.values(), ErrorCode.REQUEST_TIMED_OUT)
         self._waiting.clear()
         self._end()
 
@@ -294,13 +344,15 @@ class _PendingProduce(Deferred[Outcome]):
 
     def _respond(self) -> Steps[None]:
         results = self._results
-        for at in self._timed_out:
-            results[at] = results[at].with_error(ErrorCode.REQUEST_TIMED_OUT)
+        for at, error in self._failures.items():
+            results[at] = results[at].with_error(error)
             yield
         self.resolve(
             (yield from _outcome(self._node, self.context, self._version, self._acks, self._topics, results))
         )
-        yield from release(results)
+        while results:  # freeing a million at once would take 50 ms
+            del results[-PARTITIONS_PER_STEP:]
+            yield
 
 
 def _outcome(
@@ -319,7 +371,8 @@ def _outcome(
             answer = _answer(index, result)
             answer.is_duplicate = result.duplicate and not context.is_of_kafka_client
             answers.append(answer)
-            yield
+            if result.error or len(answers) % _GROUP_SIZE == 0:
+                yield
             if not result.error:
                 continue
             if acks == 0:
@@ -337,11 +390,18 @@ def _outcome(
 
 
 def _answer(index: int, result: AppendResult) -> ProduceResponse.PartitionProduceResponse:
+    if not result.error:
+        return ProduceResponse.PartitionProduceResponse(
+            index=index,
+            base_offset=result.base_offset,
+            log_append_time_ms=result.log_append_time_ms,
+            log_start_offset=result.log_start_offset,
+        )
     return ProduceResponse.PartitionProduceResponse(
         index=index,
         error_code=result.error,
-        base_offset=-1 if result.error else result.base_offset,
-        log_append_time_ms=-1 if result.error else result.log_append_time_ms,
+        base_offset=-1,
+        log_append_time_ms=-1,
         log_start_offset=result.log_start_offset,
         record_errors=[
             ProduceResponse.BatchIndexAndErrorMessage(batch_index=at, batch_index_error_message=message)

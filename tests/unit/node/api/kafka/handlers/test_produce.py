@@ -6,6 +6,7 @@ from tests.support.clients.kafka_stream import KafkaStream
 from tests.support.in_process.data_path import NOW_MS, Place, World, batch, produce_request
 from tests.unit.node.api.kafka.sides import Side
 
+from odradek.node.api.kafka.handlers import produce
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.storage.log_config import LogConfig
@@ -155,6 +156,73 @@ async def test_a_long_append_is_refused_if_the_partition_goes_meanwhile(world, i
     await world.node.produce.drain()
     assert outcome.errors == ["UNKNOWN_TOPIC_OR_PARTITION" if is_deleted else "NOT_LEADER_OR_FOLLOWER"]
     assert partition.log.log_end_offset == 0 and (is_deleted or world.disk.used_bytes < 1000)
+
+
+WIDE = range(40)
+
+
+@pytest.fixture
+def wide(world):
+    """A world whose topic t has 40 partitions, each with one record."""
+    world.topics.known["t"].partitions = [Place() for _ in WIDE]
+    for index in WIDE:
+        world.produce(("t", index, batch(producer_id=7, sequence=0)))
+    world.flush()
+    return world
+
+
+async def answered(world, outcome):
+    for _ in range(9999):
+        if outcome.done:
+            return outcome
+        await asyncio.sleep(0)
+        world.flush()
+    raise AssertionError("no response")
+
+
+@pytest.mark.parametrize("version", [3, 9, 13])
+async def test_a_wide_request_appends_its_usual_batches_in_groups(wide, version, monkeypatch):
+    alone = []
+    find = wide.node.produce.find
+    monkeypatch.setattr(wide.node.produce, "find", lambda *key: alone.append(key) or find(*key))
+    cases = [(("t", index, batch(producer_id=7, sequence=1)), "NONE", 1) for index in WIDE]
+    cases[2] = ("t", 2, batch(producer_id=7, sequence=0)), "NONE", 0  # a retry
+    cases[3] = ("t", 3, batch(producer_id=7, sequence=5)), "OUT_OF_ORDER_SEQUENCE_NUMBER", -1
+    cases[5] = ("t", 4, batch()), "INVALID_REQUEST", -1
+    cases[6] = ("t", 6, bytearray(5)), "INVALID_RECORD", -1
+    cases[30] = ("t", 30, batch(value=bytes(20_000))), "NONE", 1
+    cases[31] = ("led", 0, batch()), "NOT_LEADER_OR_FOLLOWER", -1
+    cases[32] = ("u", 0, batch()), "NONE", 0
+    asked, errors, offsets = map(list, zip(*cases))
+
+    outcome = wide.produce(*asked, version=version)
+    for _ in range(99):
+        await asyncio.sleep(0)
+    assert not outcome.done, "nothing is synced yet"
+
+    await answered(wide, outcome)
+    assert (outcome.errors, outcome.base_offsets) == (errors, offsets)
+    assert [one.index for one in outcome.partitions] == [index for _, index, _ in asked]
+    assert alone == [("t", 4), ("t", 30), ("led", 0), ("u", 0)]
+    assert not wide.node.produce.deadlines_ms
+
+
+async def test_a_wide_request_pauses_between_groups_and_sees_what_happened_meanwhile(wide):
+    vars(asyncio.get_running_loop())["slice_clock"] = itertools.count().__next__  # each step ends a slice
+    logs = [wide.partition("t", index).log for index in WIDE]
+    outcome = wide.produce(*(("t", index, batch()) for index in WIDE))
+    assert 0 < sum(log.log_end_offset == 2 for log in logs) <= 2 * produce._GROUP_SIZE
+    for index in 0, 39:
+        wide.replicas.apply(wide.partition("t", index), Place(leader=2, leader_epoch=1))
+    await answered(wide, outcome)
+    assert outcome.errors == ["NOT_LEADER_OR_FOLLOWER", *["NONE"] * 38, "NOT_LEADER_OR_FOLLOWER"]
+    assert logs[39].log_end_offset == 1
+
+
+async def test_a_disk_that_fails_within_a_group_fails_every_batch(wide):
+    wide.disk.fail_call(5, sticky=True)
+    outcome = await answered(wide, wide.produce(*(("t", index, batch()) for index in WIDE)))
+    assert outcome.errors == ["KAFKA_STORAGE_ERROR"] * 40
 
 
 async def test_pipelined_requests_keep_their_order_across_pauses(kafka):
