@@ -9,6 +9,7 @@ import os
 import signal
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from random import Random, SystemRandom
 from typing import Protocol
 
@@ -99,7 +100,8 @@ def system_ports(loop: asyncio.AbstractEventLoop) -> NodePorts:
 
     # Clients get member ids from this source. From those of a `Random` they could compute the incarnation id.
     random = SystemRandom()
-    return NodePorts(OsDisk, ring_or_thread(loop), wall_ms, random, _tcp_transport, terminate=_terminate)
+    open_disk = partial(OsDisk, call_later=loop.call_later)
+    return NodePorts(open_disk, ring_or_thread(loop), wall_ms, random, _tcp_transport, terminate=_terminate)
 
 
 def _terminate(is_supervised: bool) -> None:

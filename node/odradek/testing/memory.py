@@ -50,8 +50,11 @@ def directory_ports() -> NodePorts:
     """Build the production dependencies of a node, with real files. Call this on the node's running event loop."""
     import asyncio
 
+    from odradek.storage.disk.os_disk import OsDisk  # Windows cannot import it
+
     limits = StorageLimits(reserve_bytes=64 << 10)  # a test suite may leave thousands of directories
-    return replace(system_ports(asyncio.get_running_loop()), storage_limits=limits)
+    # The application needs descriptors too, so this disk keeps to its assured number of files.
+    return replace(system_ports(asyncio.get_running_loop()), open_disk=OsDisk, storage_limits=limits)
 
 
 def _no_transport(*_: Any, **__: Any) -> RaftTransport:

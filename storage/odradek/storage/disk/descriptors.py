@@ -13,6 +13,7 @@ import errno
 import os
 import threading
 import time
+from contextlib import suppress
 from typing import Final
 
 from odradek.common.clock import monotonic
@@ -47,12 +48,33 @@ def limit() -> int:
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
+def count() -> int:
+    """How many descriptors this process has open. 0 if that is unknown, as when none is left to list them with."""
+    with suppress(OSError):
+        if size := os.stat("/proc/self/fd").st_size:  # since Linux 6.2, without a listing
+            return size
+    try:
+        return len(os.listdir("/dev/fd"))
+    except OSError:
+        return 0
+
+
+def lowest_free() -> int:
+    """The number that a new descriptor would get, or the limit if none is left."""
+    try:
+        descriptor = os.open(os.devnull, os.O_RDONLY)
+    except OSError:
+        return limit()
+    os.close(descriptor)
+    return descriptor
+
+
 def refusal(newest: int) -> str | None:
     """Return an error text if a connection just accepted as descriptor `newest` is too near the limit, else None."""
     if IS_WINDOWS:  # its sockets are no descriptors, and have no such limit
         return None
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if newest < soft - _SCARCE:
+    if newest < soft - _SCARCE or lowest_free() < soft - _SCARCE:  # files may have given way since
         return None
     return (
         f"too many open files: the limit is {hard} (ulimit -Hn), and the last ones are reserved for the data"

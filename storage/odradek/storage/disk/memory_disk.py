@@ -482,6 +482,9 @@ class MemoryDisk:
         self._locks.add(path)
         return _MemoryLock(self._locks, path)
 
+    def give_way(self, newest: int) -> None:
+        """Close nothing: files in memory have no descriptors."""
+
     def keep_reserve(self, directory: str, size: int) -> bool:
         """Hold nothing: a full disk in memory stands for one whose reserve is used up."""
         return True

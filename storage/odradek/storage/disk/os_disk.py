@@ -1,6 +1,6 @@
 """Implements the `Disk` interface on the operating system's files, with a bounded number of open descriptors.
 
-A file's descriptor is evicted when more than `max_open_files` are open, and reopened at its next use. Eviction is in
+A file's descriptor is evicted when more are open than `file_budget` allows, and reopened on use. Eviction is in
 second-chance order: a file that was used since the last pass is skipped once. Only the thread that opens files
 evicts. `sync`, which other threads call, pins its descriptor, and opens its own if the file's was evicted (the kernel
 reports a failed writeback to the first descriptor that asks, also to a new one). If the process has no descriptor left,
@@ -23,7 +23,8 @@ from typing import Final
 from odradek.common.fsync import sync_descriptor
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk import page_cache
-from odradek.storage.disk.descriptors import OUT_OF_DESCRIPTORS, limit, open_file, open_to_sync
+from odradek.storage.disk.descriptors import OUT_OF_DESCRIPTORS, lowest_free, open_file, open_to_sync
+from odradek.storage.disk.file_budget import FileBudget
 from odradek.storage.disk.lost_cache import boot_of_system
 from odradek.storage.disk.port import (
     DiskError,
@@ -42,6 +43,8 @@ _FEW: Final = 16
 """Files that stay open while the process has no descriptor left."""
 _CHANCES: Final = 32
 """The most recently used files that one eviction skips. After a large write there are thousands."""
+_WATCH_S: Final = 0.25
+"""How often a disk with more than its assured files checks for a crowded process: gRPC tells nobody of a new socket."""
 _MAX_VECTOR: Final = 1024
 """Buffers in one pwritev: IOV_MAX of Linux."""
 
@@ -293,10 +296,18 @@ class _OsLock:
 
 
 class OsDisk:
-    """The real file system behind the `Disk` interface. `open_files` is the number of descriptors in use now."""
+    """The real file system behind the `Disk` interface. `open_files` is the number of descriptors in use now.
 
-    def __init__(self, max_open_files: int = DEFAULT_MAX_OPEN_FILES) -> None:
-        self.max_open_files = min(max_open_files, limit() // 4)  # the rest is left for connections
+    It keeps more than its assured files open only with the event loop's `call_later`, to give them back in time."""
+
+    def __init__(
+        self,
+        max_open_files: int = DEFAULT_MAX_OPEN_FILES,
+        call_later: Callable[[float, Callable[[], None]], object] | None = None,
+    ) -> None:
+        self._budget = FileBudget(max_open_files, may_grow=call_later is not None)
+        self._call_later = call_later
+        self._is_watching = False
         self.open_files = 0
         self.lock_descriptors = threading.Lock()
         self._order: deque[OsFile] = deque()
@@ -328,8 +339,10 @@ class OsDisk:
         return fd
 
     def _open_descriptor(self, path: str, flags: int) -> int:
-        if self.open_files >= self.max_open_files:
-            self._evict(self.max_open_files)
+        budget = self._budget
+        if self.open_files >= budget.allowed:
+            budget.try_to_grow(self.open_files)
+            self._evict(budget.allowed)
         try:
             fd = self.reserves.call(path, os.open, path, flags, 0o644)
         except OSError as error:
@@ -339,7 +352,27 @@ class OsDisk:
             fd = open_file(path, flags)
         with self.lock_descriptors:
             self.open_files += 1
+        if self.open_files > budget.assured:
+            self.give_way(fd)
+            self._watch()
         return fd
+
+    def give_way(self, newest: int) -> None:
+        budget = self._budget
+        if newest >= budget.crowded_from and self.open_files > budget.assured:
+            budget.recount(self.open_files)
+            self._evict(budget.allowed + 1)
+
+    def _watch(self) -> None:
+        if self._call_later is not None and not self._is_watching:
+            self._is_watching = True
+            self._call_later(_WATCH_S, self._check_crowding)
+
+    def _check_crowding(self) -> None:
+        self._is_watching = False
+        self.give_way(lowest_free())
+        if self.open_files > self._budget.assured:
+            self._watch()
 
     def _evict(self, limit: int) -> None:
         """Close descriptors until fewer than `limit` are open. Gives up after two passes, as syncs may hold some."""

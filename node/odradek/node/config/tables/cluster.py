@@ -212,8 +212,8 @@ ROWS = (
         " odradek.http.api=auto makes the console read-only, the registry still accepts changes from anyone, without"
         " authentication."),
     Row("odradek.storage.open.files.max", "INT", "16384", ">=16", SUPPORTED,
-        doc="Maximum number of partition files that the node keeps open, capped at a quarter of `ulimit -n`. The"
-        " node opens other files on demand."),
+        doc="Maximum number of partition files that the node keeps open. It opens other files on demand. The"
+        " files get a quarter of `ulimit -n`, and up to three quarters while connections do not need them."),
     Row("process.roles", "LIST", None, "n:broker|controller", SUPPORTED,
         doc="Roles of this node: broker, controller or both."),
     Row("producer.purgatory.purge.interval.requests", "INT", "1000", "", NOT_APPLICABLE),
