@@ -12,6 +12,7 @@ ONLY_FOR_A_NODE = (
     "node/runtime/output.py",
     "node/runtime/signals.py",
     "node/runtime/supervisor.py",
+    "node/server/protocol_listener.py",
     "storage/disk/io_uring.py",
     "storage/disk/os_disk.py",
     "storage/disk/page_cache.py",

@@ -8,13 +8,16 @@ import signal
 import socket
 import subprocess
 import sys
-from contextlib import closing
+from collections import Counter
+from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 from pathlib import Path
 
+import pika
 import pytest
 from confluent_kafka import KafkaException
 from tests.support.clients import confluent, wire
+from tests.support.clients.aws import aws_client
 from tests.support.processes.clusters import Cluster, OdradekFromFile, make_topic
 from tests.support.processes.presets import on_kafka
 from tests.support.processes.servers import HOST, Odradek, Server, free_port
@@ -246,3 +249,82 @@ def test_a_process_does_not_take_the_id_of_a_broker_that_is_down(tmp_path):
             start(other)
         assert first.stop() == 0
         assert "another broker is registered as node 1001" in refusal(first, "--processes", "2")
+
+
+class QueueHost(Server):
+    """A node with the processes 1 and 1001, which share the ports of AMQP and SQS."""
+
+    def __init__(self, folder, properties=None):
+        self.amqp_port = free_port()
+        self.aws_address = f"{HOST}:{free_port()}"
+        listeners = {
+            "odradek.amqp.listener": f"{HOST}:{self.amqp_port}",
+            "odradek.aws.listener": self.aws_address,
+        }
+        super().__init__(Odradek(), folder, TWO | listeners | (properties or {}))
+
+    def amqp(self):
+        return pika.BlockingConnection(pika.ConnectionParameters(HOST, self.amqp_port, stack_timeout=60))
+
+    def leaders(self, names):
+        return Counter(replicas(self, f"amqp.{name}")[0][0] for name in names)
+
+    def processes_of(self, connections):
+        """Count the connections of each process. An exclusive queue is led by the process of its connection."""
+        names = [f"own-{id(connection)}" for connection in connections]
+        for name, connection in zip(names, connections, strict=True):
+            connection.channel().queue_declare(name, exclusive=True)
+        return self.leaders(names)
+
+    def leaders_of_new_queues(self, connection):
+        channel = connection.channel()
+        for name in "abcd":
+            channel.queue_declare(name, durable=True)
+        return self.leaders("abcd")
+
+
+def test_both_processes_serve_amqp_and_sqs_and_lead_the_queues_of_one_connection(tmp_path):
+    with QueueHost(tmp_path) as host, ExitStack() as stack:
+        start(host)
+        connections = [stack.enter_context(host.amqp()) for _ in range(4)]
+        assert host.leaders_of_new_queues(connections[0]) == {1: 2, 1001: 2}
+        assert host.processes_of(connections) == {1: 2, 1001: 2}
+        sender, receiver = (aws_client("sqs", f"http://{host.aws_address}") for _ in range(2))
+        url = sender.create_queue(QueueName="jobs")["QueueUrl"]
+        assert receiver.get_queue_url(QueueName="jobs")["QueueUrl"] == url
+        sender.send_message(QueueUrl=url, MessageBody="task")
+        assert receiver.receive_message(QueueUrl=url, WaitTimeSeconds=20)["Messages"][0]["Body"] == "task"
+
+
+@pytest.mark.ci
+def test_the_setting_keeps_connections_and_their_queues_in_the_first_process(tmp_path):
+    with QueueHost(tmp_path, {"odradek.processes.spread.connections": "false"}) as host, ExitStack() as stack:
+        start(host)
+        connections = [stack.enter_context(host.amqp()) for _ in range(4)]
+        assert host.leaders_of_new_queues(connections[0]) == {1: 4}
+        assert host.processes_of(connections) == {1: 4}
+
+
+@pytest.mark.ci
+def test_clients_get_past_a_frozen_process_and_are_told_when_no_process_serves(tmp_path):
+    def refusal():
+        try:
+            host.amqp().close()
+        except pika.exceptions.AMQPConnectionError as error:
+            return repr(error)
+        return None
+
+    with QueueHost(tmp_path, {"broker.session.timeout.ms": "2000"}) as host:
+        start(host)
+        kill(host, 1001, signal.SIGSTOP)
+        assert [refusal() for _ in range(4)] == [None] * 4
+        kill(host, 1001)
+        wait_until(lambda: host.log.read_text().count("node 1001 serves as") == 2, 90, host.log_tail)
+        with host.amqp() as one, host.amqp() as other:
+            assert host.processes_of([one, other]) == {1: 1, 1001: 1}
+
+        kill(host, 1, signal.SIGSTOP)  # the only controller
+        assert "no contact with the active controller" in wait_until(refusal, 90, host.log_tail)
+        kill(host, 1)
+        wait_until(lambda: not refusal(), 90, host.log_tail)
+        assert host.stop() == 0

@@ -7,6 +7,7 @@ from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.amqp.topology import BALANCED
 from tests.sim.settings.stage import Stage
 
+from odradek.node.config.node_config import ProcessOfHost
 from odradek.node.controller.queues import amqp_topology
 from odradek.node.metadata.image import CORDON
 
@@ -43,3 +44,29 @@ def test_a_node_far_above_its_share_gets_only_exclusive_queues_and_a_cordoned_on
     monkeypatch.undo()
     stage.configure("BROKER", "1", {CORDON: "*"})
     assert leaders_of(stage, "ij") == {2: 1, 3: 1}
+
+
+def test_the_processes_of_the_declaring_host_share_its_queues():
+    stage = listening(Stage({"default.replication.factor": 2}, 4))
+    config_of = stage.cluster.config
+
+    def as_process(node):
+        config = config_of(node)
+        is_on_host = node.node_id in (1, 2, 3)
+        process = ProcessOfHost((1, 2, 3), {}, {})
+        return config.for_process(config.static_settings(), process) if is_on_host else config
+
+    stage.cluster.config = as_process
+    with stage:
+        assert leaders_of(stage, "a") == {1: 1}
+        names = "bcdefghi"
+        clients = [StagedClient(stage) for _ in names]
+        at_once = [one.begin("Queue.Declare", queue=name) for one, name in zip(clients, names, strict=True)]
+        stage.until(lambda: all(task.done() for task in at_once))
+        assert Counter(stage.partition(f"amqp.{name}").leader_id for name in names) == {1: 2, 2: 3, 3: 3}
+        assert leaders_of(stage, "jk", exclusive=True) == {1: 2}
+        assert leaders_of(stage, "lm", BALANCED) == {4: 2}
+        stage.stop(stage.cluster.brokers[1])
+        assert leaders_of(stage, "no") == {3: 2}
+        stage.configure("BROKER", "1", {CORDON: "*"})
+        assert leaders_of(stage, "pq") == {3: 2}

@@ -8,6 +8,7 @@ process has not answered for is untouched, and another process can serve it.
 
 from __future__ import annotations
 
+import os
 import socket
 import struct
 from collections.abc import Iterator
@@ -78,5 +79,13 @@ def received_handoffs(end: socket.socket) -> Iterator[HandoffMessage]:
         except OSError:  # nothing waits, or macOS has no descriptor for the connection
             return
         kind, number = _LAYOUT.unpack(data)
-        connection = socket.socket(fileno=descriptors[0]) if descriptors else None
+        connection = _as_socket(descriptors[0]) if descriptors else None
         yield HandoffMessage(HandoffKind(kind), number, connection)
+
+
+def _as_socket(descriptor: int) -> socket.socket | None:
+    try:
+        return socket.socket(fileno=descriptor)
+    except OSError:  # macOS may refuse to describe a connection that the client has reset
+        os.close(descriptor)
+        return None

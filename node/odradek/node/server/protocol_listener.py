@@ -22,7 +22,7 @@ from odradek.node.net.handoff import (
     send_handoff,
 )
 from odradek.node.net.limits import connection_limits
-from odradek.node.net.listener import SocketListener
+from odradek.node.net.listener import Admitted, SocketListener
 from odradek.node.node import Node
 from odradek.node.security.tls import transport as tls
 from odradek.storage.disk.descriptors import refusal
@@ -67,7 +67,8 @@ class ProtocolListener(SocketListener):
 
     async def start(self) -> None:
         if self._inlet is not None:
-            asyncio.get_running_loop().add_reader(self._inlet, self._read_offers, self._inlet)
+            loop = asyncio.get_running_loop()
+            loop.add_reader(self._inlet, self._read_offers, self._inlet)
             send_handoff(self._inlet, HandoffMessage(HandoffKind.OPENED))
             await self._has_port.wait()
             return
@@ -85,6 +86,13 @@ class ProtocolListener(SocketListener):
         if self._inlet is not None:
             asyncio.get_running_loop().remove_reader(self._inlet)
             send_handoff(self._inlet, HandoffMessage(HandoffKind.CLOSED))
+
+    def admit(self, connection: Admitted) -> bool:
+        # A client that has reset its connection on the way here has no address, so no rule for its host would apply.
+        if self._inlet is not None and not connection.peer_host:
+            connection.abort()
+            return False
+        return super().admit(connection)
 
     def _read_offers(self, end: socket.socket) -> None:
         for message in islice(received_handoffs(end), OFFERS_MAX):

@@ -44,7 +44,7 @@ def create_queue(
     topic_configs: dict[str, str],
     group_configs: dict[str, str],
     create_topics: CreateTopics,
-    asked_leader: int,
+    leader: int | None,
 ) -> Steps[list[Record]]:
     """Raises ItemError, above all if a topic or a group that is no declared queue's has the name."""
     if queue.key in image.declared_queues:
@@ -59,7 +59,7 @@ def create_queue(
         num_partitions=1,
         configs=topic_configs,
         is_temporary=_is_temporary(queue),
-        preferred_leader=_choose_leader(image, queue, asked_leader),
+        preferred_leader=leader,
     )
     created = yield from create_topics([topic])
     if (outcome := created.response[0]).error:
@@ -67,16 +67,29 @@ def create_queue(
     return [*created.records, ConfigRecord.of(ResourceType.GROUP, queue.key, group_configs), queue]
 
 
-def _choose_leader(image: MetadataImage, queue: DeclaredQueueRecord, asked: int) -> int | None:
-    """Return the broker that should lead a new queue, or None to place it like any topic."""
+def choose_leader(
+    image: MetadataImage, queue: DeclaredQueueRecord, declarer_id: int, *, on_host: bool
+) -> int | None:
+    """Return the broker that should lead a new queue, or None to place it like any topic.
+
+    That is the broker at which it is declared, or with `on_host` the process of that host that leads the fewest
+    partitions. Otherwise all queues that one connection declares would share a core."""
     if queue.owner:
         return node_of(queue.owner)  # only that node consumes an exclusive queue
-    broker = image.brokers.get(asked)
-    if broker is None or broker.unwritable:
+    declarer = image.brokers.get(declarer_id)
+    if declarer is None:
+        return None
+    near = (
+        [one for one in image.brokers.values() if one.host_id == declarer.host_id] if on_host else [declarer]
+    )
+    able = [one.broker_id for one in near if one.is_active and not one.unwritable]
+    candidates = [one for one in able if not image.is_cordoned(one)]
+    if not candidates:
         return None
     led = load_of(image).preferred
     average = sum(led.values()) / len(image.brokers)
-    return asked if led[asked] < average + EXTRA_LEADERSHIPS_MAX else None
+    chosen = min(candidates, key=lambda one: (led[one], one != declarer_id))
+    return chosen if led[chosen] < average + EXTRA_LEADERSHIPS_MAX else None
 
 
 def _is_temporary(queue: DeclaredQueueRecord) -> bool:

@@ -79,6 +79,7 @@ class QueueCatalog:
             topic_configs=[f"{name}={value}" for name, value in TOPIC_CONFIGS.items()],
             group_configs=[f"{name}={value}" for name, value in group_configs(queue).items()],
             leader_id=self._asked_leader if options_of(queue).kind.is_led_where_declared else -1,
+            spreads_connections=self._ports.config().spreads_connections,
         )
         # Most exclusive queues get a consumer at once, whose join creates the group. For the others, upkeep does.
         if not (queue.target_topic or queue.owner):

@@ -743,6 +743,8 @@ class ChangeTopologyRequest(Request[ChangeTopologyResponse], key=10013, versions
     """Those of a new queue, as name=value."""
     leader_id: int = int32("0+", default=-1, tag=0)
     """The broker at which a new queue is declared, or -1 for none. Release 0.4.0 ignores it."""
+    spreads_connections: bool = boolean("0+", tag=1)
+    """Whether all processes of that broker's host serve clients. Release 0.5.0 ignores it."""
 
 
 class AwaitMetadataResponse(Message, key=10014, versions="0", flexible="0+"):

@@ -109,9 +109,10 @@ def _queue_records(
         from odradek.node.amqp.policies.changes import with_policy
 
         queue = yield from with_policy(image, queue)
-    leader_id = -1 if options_of(queue).is_balanced else request.leader_id
+    declarer_id = -1 if options_of(queue).is_balanced else request.leader_id
+    leader = amqp_topology.choose_leader(image, queue, declarer_id, on_host=request.spreads_connections)
     create_topics = partial(node.controller.topic_records, image)
-    return (yield from amqp_topology.create_queue(image, queue, of_topic, of_group, create_topics, leader_id))
+    return (yield from amqp_topology.create_queue(image, queue, of_topic, of_group, create_topics, leader))
 
 
 async def await_metadata(
