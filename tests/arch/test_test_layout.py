@@ -9,8 +9,15 @@ from tests.support.places import ROOT
 TESTS = ROOT / "tests"
 FILES = sorted(TESTS.rglob("*.py"))
 #: The simulation is also a library: the fuzzer runs nodes on its machines, and jepsen plants its faults in real nodes.
-#: `arch` counts the settings that it tests. `bench` counts the instructions of the loads in `calls`.
-ALLOWED_CROSSINGS = {("arch", "sim"), ("fuzz", "sim"), ("jepsen", "sim"), ("bench", "calls")}
+#: `arch` counts the settings that it tests. `bench` counts the instructions of the loads in `calls`,
+#: and builds its model on the simulation.
+ALLOWED_CROSSINGS = {
+    ("arch", "sim"),
+    ("fuzz", "sim"),
+    ("jepsen", "sim"),
+    ("bench", "calls"),
+    ("bench", "sim"),
+}
 
 # A pattern and not the syntax tree, so that it also finds the imports in the text of a child program.
 _IMPORT = re.compile(r"\bfrom (tests[\w.]*) import (\([^)]*\)|.*)|\bimport (tests\.[\w.]+)")

@@ -13,6 +13,7 @@ OTHERS = {
     "sqs": "sqs",
     "fifo-failover": "fifo_failover",
     "machines": "machine_faults",
+    "scale": "scale.suite",
     "page": "report",
 }
 

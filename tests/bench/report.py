@@ -170,6 +170,19 @@ column is one run. The [method](benchmark-method.md#backups-and-a-standby) has t
 {facts}
 {tables}
 """
+_SCALE = """
+**Rows that begin with "Model" are not measured on real servers.** They come from a simulation in which unchanged nodes
+each have a core of their own, and which has no kernel, no TLS and no limit of bandwidth. Use them to compare two
+versions, and not to size a cluster. The other rows are from real processes that share this machine's cores, so most of
+them give CPU time in place of a rate.
+
+A cluster's rate ends where its *busiest process* has used up its core. The time of *all processes* is the price of a
+message. Figures are medians of {rounds} alternating rounds. The
+[method](benchmark-method.md#more-cores-and-more-brokers) has the loads and the model.
+
+{facts}
+{tables}
+"""
 OWN_SECTIONS = {
     "amqp": ("\n## AMQP and Celery\n", _AMQP, amqp.SCENARIOS),
     "many": ("\n## Many queues\n", _MANY, many_queues.SCENARIOS),
@@ -181,6 +194,7 @@ OWN_SECTIONS = {
     "console": ("\n## The console\n", _CONSOLE, ()),
     "migrate": ("\n## Moving in from Kafka\n", _MIGRATE, ()),
     "standby": ("\n## Backups and a standby\n", _STANDBY, ()),
+    "scale": ("\n## More cores and more brokers\n", _SCALE, ()),
 }
 """By name, in the order of the page: the heading, the text and the scenarios."""
 
@@ -267,14 +281,14 @@ def table(header, rows, aligned=True):
     return "".join(f"| {' | '.join(row)} |\n" for row in zip(*columns))
 
 
-def _titled(title, cells, aligned=False):
+def titled_table(title, cells, aligned=False):
     return f"### {title}\n\n{table(cells[0], [one.values() for one in cells], aligned)}\n" if cells else ""
 
 
 def judged_tables(chosen, samples):
     """What the command prints: all columns, and the targets."""
     return "".join(
-        _titled(one.title, [row.judged_cells() for row in rows_of(one.loads, samples)], True)
+        titled_table(one.title, [row.judged_cells() for row in rows_of(one.loads, samples)], True)
         for one in chosen
     )
 
@@ -289,7 +303,7 @@ def refuse_unless_comparable(results):
             sys.exit(f"The results are more than a day apart. {advice}")
 
 
-def _rounds(chosen, results):
+def rounds_in_words(chosen, results):
     """How many rounds the loads had, in words. Both arguments are by suite. Exits if a load has not run in full."""
     counts = []
     for suite, own in chosen.items():
@@ -321,7 +335,7 @@ def _tables(own, results, compared):
     text = ""
     for scenario in own:
         rows = rows_of(scenario.loads, results["samples"])
-        text += _titled(scenario.title, [row.cells(_PAGE_COLUMNS, compared) for row in rows])
+        text += titled_table(scenario.title, [row.cells(_PAGE_COLUMNS, compared) for row in rows])
     return text
 
 
@@ -363,7 +377,7 @@ def _with_own_facts(section, old_main, new_main):
 def write_section(suite, results):
     """Replaces the section of a suite, and leaves the rest of the page. Exits if a load has not run in full."""
     own = OWN_SECTIONS[suite][2]
-    rounds = _rounds({suite: own}, {suite: results})
+    rounds = rounds_in_words({suite: own}, {suite: results})
     write_tables(suite, results["facts"], rounds, _tables(own, results, (KAFKA, RABBITMQ)))
 
 
@@ -400,7 +414,7 @@ def _result(node, queue_results):
 def page(results):
     """The text of the page and of its chart, from the results by suite. Exits if a load has not run in full."""
     refuse_unless_comparable(results.values())
-    rounds = _rounds(MAIN_SUITES | {"amqp": amqp.SCENARIOS}, results | {"amqp": results["queues"]})
+    rounds = rounds_in_words(MAIN_SUITES | {"amqp": amqp.SCENARIOS}, results | {"amqp": results["queues"]})
     rows = {suite: _first_rows(suite, results) for suite in MAIN_SUITES}
     text = _MAIN.format(
         rounds=rounds,

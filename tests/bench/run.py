@@ -70,7 +70,7 @@ class Checkout(OdradekFromFile):
         return [str(self.program), *super().command(folder, port, properties)[1:]]
 
 
-def _property(text):
+def parse_property(text):
     name, value = text.split("=", 1)
     return name, value
 
@@ -100,7 +100,7 @@ def arguments(suite, argv):
     whole, on_request = SUITES[suite]
     parser = _parser(suite, whole + on_request)
     options = parser.parse_args(argv)
-    options.scenarios = _named_scenarios(parser, whole + on_request, options.only) if options.only else whole
+    options.scenarios = named_scenarios(parser, whole + on_request, options.only) if options.only else whole
     if options.rounds < 1 or options.scale <= 0:
         parser.error("--rounds and --scale must be above 0")
     if options.beside:
@@ -134,11 +134,11 @@ def _parser(suite, scenarios):
     add("--login", action="store_true", help="the clients log in with SASL/PLAIN, and the nodes check ACLs")
     add("--amend", action="store_true", help="put the chosen loads into the saved results for the page")
     for name in "odradek", "kafka":
-        add(f"--{name}-set", type=_property, action="append", default=[], metavar="NAME=VALUE")
+        add(f"--{name}-set", type=parse_property, action="append", default=[], metavar="NAME=VALUE")
     return parser
 
 
-def _named_scenarios(parser, scenarios, only):
+def named_scenarios(parser, scenarios, only):
     """The scenarios that have a load which `--only` names, each with just those loads."""
     words = set(only.split(","))
     names = [load.name for load in _loads_of(scenarios)]
