@@ -138,6 +138,8 @@ class Node:
         self._new_timer = new_timer
         self._loop = asyncio.get_running_loop()
         self._effective = EffectiveConfigs(config)
+        is_first = config.host_id == config.node_id
+        self._effective_of_host = self._effective if is_first else EffectiveConfigs(config, config.host_id)
         self._image: Callable[[], MetadataImage] = partial(attrgetter("controller.machine.image"), self)
         """Most requests call it, and this form runs no Python code."""
 
@@ -176,7 +178,7 @@ class Node:
     def _make_admission(self) -> None:
         """Construct what admits, limits and observes clients."""
         self.connections = NodeConnections()
-        self.certificates = Certificates(self._node_config)
+        self.certificates = Certificates(self.listener_config)
         self.access = Access(self.config, self._image, self.wall_ms)
         self.quotas = Quotas(self._node_config, self._image, self.monotonic_ms, self.access.is_node)
         self.client_metrics = ClientMetrics(self.config.elements("odradek.http.metrics.clients"))
@@ -534,6 +536,16 @@ class Node:
     def node_config(self) -> NodeConfig:
         """The node's current settings: the static configuration with the dynamic broker configs applied."""
         return self._effective.node(self.controller.image)
+
+    @property
+    def host_config(self) -> NodeConfig:
+        """Like `node_config`, but with the dynamic broker configs of the host's first process."""
+        return self._effective_of_host.node(self.controller.image)
+
+    def listener_config(self, listener: str) -> NodeConfig:
+        """The current settings for a listener's TLS and limits. A port that processes share follows those of the first
+        process, because a client cannot choose which one it reaches."""
+        return self.host_config if self.config.borrows_listener(listener) else self.node_config
 
     def _node_config(self) -> NodeConfig:
         return self.node_config

@@ -9,7 +9,7 @@ import socket
 import subprocess
 import sys
 from collections import Counter
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -328,3 +328,34 @@ def test_clients_get_past_a_frozen_process_and_are_told_when_no_process_serves(t
         kill(host, 1)
         wait_until(lambda: not refusal(), 90, host.log_tail)
         assert host.stop() == 0
+
+
+@pytest.mark.ci
+def test_a_shared_port_follows_the_tls_and_the_limits_that_the_first_process_gets_at_runtime(tmp_path):
+    authority, grpc = Authority(tmp_path / "pki"), f"{HOST}:{free_port()}"
+    settings = authority.node_properties() | {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,AMQP:SSL",
+        "odradek.grpc.listener": grpc,
+    }
+
+    def admitted(context, count):
+        """Open `count` connections, which reach the two processes in turn, and count those that are greeted."""
+        greeted = 0
+        with ExitStack() as stack:
+            for _ in range(count):
+                plain = stack.enter_context(socket.create_connection((HOST, host.amqp_port), 60))
+                with suppress(OSError):
+                    client = stack.enter_context(context.wrap_socket(plain, server_hostname="localhost"))
+                    client.send(b"AMQP\x00\x00\x09\x01")
+                    greeted += bool(client.recv(1))
+        return greeted
+
+    with QueueHost(tmp_path, settings) as host:
+        start(host)
+        anonymous, known = authority.client_context(), authority.client_context(authority.issue())
+        assert admitted(anonymous, 4) == 4
+        odradek(grpc, "config", "set", "node:1", "listener.name.amqp.ssl.client.auth=required")
+        wait_until(lambda: admitted(anonymous, 4) == 0, what="both processes ask for a certificate")
+        assert admitted(known, 4) == 4
+        odradek(grpc, "config", "set", "node:1", "listener.name.amqp.max.connections=1")
+        wait_until(lambda: admitted(known, 4) == 2, what="each process admits one client")

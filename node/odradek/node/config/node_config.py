@@ -21,6 +21,8 @@ from odradek.node.config.definitions import (
 )
 from odradek.node.config.jvm import TRUST_STORE
 from odradek.node.config.listeners import (
+    AMQP_LISTENER,
+    AWS_LISTENER,
     PRIVATE_LISTENERS,
     ListenerConfig,
     Voter,
@@ -351,6 +353,11 @@ class NodeConfig:
     @property
     def controller_listeners(self) -> tuple[ListenerConfig, ...]:
         return tuple(one for one in self.listeners if one.name in self.controller_listener_names)
+
+    def borrows_listener(self, listener: str) -> bool:
+        """Whether this is a further process of a host, and the listener is one that it shares with the first."""
+        shared = {AMQP_LISTENER: self.amqp_listener, AWS_LISTENER: self.aws_listener}
+        return self.host_id != self.node_id and shared.get(listener) is not None
 
     def security_of(self, listener: str) -> ListenerSecurity:
         return ListenerSecurity(self, listener)

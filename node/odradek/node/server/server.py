@@ -167,7 +167,7 @@ class Server:
         self._cleaner = self._node.cleaner
         self._dynamic_quorum: DynamicQuorum | None = None
         self._controller_listeners: ControllerListeners | None = None
-        self._limited_by = config
+        self._limited_by = config, config
         self._node.controller.subscribe(self._on_image)
         self._node.service_state.subscribe(self._send_clients_away)
         self._routes = self._node.router.routes()
@@ -510,14 +510,16 @@ class Server:
         """Apply changed dynamic configs to the cleaner, certificates and connection limits. Open connections stay."""
         if self._node.image.data_level >= JOURNAL_LEVEL:
             self._log_dirs.enable_journals(self._ports.random.randbytes)
-        config = self._node.node_config
-        if config is not self._limited_by:
-            self._limited_by = config
+        configs = self._node.node_config, self._node.host_config
+        if configs != self._limited_by:
+            self._limited_by = configs
             self._cleaner.schedule()
             self._node.certificates.on_config()
             try:
                 for listener in self._all_listeners:
-                    listener.limits = connection_limits(config, listener.name)
+                    listener.limits = connection_limits(
+                        self._node.listener_config(listener.name), listener.name
+                    )
             except ConfigError as error:
                 log.error("the connection limits stay unchanged: %s", error)
 

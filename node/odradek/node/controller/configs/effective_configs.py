@@ -57,8 +57,10 @@ class _ResolvedConfigs(NamedTuple):
 class EffectiveConfigs:
     """Combines the node's `static` configuration with the dynamic configs of a metadata image."""
 
-    def __init__(self, static: NodeConfig) -> None:
+    def __init__(self, static: NodeConfig, broker_id: int | None = None) -> None:
+        """With `broker_id`, `node` applies the dynamic configs of that broker instead of this node's."""
         self._static = static
+        self._own = ResourceType.BROKER, str(static.node_id if broker_id is None else broker_id)
         self._current = self._previous = _ResolvedConfigs(None, None, static, {})
         """Two results are cached, because a long-running task keeps an old image while requests use the new one."""
         self._last_configs: object = None
@@ -69,7 +71,7 @@ class EffectiveConfigs:
         if image.configs is self._last_configs:
             return self._current.node
         self._last_configs = image.configs
-        own = image.configs.get((ResourceType.BROKER, str(self._static.node_id)))
+        own = image.configs.get(self._own)
         everyone = image.configs.get((ResourceType.BROKER, ""))
         if own is not self._current.own or everyone is not self._current.everyone:
             self._current, self._previous = self._previous, self._current

@@ -48,14 +48,15 @@ class Certificates:
 
     A thread reloads them when a setting or a file has changed. It starts with the first listener that uses TLS."""
 
-    def __init__(self, config: Callable[[], NodeConfig]) -> None:
+    def __init__(self, config: Callable[[str], NodeConfig]) -> None:
+        """`config` returns the current settings for a listener's name."""
         self._config = config
         self.loaded: dict[str, TlsContexts] = {}  # by listener name
         self.failed_handshakes: dict[str, int] = {}  # by listener name
         self._refusals = RateLimitedLog(log)
         self._sources: dict[str, _TlsSource] = {}
         self._refused: dict[str, tuple[_TlsSource, float]] = {}  # with the time of the next attempt
-        self._watched: NodeConfig | None = None  # the thread must not call `_config`
+        self._watched: dict[str, NodeConfig] = {}  # by listener name; the thread must not call `_config`
         self._wake = threading.Event()
         self._refreshing = threading.Lock()
         self._is_stopped = False
@@ -65,16 +66,17 @@ class Certificates:
         if listener not in self.loaded:
             from odradek.node.security.tls.contexts import load
 
-            config = self._config()
+            config = self._config(listener)
             self._sources[listener] = _TlsSource.of(config, listener)
-            tls = self.loaded[listener] = load(config, listener)
+            tls = load(config, listener)
+            self._watched[listener] = config
+            self.loaded[listener] = tls
             self.failed_handshakes[listener] = 0
             if 0 < tls.expires_ms < wall_ms():
                 log.warning(
                     "the certificate of the listener %s has expired: clients will refuse it", listener
                 )
-            if self._watched is None:
-                self._watched = config
+            if len(self.loaded) == 1:
                 threading.Thread(target=self._watch, name="certificates", daemon=True).start()
         return self.loaded[listener]
 
@@ -85,20 +87,20 @@ class Certificates:
 
     def on_config(self) -> None:
         """Wakes the reloading thread after a change of the dynamic settings."""
-        if self._watched is not None:
-            self._watched = self._config()
-            self._wake.set()
+        self._watched = {listener: self._config(listener) for listener in self.loaded}
+        self._wake.set()
 
     async def catch_up(self) -> None:
         """Return when the listeners use the current dynamic settings, which may be stricter than the file's."""
         self.on_config()
-        if any(_TlsSource.of(self._config(), name) != source for name, source in self._sources.items()):
+        if any(_TlsSource.of(self._config(name), name) != source for name, source in self._sources.items()):
             await asyncio.to_thread(self._refresh_all)
 
     async def check(self, config: NodeConfig, names: Collection[str]) -> None:
         """Raises ConfigError unless all TLS listeners can use the new `config`. `names` are the altered settings."""
         for listener in list(self.loaded):
-            await asyncio.to_thread(self._check, config, names, listener)
+            if not config.borrows_listener(listener):
+                await asyncio.to_thread(self._check, config, names, listener)
         self._wake.set()  # a request that repeats a path changes no setting, but asks for a reload
 
     def stop(self) -> None:
@@ -122,9 +124,8 @@ class Certificates:
     def _refresh_all(self) -> None:
         with self._refreshing:
             for listener in list(self.loaded):
-                assert self._watched is not None
                 try:
-                    self._refresh(self._watched, listener)
+                    self._refresh(self._watched[listener], listener)
                 except Exception as error:
                     is_bug = not isinstance(error, ConfigError)
                     log.error("the listener %s keeps its certificates: %s", listener, error, exc_info=is_bug)

@@ -20,7 +20,7 @@ class Node:
         settings = {"listeners": "SSL://localhost:9093", "ssl.keystore.location": str(self.link)}
         settings |= {name.replace("_", "."): value for name, value in more.items()}
         self.config = NodeConfig(self.ca.node_properties() | settings)
-        self.certificates = Certificates(lambda: self.config)
+        self.certificates = Certificates(lambda _: self.config)
         self.first = self.certificates.of("SSL")
 
     def point_to(self, path):

@@ -69,7 +69,7 @@ class Receiver(asyncio.BufferedProtocol):
 class Node:
     def __init__(self, folder):
         self.ca, self.receiver, self.settings = Authority(folder), Receiver(), {}
-        self.certificates = Certificates(lambda: NodeConfig(self.ca.node_properties() | self.settings))
+        self.certificates = Certificates(lambda _: NodeConfig(self.ca.node_properties() | self.settings))
         self.sockets = []
 
     async def listen(self, settings=None):
