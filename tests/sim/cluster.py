@@ -21,6 +21,7 @@ from tests.sim.network import Machine, Network
 from tests.sim.raft_link import OnSend, RoughTransport
 
 from odradek.node.config import NodeConfig
+from odradek.node.config.node_config import ProcessOfHost
 from odradek.node.ports import NodePorts
 from odradek.node.quorum import quorum as quorum_module
 from odradek.node.server.server import Server
@@ -281,6 +282,7 @@ class Cluster:
         """By node: settings of its own, which count at its next start."""
         self.nodes = [Node(self, number, network.add(f"node {number}")) for number in range(1, size + 1)]
         self.brokers = self.voters = list(self.nodes)
+        self._processes: dict[int, ProcessOfHost] = {}
 
     def add_controllers(self, count: int) -> None:
         """Before the first start: nodes that are only controllers. The others become only brokers."""
@@ -301,6 +303,27 @@ class Cluster:
             }
         self.voters = added
 
+    def add_processes(self) -> None:
+        """Before the first start: a second process for each broker, as with `--processes 2`.
+
+        The cluster takes both for one host. Each has a machine of its own all the same, so faults hit them apart."""
+        voters = ",".join(f"{node.node_id}@{node.machine.address}:{RAFT_PORT}" for node in self.voters)
+        added = []
+        for first in self.brokers:
+            number = len(self.nodes) + 1
+            second = Node(self, number, self.network.add(f"node {number}"))
+            self.nodes.append(second)
+            added.append(second)
+            self.settings_of[number] |= {
+                "process.roles": "broker",
+                "listeners": f"PLAINTEXT://{second.machine.address}:{CLIENT_PORT}",
+                "broker.rack": self.rack_of(first.node_id),
+            }
+            host = ProcessOfHost((first.node_id, number), {}, {})
+            self._processes |= dict.fromkeys(host.ids, host)
+        self._settings["controller.quorum.voters"] = voters
+        self.brokers = self.brokers + added
+
     def config(self, node: Node) -> NodeConfig:
         """What stands in a node's properties file. Each life of a node finds its directories in another order."""
         voters = [f"{each.node_id}@{each.machine.address}:{RAFT_PORT}" for each in self.nodes]
@@ -314,7 +337,8 @@ class Cluster:
             "controller.quorum.voters": ",".join(voters),
             "broker.rack": self.rack_of(node.node_id),
         }
-        return NodeConfig({**own, **self._settings, **self.settings_of[node.node_id]})
+        settings = {**own, **self._settings, **self.settings_of[node.node_id]}
+        return NodeConfig(settings, process=self._processes.get(node.node_id))
 
     @staticmethod
     def rack_of(node_id: int) -> str:

@@ -23,6 +23,8 @@ from tests.sim.queues.redrive_load import RedriveLoad
 from tests.sim.queues.sharing import ShareLoad
 from tests.sim.wal_watch import WalWatch
 
+from odradek.node.cluster.addresses import BrokerAddresses
+
 if TYPE_CHECKING:
     from tests.sim.world import World
 
@@ -46,6 +48,20 @@ def separate_roles(world: World, random: Random) -> None:
         world.cluster.add_controllers(random.choice([1, 3, 3]))
         world.invariants.wal = WalWatch(world.cluster.nodes)
         world.nemesis.kinds = [kind for kind in world.nemesis.kinds if kind != world.nemesis.rot]
+
+
+def several_processes(world: World, _: Random) -> None:
+    """Each of three hosts has a second process, which is only a broker and serves all kinds of clients."""
+    cluster = world.cluster
+    if not world.operator.is_idle or len(cluster.nodes) != 3:
+        return
+    cluster.add_processes()
+    world.invariants.wal = WalWatch(cluster.nodes)
+    world.nemesis.kinds = [kind for kind in world.nemesis.kinds if kind != world.nemesis.rot]
+    # A process gives clients its own address for the others of its host, but here each has another.
+    world.patches.setattr(
+        BrokerAddresses, "_own_host", lambda _, context, broker: broker.endpoints[context.listener].host
+    )
 
 
 def paused_controllers(world: World, random: Random) -> None:
@@ -250,6 +266,7 @@ def redrives(world: World, random: Random) -> None:
 CONDITIONS: Final[dict[Condition, float]] = {
     short_timeouts: 0.85,
     separate_roles: 0.15,
+    several_processes: 0.25,
     metadata_folder: 0.25,
     settings_that_differ: 0.25,
     voters_switched_off: 0.1,
@@ -278,6 +295,8 @@ CONDITIONS: Final[dict[Condition, float]] = {
 def arrange(world: World, wanted: Collection[str], without: Collection[str] = ()) -> None:
     """Give the cluster what is `wanted` by name, and what its seed draws except those named in `without`."""
     world.nemesis.at_end.append(partial(check_writes_resume, world))
+    if wanted:  # they come first, and would not know of nodes that are added later
+        without = {*without, several_processes.__name__}
     # Why the wanted ones first: some leave no room for others.
     for condition in sorted(CONDITIONS, key=lambda each: each.__name__ not in wanted):
         random = world.new_random(condition.__name__)

@@ -82,6 +82,7 @@ _ORDERED = ("ordered_queues",)
 _AMQP = ("amqp_clients",)
 _RECEIVES = ("borrowers",)
 _REDRIVES = ("redrives",)
+_PROCESSES = ("several_processes",)
 _IDS = "tests/sim/queues/test_deduplication.py"
 _IMPATIENT = ("impatient_clients", "separate_roles")
 
@@ -514,12 +515,12 @@ def hunt(index: int) -> Found:
             elif mutant.sickness:
                 failure = play_sick(seed, mutant.sickness).failure
             else:
-                # AMQP clients and SQS's receivers would only slow down the search for the other faults.
+                # AMQP clients, SQS's receivers and more brokers would only slow down the search for the other faults.
                 failure = play(
                     seed,
                     size=mutant.nodes,
                     conditions=mutant.conditions,
-                    without=_AMQP + _RECEIVES + _REDRIVES,
+                    without=_AMQP + _RECEIVES + _REDRIVES + _PROCESSES,
                 ).failure
             if failure is not None:
                 if "TypeError" in failure or "AttributeError" in failure:

@@ -168,6 +168,13 @@ def test_receives_keep_their_promises_under_faults() -> None:
 
 @pytest.mark.long
 @pytest.mark.timeout(1800)
+def test_queues_keep_their_promises_on_hosts_with_several_processes() -> None:
+    told = simulate("--seeds", "5", "--nodes", "3", "--with", "several_processes", *WITH_AMQP, *WITH_RECEIVES)
+    assert [what for what in ("AMQP confirms", "receives finished, done") if what not in told] == [], told
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1800)
 def test_dead_letters_and_move_tasks_keep_their_promises_under_faults() -> None:
     told = simulate("--seeds", "20", "--with", "redrives")
     assert [what for what in OF_REDRIVES if what not in told] == [], told
