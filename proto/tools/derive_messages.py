@@ -58,6 +58,7 @@ OWN_APIS = {
     10035: "AppendUnique",
     10036: "DescribeMove",
     10037: "ChangeAccessKey",
+    10040: "AwaitClients",
 }
 """Odradek's own requests, whose messages are written by hand."""
 RELEASED_NAMES = {
@@ -73,6 +74,7 @@ OWN_MODULES = {
     10035: "deduplication",
     10036: "move_tasks",
     10037: "access_keys",
+    10040: "amqp_clients",
 }
 """The modules of those that are not in `messages/between_nodes`."""
 

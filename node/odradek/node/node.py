@@ -447,7 +447,8 @@ class Node:
         if self.loaded_sns is None:
             from odradek.node.aws.sns.service import SnsService
 
-            self.loaded_sns = SnsService()
+            process_ids = self.config.process_ids
+            self.loaded_sns = SnsService(process_ids.index(self.node_id), len(process_ids))
         return self.loaded_sns
 
     @property

@@ -12,6 +12,7 @@ Start at `service`, which holds the parts. A queue is a topic of one partition w
 * A virtual host's description, tags and default queue type: `vhosts`. `vhost_access` guards them and policies.
 * Direct reply-to, which needs no queue: `replies`.
 * Celery's delayed tasks: `messages` holds them, and `revocations` ends that for a revoked one.
+* The order between a program's connections, which may end at different processes: `host_clients`.
 * Without a client: `dead_lettering`, and `queues/upkeep`.
 
 docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the smaller ones:

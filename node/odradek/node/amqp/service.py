@@ -12,6 +12,7 @@ from odradek.common.slices import Steps
 from odradek.node.amqp.copies import MessageCopier
 from odradek.node.amqp.dead_lettering import publish_dead
 from odradek.node.amqp.earlier_rule import keep_earlier_rule, note_declarers
+from odradek.node.amqp.host_clients import HostClients
 from odradek.node.amqp.publishing import MessageRoute
 from odradek.node.amqp.replies.addresses import ReplyAddresses
 from odradek.node.amqp.revocations.held_tasks import HeldTaskPorts
@@ -60,8 +61,7 @@ class AmqpService:
         )
         self.revocations = Revocations(ports, node_id, revoked, LedHeldTasks(task_ports, upkeep).all)
         self.clients: dict[ServedClient, None] = {}
-        self.closing: set[asyncio.Task[None]] = set()
-        """The ends of the connections that are no longer in `clients`."""
+        self.host_clients = HostClients(queues)
         self.counts: Counter[str] = Counter()
         """Messages since the start: published, unroutable, failed and delivered."""
         self.random = shares.ports.random

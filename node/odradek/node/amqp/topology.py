@@ -39,7 +39,6 @@ from odradek.proto.amqp.tables import Table
 from odradek.proto.kafka.messages.between_nodes import TopologyChange
 
 _RESERVED: Final = "amq."
-_CLOSING_S: Final = 1.0
 _DECLARATIONS_MAX: Final = 3
 _QUEUE_FLAGS: Final = {"durable": "is_durable", "auto_delete": "is_auto_delete"}
 _EXCHANGE_FLAGS: Final = {"type": "kind", **_QUEUE_FLAGS, "internal": "is_internal"}
@@ -180,9 +179,9 @@ class ClientTopology:
         asked.is_durable, asked.is_auto_delete = durable and not exclusive, auto_delete
         asked.owner = self.owner if exclusive else ""
         current = self._ports.image().declared_queues.get(asked.key)
-        if current and (current.is_auto_delete or current.owner) and self.service.closing:
+        if current and (current.is_auto_delete or current.owner):
             # A client that connects again expects the queues of its last connection to be gone.
-            await asyncio.wait(self.service.closing, timeout=_CLOSING_S)
+            await self.service.host_clients.cleaned_up()
         for _ in range(_DECLARATIONS_MAX):
             queue, is_new = await self._declare_queue(asked, table)
             # Counting is a use, so that the time which the declaration took does not shorten `x-expires`.
@@ -290,7 +289,7 @@ class ClientTopology:
         return ready, waiting, len(await self._catalog.consumers(queue))
 
     async def _message_counts(self, queue: DeclaredQueueRecord) -> tuple[int, int]:
-        await self.service.queues.caught_up(queue)
+        await self.service.host_clients.caught_up(queue)
         counts = await self._catalog.count(queue, is_use=True)
         stuck_dead_letters = counts.archiving if counts.problem else 0
         return counts.ready, counts.delayed + stuck_dead_letters
@@ -298,7 +297,7 @@ class ClientTopology:
     async def purge_queue(self, name: str) -> int:
         queue = self.queue("queue.purge", Operation.READ, name)
         await self.readable_topics("queue.purge", queue)
-        await self.service.queues.caught_up(queue)
+        await self.service.host_clients.caught_up(queue)
         self._ports.access.audit.change(self.context, "queue.purge", {"key": queue.key}, [])
         return await self._catalog.purge(queue)
 

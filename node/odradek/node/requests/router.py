@@ -15,7 +15,7 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from types import GeneratorType
-from typing import Final
+from typing import Final, cast
 
 from odradek.common.durations import Durations, new_durations
 from odradek.common.slices import Limiter, Steps, run
@@ -49,6 +49,7 @@ from odradek.node.requests.request_order import MAY_BE_LATE, RequestOrder, subje
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.error_responses import error_response_steps, with_errors
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import AwaitMetadataRequest
 from odradek.proto.kafka.messages.controller import EnvelopeResponse
 from odradek.proto.kafka.messages.raft import RemoveRaftVoterRequest
 from odradek.proto.kafka.primitives import EncodeError
@@ -132,6 +133,8 @@ class Router:
         self._catch_up = catch_up
         self._is_broker = config.is_broker
         self._has_authorizer = bool(config.value("authorizer.class.name"))
+        self.siblings = _siblings_of(config)
+        """The other processes of this host, if they take turns with this one at AMQP and AWS connections."""
         self.order = RequestOrder(self._node_id)
         self._awaited: dict[asyncio.Timeout, tuple[int, Request[Message]]] = {}
         """The requests that await a response from their owner, each with the node that it was sent to."""
@@ -235,6 +238,21 @@ class Router:
     def _forward(
         self, context: RequestContext, request: Request[Message], version: int
     ) -> Answer[Message] | Awaitable[Outcome]:
+        if self.siblings and self._changes_metadata(request):
+            return self._forward_change(context, request, version)
+        return self._forward_to_owner(context, request, version)
+
+    async def _forward_change(
+        self, context: RequestContext, request: Request[Message], version: int
+    ) -> Outcome:
+        answer = cast(Answer[Outcome], self._forward_to_owner(context, request, version))
+        outcome = await settled(answer)
+        await self.share_metadata()
+        return outcome
+
+    def _forward_to_owner(
+        self, context: RequestContext, request: Request[Message], version: int
+    ) -> Answer[Message] | Awaitable[Outcome]:
         if self._controller.is_active and not self.apis[request.INFO.key].precheck:
             return self.handle_locally(context, request, version)
         wait_ms = min(max(getattr(request, "timeout_ms", WAIT_MS_MAX), WAIT_MS_MIN), WAIT_MS_MAX)
@@ -266,7 +284,10 @@ class Router:
 
         With `to`, send it to that broker, without retries."""
         attempt = partial(self.attempt, context, request, deadline, to=to, version=version)
-        return await self._with_retries(attempt, context, request, deadline, may_retry=to is None)
+        response = await self._with_retries(attempt, context, request, deadline, may_retry=to is None)
+        if self.siblings and self._changes_metadata(request):
+            await self.share_metadata()
+        return response
 
     async def attempt(
         self,
@@ -381,6 +402,23 @@ class Router:
                 return True
         return False
 
+    def _changes_metadata(self, request: Message) -> bool:
+        api = self.apis[request.INFO.key]
+        return api.is_change and api.needs_controller(request)
+
+    async def share_metadata(self) -> None:
+        """Wait until the `siblings` have this node's metadata, but no longer than `CATCH_UP_S`.
+
+        A client that has changed an ACL or a setting may go on at once, over a connection to any of them."""
+        await self.ask_siblings(AwaitMetadataRequest(index=self._controller.image.applied_index), CATCH_UP_S)
+
+    async def ask_siblings(self, request: Request[Message], wait_s: float) -> None:
+        """Send a request to each of the `siblings` that is live, and wait until all have responded or failed."""
+        brokers = self._controller.image.brokers
+        live = [one for one in self.siblings if one in brokers and not brokers[one].fenced]
+        deadline = after(wait_s)
+        await asyncio.gather(*(self.send(self.own, request, deadline, to=one) for one in live))
+
     def _needs_client(self, api: Api, context: RequestContext, request: Message, version: int) -> bool:
         """Whether a request to another broker needs an Envelope, so that the broker sees the original client's
         identity. ACLs need that, and so do the audit log, a group member's client host, and the detection of late
@@ -479,6 +517,12 @@ class Router:
             if self.owner(request) not in (target, None) and not _deposes(request, target):
                 del self._awaited[limit]
                 limit.reschedule(loop.time())
+
+
+def _siblings_of(config: NodeConfig) -> tuple[int, ...]:
+    if config.spreads_connections and (config.amqp_listener or config.aws_listener):
+        return tuple(one for one in config.process_ids if one != config.node_id)
+    return ()
 
 
 def _is_forwarded(api: Api) -> bool:

@@ -304,8 +304,10 @@ class AmqpConnection(ClientLink):
         if self._login_task is not None:
             self._login_task.cancel()
         self.service.clients.pop(self, None)
-        self.service.closing.add(task := self.service.spawn(self._clean_up(close_ok)))
-        task.add_done_callback(self.service.closing.discard)
+        closing = self.service.host_clients.closing
+        task = self.service.spawn(self._clean_up(close_ok))
+        closing.add(task)
+        task.add_done_callback(closing.discard)
 
     async def _clean_up(self, close_ok: bytes | None) -> None:
         await asyncio.gather(*(channel.finish() for channel in list(self.channels.values())))

@@ -111,6 +111,8 @@ class Deliveries:
         self._used: set[QueueSubscription] = set()
         """The subscriptions that may have answers of this channel on their way."""
         self._last_tag = 0
+        self._backlog_key = ""
+        """The queue in which the last `basic.get` has left messages, if any."""
         self._prefetch = 0
         self._shared = Credit()
         self._is_stopped = False
@@ -357,6 +359,7 @@ class Deliveries:
             held_id, record, count, is_redelivered = delivery
             exchange, routing_key, content, body = _message(subscription, record, count)
             self._last_tag += 1
+            self._backlog_key = queue.key if left else ""
             fields = self._last_tag, is_redelivered, exchange, routing_key, min(left, _COUNT_MAX)
             parts = frames.content_frames(self._number, content.encoded, body, self._link.frame_bytes_max)
             self._link.service.counts["delivered"] += 1
@@ -378,7 +381,14 @@ class Deliveries:
         if not self._is_serving:
             return
         topics = await self._topology.readable_topics("basic.get", queue)
-        if not await get_one(self._link.service.queues, queue, topics, deliver):
+        service = self._link.service
+        has_backlog = self._backlog_key == queue.key
+        self._backlog_key = ""
+        # A client that works off a backlog would only be slowed down by asking the other processes each time.
+        if has_backlog and await get_one(service.queues, queue, topics, deliver):
+            return
+        await service.host_clients.others_caught_up(queue)
+        if not await get_one(service.queues, queue, topics, deliver):
             self._reply(Basic.GetEmpty, "")
 
     # -- consumer timeouts

@@ -193,6 +193,7 @@ TABLE: Final = (
     Api(Key.APPEND_UNIQUE, 0, 0, deduplication.append_unique, LEADER, CLUSTER, Op.CLUSTER_ACTION, by.declared_queue),
     Api(Key.CHANGE_TOPOLOGY, 0, 0, amqp.change, CONTROLLER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.AWAIT_METADATA, 0, 0, amqp.await_metadata, BROKER, CLUSTER, Op.CLUSTER_ACTION),
+    Api(Key.AWAIT_CLIENTS, 0, 0, amqp.await_clients, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.WATCH_QUEUES, 0, 0, share_fetch.watch_queues, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.RECEIVE_RECORDS, 0, 0, receiving.receive, LEADER, CLUSTER, Op.CLUSTER_ACTION, by.managed_partition),
     Api(Key.CHANGE_IN_FLIGHT, 0, 0, receiving.change, LEADER, CLUSTER, Op.CLUSTER_ACTION, by.managed_partition),

@@ -34,9 +34,13 @@ class _Compiled(NamedTuple):
 
 
 class SnsService:
-    """The compiled subscriptions of the topics that got messages at this node, its sequence numbers, and its counts."""
+    """The compiled subscriptions of the topics that got messages at this node, its sequence numbers, and its counts.
 
-    def __init__(self) -> None:
+    The node is the process `position`, counted from 0, of the `processes` of its host."""
+
+    def __init__(self, position: int = 0, processes: int = 1) -> None:
+        self._position = position
+        self._processes = processes
         self.counts = SnsCounts()
         self.unattended: set[asyncio.Task[None]] = set()
         """The fan-outs whose publishers have disconnected."""
@@ -44,8 +48,11 @@ class SnsService:
         self._last_number = 0
 
     def next_number(self, now_ms: int) -> int:
-        """Return a number that is above this node's earlier ones, and above those of other nodes' earlier times."""
-        self._last_number = max(self._last_number + 1, now_ms * NUMBERS_PER_MS)
+        """Return a number that is above this node's earlier ones, and above those of other nodes' earlier times.
+
+        No other process of the host returns the same one."""
+        lowest = max(self._last_number + 1, now_ms * NUMBERS_PER_MS)
+        self._last_number = lowest + (self._position - lowest) % self._processes
         return self._last_number
 
     def routes_of(self, index: SubscriptionIndex, topic: str) -> Steps[TopicRoutes]:

@@ -140,6 +140,7 @@ class ApiKey(IntEnum):
     APPEND_UNIQUE = 10035
     DESCRIBE_MOVE = 10036
     CHANGE_ACCESS_KEY = 10037
+    AWAIT_CLIENTS = 10040
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -269,4 +270,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10035: ("AppendUnique", "deduplication", 0, 0, 0, False),
     10036: ("DescribeMove", "move_tasks", 0, 0, 0, False),
     10037: ("ChangeAccessKey", "access_keys", 0, 0, 0, False),
+    10040: ("AwaitClients", "amqp_clients", 0, 0, 0, False),
 }

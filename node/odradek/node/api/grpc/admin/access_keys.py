@@ -111,3 +111,5 @@ async def _change(call: GrpcCall, method: str, key: AccessKeyRecord, *, is_remov
     finally:
         call.node.access.audit.change(call.context, method, {"user": key.user, "key_id": key.key_id}, errors)
     check(response.error_code, response.error_message)
+    await call.node.router.catch_up()
+    await call.node.router.share_metadata()

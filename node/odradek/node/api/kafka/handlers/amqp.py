@@ -21,6 +21,7 @@ from odradek.node.node import Node
 from odradek.node.queues.options import options_of
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.codec import decode
+from odradek.proto.kafka.messages.amqp_clients import AwaitClientsRequest, AwaitClientsResponse
 from odradek.proto.kafka.messages.between_nodes import (
     AwaitMetadataRequest,
     AwaitMetadataResponse,
@@ -121,6 +122,14 @@ async def await_metadata(
     if node.image.applied_index < request.index:
         await node.current()
     return AwaitMetadataResponse()
+
+
+async def await_clients(
+    node: Node, context: RequestContext, request: AwaitClientsRequest, version: int
+) -> AwaitClientsResponse:
+    if node.loaded_amqp is not None:
+        await node.loaded_amqp.host_clients.on_request(request)
+    return AwaitClientsResponse()
 
 
 def forward_replies(
