@@ -11,6 +11,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 from pytest_timeout import Settings
 from tests.support.loop_syncs import watch
+from tests.support.processes.count import PROCESSES
 
 from odradek.storage.disk.memory_disk import MemoryDisk
 
@@ -68,6 +69,13 @@ def pytest_collection() -> Iterator[None]:
     finally:
         gc.freeze()
         gc.enable()
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Leaves out the tests that cannot use a node of several processes (`tests/support/processes/hosts`)."""
+    if PROCESSES > 1:
+        config.hook.pytest_deselected(items=[one for one in items if one.get_closest_marker("in_process")])
+        items[:] = [one for one in items if not one.get_closest_marker("in_process")]
 
 
 @pytest.fixture(autouse=True)

@@ -127,8 +127,17 @@ LEVELS = {
     "test-ci": thorough_lanes(["-m", "ci"], of_jepsen=NOT_LONG, of_browser=NOT_LONG),
     "test-all": thorough_lanes([], of_jepsen=["--no-skips", "--deselect", WHOLE_JEPSEN_RUN], of_browser=[]),
 }
+#: These start clusters of their own, whose nodes have one process each.
+AMQP_CLUSTERS = [
+    f"tests/amqp/test_{one}.py" for one in ("disks", "failover", "many_queues", "rolling_upgrade")
+]
+FOUR_PROCESSES = Part(
+    "4 processes",
+    ["--no-skips", PATIENT, "tests/amqp", "tests/aws", *(f"--ignore={one}" for one in AMQP_CLUSTERS)],
+    environment={"TESTS_PROCESSES": "4"},
+)
 #: What a level runs after its lanes. The clients of jepsen-lite have the lowest priority, and starve beside them.
-ALONE = {"test-all": [Part("jepsen run", ["--no-skips", WHOLE_JEPSEN_RUN])]}
+ALONE = {"test-all": [FOUR_PROCESSES, Part("jepsen run", ["--no-skips", WHOLE_JEPSEN_RUN])]}
 
 
 def run_part(part: Part, arguments: Sequence[str]) -> Outcome:

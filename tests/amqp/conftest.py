@@ -4,7 +4,8 @@ import contextlib
 import itertools
 
 import pytest
-from tests.support.processes.servers import HOST, Odradek, Server, free_port
+from tests.support.processes.hosts import Host
+from tests.support.processes.servers import HOST, free_port
 
 from odradek.client.cli import exits
 from odradek.node.cli import main
@@ -17,13 +18,13 @@ def pytest_configure(config):
     config.addinivalue_line("filterwarnings", "ignore:BlockingConnection is deprecated:DeprecationWarning")
 
 
-class AmqpNode(Server):
+class AmqpNode(Host):
     """One node with an AMQP listener, whose port stays over restarts. Other settings have their defaults."""
 
     def __init__(self, folder, properties=None):
         self.amqp_port = free_port()
         listener = {"odradek.amqp.listener": f"{HOST}:{self.amqp_port}"}
-        super().__init__(Odradek(), folder, listener | (properties or {}))
+        super().__init__(folder, listener | (properties or {}))
 
     def url(self, virtual_host="%2F"):
         return f"amqp://guest:guest@{HOST}:{self.amqp_port}/{virtual_host}"

@@ -11,10 +11,12 @@ import grpc
 import pytest
 from tests.support.clients.amqp_admin import bind, channel_of, declare, exchange, get, publish, take
 from tests.support.processes.clusters import Cluster, OdradekFromFile
+from tests.support.processes.hosts import queue_broker
 from tests.support.processes.presets import OF_THREE
 from tests.support.processes.servers import HOST, free_port
 from tests.support.waiting import wait_until
 
+from odradek.client import sync
 from odradek.client.backup.restoring.groups import RestoredGroups
 from odradek.client.backup.restoring.restore import Restore
 from odradek.client.backup.saving import create
@@ -22,7 +24,6 @@ from odradek.client.cli import exits
 from odradek.node.queues.state.reclaiming import STORE_AFTER_MS
 from odradek.node.queues.upkeep import compaction
 from odradek.node.queues.upkeep.trimming import LARGE_LOG_BYTES
-from odradek.testing import BrokerThread
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1.backup_service_pb2_grpc import BackupServiceStub
 
@@ -31,13 +32,13 @@ ci = pytest.mark.ci
 
 @pytest.fixture
 def source():
-    with BrokerThread(grpc=True) as broker:
+    with queue_broker(grpc=True) as broker:
         yield broker
 
 
 @pytest.fixture
 def target():
-    with BrokerThread(grpc=True) as broker:
+    with queue_broker(grpc=True) as broker:
         yield broker
 
 
@@ -98,7 +99,8 @@ def test_a_program_goes_on_after_a_restore(source, target, backup, tmp_path):
         assert wait_until(lambda: get(client, "failed"), 10, "the dead letter").body == b"first"
         publish(client, "front", "order.next", b"third")
         assert take(client, "jobs") == [b"second", b"third"]
-        assert [one.value for one in target.records("events")] == [b"third"]
+        with sync.Consumer(target.grpc_servers, topics=["events"], offset_reset="earliest") as consumer:
+            assert [one.value for one in consumer.poll(timeout_ms=30_000)] == [b"third"]
         assert declared(target) == saved, "also the auto-delete queue, which waits for its consumer"
 
 
@@ -304,6 +306,7 @@ def test_messages_that_keep_moving_between_queues_are_all_restored(
 
 @ci
 @pytest.mark.parametrize("passes", [1, 2])
+@pytest.mark.in_process
 def test_a_queue_that_is_compacted_during_a_backup_is_restored_with_its_gaps(
     source, target, backup, monkeypatch, passes
 ):
@@ -338,6 +341,7 @@ def test_a_queue_that_is_compacted_during_a_backup_is_restored_with_its_gaps(
 
 
 @ci
+@pytest.mark.in_process
 def test_a_queue_that_is_always_trimmed_first_keeps_its_unfinished_messages(
     source, target, backup, monkeypatch
 ):

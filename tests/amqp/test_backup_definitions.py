@@ -10,6 +10,7 @@ from odradek.testing import BrokerThread
 
 
 @pytest.mark.ci
+@pytest.mark.in_process
 def test_a_start_after_a_restore_brings_back_no_deleted_policy(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("ODRADEK_CONFIG", str(tmp_path / "profiles.toml"))
     file = tmp_path / "definitions.json"

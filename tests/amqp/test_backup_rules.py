@@ -9,6 +9,7 @@ from tests.support.clients.amqp_admin import bind, channel_of, declare, exchange
 from tests.support.clients.amqp_wire import Refused
 from tests.support.processes.clusters import Cluster
 from tests.support.processes.earlier_code import RELEASE_0_4_0, EarlierNode, unpack_commit
+from tests.support.processes.hosts import queue_broker
 from tests.support.processes.servers import HOST, free_port
 
 from odradek.client import OdradekError, QueueFullError, sync
@@ -18,7 +19,6 @@ from odradek.client.policies import AmqpPolicy
 from odradek.node.controller import features
 from odradek.node.metadata.data_levels import DATA_VERSION, MOVES_LEVEL, RULES_LEVEL
 from odradek.proto.amqp.tables import field_of, write_table
-from odradek.testing import BrokerThread
 from odradek.v1.backup_service_pb2 import AmqpSnapshot
 
 KEYS = [f"key {number}" for number in range(20)]
@@ -135,8 +135,9 @@ def test_only_what_release_0_4_0_did_not_accept_is_a_rule(arguments, is_rule):
 
 
 @pytest.mark.ci
+@pytest.mark.in_process
 def test_each_rule_acts_after_a_restore(backup, tmp_path, monkeypatch):
-    with BrokerThread(grpc=True) as source:
+    with queue_broker(grpc=True) as source:
         fill_native(source)
         left = fill_amqp(source)
         backup(source, "create")
@@ -145,7 +146,7 @@ def test_each_rule_acts_after_a_restore(backup, tmp_path, monkeypatch):
     earlier = {**features.BOOTSTRAP_LEVELS, DATA_VERSION: RULES_LEVEL - 1}
     monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)
 
-    with BrokerThread(grpc=True) as whole:
+    with queue_broker(grpc=True) as whole:
         backup(whole, "restore")
         assert data_format(whole) == MOVES_LEVEL
         assert VHOST in vhosts_of(whole)
@@ -158,7 +159,7 @@ def test_each_rule_acts_after_a_restore(backup, tmp_path, monkeypatch):
             assert_single_active(client)
             assert_times_out(client)
 
-    with BrokerThread(grpc=True) as chosen, channel_of(chosen) as client:
+    with queue_broker(grpc=True) as chosen, channel_of(chosen) as client:
         backup(chosen, "restore --topic amqp.hasty --topic bounded --dry-run")
         assert data_format(chosen) < RULES_LEVEL
         backup(chosen, "restore --topic amqp.newest --as amqp.copy")
@@ -174,7 +175,7 @@ def test_each_rule_acts_after_a_restore(backup, tmp_path, monkeypatch):
 
 @pytest.mark.ci
 def test_a_queue_that_exists_keeps_its_own_rules_for_a_restored_topic(backup):
-    with BrokerThread(grpc=True) as broker, broker.admin() as admin:
+    with queue_broker(grpc=True) as broker, broker.admin() as admin:
         fill_native(broker)
         backup(broker, "create")
         admin.create_queue("payouts", ordered=False)
@@ -187,7 +188,7 @@ def test_a_queue_that_exists_keeps_its_own_rules_for_a_restored_topic(backup):
 
 @pytest.mark.long
 def test_release_0_4_0_gets_no_queue_without_its_rules(backup, tmp_path):
-    with BrokerThread(grpc=True) as source:
+    with queue_broker(grpc=True) as source:
         fill_native(source)
         backup(source, "create")
     unpack_commit(RELEASE_0_4_0, tmp_path)

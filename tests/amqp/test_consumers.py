@@ -4,18 +4,18 @@ import asyncio
 
 import pika
 import pytest
+from tests.support.processes.hosts import queue_broker
 from tests.support.waiting import wait_until
 
 from odradek.client import OdradekError
 from odradek.client.patterns import WorkQueue
-from odradek.testing import BrokerThread
 
 pytestmark = pytest.mark.ci
 
 
 @pytest.fixture(scope="module")
 def broker():
-    with BrokerThread(grpc=True) as broker:
+    with queue_broker(grpc=True) as broker:
         yield broker
 
 

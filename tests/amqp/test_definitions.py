@@ -7,13 +7,13 @@ from collections import Counter
 import pika
 import pytest
 from tests.support.clients.management_api import ManagementApi
+from tests.support.processes.hosts import queue_broker
 from tests.support.processes.rabbitmq import running_rabbitmq
 from tests.support.processes.servers import HOST, free_port
 from tests.support.waiting import wait_until
 
 from odradek.client.sync import Admin
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
-from odradek.testing import BrokerThread
 
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 
@@ -115,7 +115,7 @@ DEFINITIONS = {
 @pytest.mark.long
 @pytest.mark.timeout(300)
 def test_an_export_loads_into_rabbitmq_and_rabbitmqs_export_loads_here(tmp_path):
-    with BrokerThread(grpc=True, definitions=DEFINITIONS) as broker, broker.admin() as admin:
+    with queue_broker(grpc=True, definitions=DEFINITIONS) as broker, broker.admin() as admin:
         exported = admin.export_definitions()
     http_port = free_port()
     settings = [f"management.tcp.ip = {HOST}", f"management.tcp.port = {http_port}"]
@@ -127,7 +127,7 @@ def test_an_export_loads_into_rabbitmq_and_rabbitmqs_export_loads_here(tmp_path)
     assert {one["name"] for one in whole["queues"]} == {one["name"] for one in QUEUES}
     assert len(whole["bindings"]) == 3
     assert {one["name"] for one in whole["policies"]} == {"p", *OF_STORAGE}
-    with BrokerThread(grpc=True) as broker, broker.admin() as admin:
+    with queue_broker(grpc=True) as broker, broker.admin() as admin:
         admin.create_queue("mails")
         assert admin.import_definitions(whole).obstacles == []
         assert {item.outcome for item in admin.import_definitions(of_vhost).items} == {"unchanged"}

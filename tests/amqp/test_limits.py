@@ -107,6 +107,10 @@ def test_a_consumer_beyond_the_size_of_a_group_is_refused_and_the_others_keep_th
             client.expect(1, "Basic.Deliver")
 
 
+def memory_of(pid, field):
+    return 1024 * int(re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[1])
+
+
 @pytest.mark.ci
 def test_a_large_message_for_many_queues_is_not_copied_for_all_at_once(start_amqp_node):
     node = start_amqp_node()
@@ -115,11 +119,10 @@ def test_a_large_message_for_many_queues_is_not_copied_for_all_at_once(start_amq
             client.call(1, "Queue.Declare", queue=f"q{number}")
             client.call(1, "Queue.Bind", queue=f"q{number}", exchange="amq.fanout")
         client.call(1, "Confirm.Select")
-        before = node.resident_bytes()
+        before = {pid: memory_of(pid, "VmRSS") for pid in node.node_pids}
         client.publish(1, "amq.fanout", "", bytes(6 * MB))
         client.expect(1, "Basic.Ack")
-    peak_kb = re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{node.pid}/status").read_text())[1]
-    assert int(peak_kb) * 1024 - before < 150 * MB
+    assert max(memory_of(pid, "VmHWM") - size for pid, size in before.items()) < 150 * MB
 
 
 @pytest.mark.ci
@@ -145,7 +148,9 @@ def test_a_client_that_does_not_read_holds_little_and_loses_nothing(start_amqp_n
 
 @pytest.mark.ci
 def test_publishers_are_blocked_while_memory_is_full_and_a_stalled_one_is_closed(start_amqp_node):
-    node = start_amqp_node({"queued.max.request.bytes": str(8 * MB), "socket.request.max.bytes": str(MB)})
+    limits = {"queued.max.request.bytes": str(8 * MB), "socket.request.max.bytes": str(MB)}
+    # Each process has its own share of the memory, so both clients must be at one.
+    node = start_amqp_node(limits | {"odradek.processes.spread.connections": "false"})
     with connect(HOST, node.amqp_port) as stalled, connect(HOST, node.amqp_port) as client:
         client.call(1, "Queue.Declare", queue="q")
         client.call(1, "Confirm.Select")
@@ -160,6 +165,7 @@ def test_publishers_are_blocked_while_memory_is_full_and_a_stalled_one_is_closed
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
+@pytest.mark.in_process
 def test_temporary_queues_leave_nothing(tmp_path):
     """On a real node. The simulated month checks the same with fewer queues."""
 

@@ -2,16 +2,15 @@
 
 import pika
 from tests.support.clients.management_api import ManagementApi
+from tests.support.processes.hosts import queue_broker
 from tests.support.processes.servers import HOST, free_port
 from tests.support.waiting import wait_until
-
-from odradek.testing import BrokerThread
 
 
 def test_a_queue_is_declared_counted_and_deleted():
     address = f"{HOST}:{free_port()}"
     api = ManagementApi(address)
-    with BrokerThread(settings={"odradek.http.listener": address}) as broker:
+    with queue_broker(settings={"odradek.http.listener": address}) as broker:
         api.ok("PUT queues/%2F/jobs", {"durable": True})
         api.ok("POST bindings/%2F/e/amq.direct/q/jobs", {"routing_key": "mail"})
         with pika.BlockingConnection(pika.URLParameters(broker.amqp_url)) as connection:

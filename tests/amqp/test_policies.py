@@ -5,6 +5,7 @@ import shlex
 
 import pytest
 from tests.support.clients.amqp_admin import channel_of, declare, get, publish
+from tests.support.processes.hosts import queue_broker
 from tests.support.waiting import wait_until
 
 from odradek.client import AccessDeniedError
@@ -14,7 +15,6 @@ from odradek.client.descriptions import Acl
 from odradek.client.policies import AmqpPolicy
 from odradek.node.cli import main
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
-from odradek.testing import BrokerThread
 
 DEAD_LETTERS = {"dead-letter-exchange": "", "dead-letter-routing-key": "failed"}
 
@@ -26,13 +26,13 @@ def broker(tmp_path):
         "allow.everyone.if.no.acl.found": "true",
         "odradek.audit.log": str(tmp_path / "audit.log"),
     }
-    with BrokerThread(grpc=True, settings=settings) as broker:
+    with queue_broker(grpc=True, settings=settings) as broker:
         yield broker
 
 
 @pytest.fixture
 def target():
-    with BrokerThread(grpc=True) as broker:
+    with queue_broker(grpc=True) as broker:
         yield broker
 
 

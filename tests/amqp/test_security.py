@@ -11,6 +11,7 @@ import pika
 import pytest
 from confluent_kafka import Consumer, KafkaError, TopicPartition
 from tests.support.clients.amqp_wire import Disconnected, Refused, connect
+from tests.support.processes.hosts import Host
 from tests.support.processes.servers import HOST, Odradek, Server, free_port
 from tests.support.security.pki import Authority
 from tests.support.security.secured import token
@@ -22,7 +23,7 @@ _MODULE = "org.apache.kafka.common.security"
 USERS = ("root", "team", "writer", "reader", "rpc", "slow", "nobody", "astray")
 
 
-class SecuredNode(Server):
+class SecuredNode(Host):
     """Its Kafka listener has SASL_SSL, which AMQP follows. gRPC is open, to a super user."""
 
     def __init__(self, folder):
@@ -43,7 +44,7 @@ class SecuredNode(Server):
             "super.users": "User:root;User:ANONYMOUS",
             "odradek.audit.log": str(self.audit),
         }
-        super().__init__(Odradek(), folder, settings | self.ca.node_properties())
+        super().__init__(folder, settings | self.ca.node_properties())
 
     def serve(self):
         self.spawn()

@@ -7,6 +7,7 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 from tests.support.clients.amqp_admin import bind, channel_of, declare, exchange, publish, take
+from tests.support.processes.hosts import queue_broker
 from tests.support.processes.servers import HOST, free_port
 from tests.support.waiting import wait_until
 
@@ -15,7 +16,6 @@ from odradek.client.connection import admin_calls
 from odradek.client.descriptions import Acl
 from odradek.node.cli import main
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
-from odradek.testing import BrokerThread
 
 AUTHORIZER = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": "true"}
 ARGUMENTS = {"x-dead-letter-exchange": "failed", "x-max-priority": 3}
@@ -23,7 +23,7 @@ ARGUMENTS = {"x-dead-letter-exchange": "failed", "x-max-priority": 3}
 
 @pytest.fixture
 def broker():
-    with BrokerThread(grpc=True, settings=AUTHORIZER) as broker:
+    with queue_broker(grpc=True, settings=AUTHORIZER) as broker:
         yield broker
 
 

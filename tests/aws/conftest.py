@@ -1,4 +1,4 @@
-"""One broker in this process for all tests of SQS and SNS, and boto3's clients for it.
+"""One broker for all tests of SQS and SNS, and boto3's clients for it.
 
 Tests share its queues' namespace, so each takes its names from `name`. One that advances the clock or restarts the
 broker takes `own_broker`.
@@ -9,21 +9,20 @@ from contextlib import closing
 
 import pytest
 from tests.support.clients.aws import aws_client
-
-from odradek.testing import BrokerThread
+from tests.support.processes.hosts import queue_broker
 
 _numbers = itertools.count(1)
 
 
 @pytest.fixture(scope="session")
 def aws_broker():
-    with BrokerThread(grpc=True) as broker:
+    with queue_broker(grpc=True) as broker:
         yield broker
 
 
 @pytest.fixture
 def own_broker():
-    with BrokerThread() as broker:
+    with queue_broker() as broker:
         yield broker
 
 

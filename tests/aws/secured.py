@@ -5,11 +5,11 @@ import json
 from contextlib import ExitStack, closing, contextmanager
 
 from tests.support.clients.aws import aws_client
+from tests.support.processes.hosts import queue_broker
 from tests.support.security.pki import Authority
 
 from odradek.client.descriptions import Acl
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
-from odradek.testing import BrokerThread
 
 SETTINGS = {
     "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,AWS:SASL_SSL",
@@ -27,7 +27,7 @@ class SecuredBroker:
         self._stack = stack
         self._numbers = itertools.count(1)
         own = SETTINGS | self.ca.node_properties() | {"odradek.audit.log": str(self._audit)}
-        self.broker = stack.enter_context(BrokerThread(settings=own | settings, grpc=True))
+        self.broker = stack.enter_context(queue_broker(settings=own | settings, grpc=True))
         self.url = self.broker.aws_endpoint_url
         self.admin = stack.enter_context(self.broker.admin())
 

@@ -8,11 +8,11 @@ import pytest
 from botocore.exceptions import ClientError
 from tests.aws.secured import acl, secured_broker
 from tests.support.clients.aws import aws_client
+from tests.support.processes.hosts import queue_broker
 
 from odradek.client.backup.restoring.aws import RestoredAws
 from odradek.client.filling.calls import Calls
 from odradek.node.cli import main
-from odradek.testing import BrokerThread
 from odradek.v1 import backup_service_pb2 as pb
 
 pytestmark = pytest.mark.ci
@@ -33,7 +33,7 @@ def odradek(broker, *words, succeeds=True):
 
 class Site:
     def __init__(self, stack):
-        self.broker = stack.enter_context(BrokerThread(grpc=True))
+        self.broker = stack.enter_context(queue_broker(grpc=True))
         self.sqs = stack.enter_context(closing(aws_client("sqs", self.broker.aws_endpoint_url)))
         self.sns = stack.enter_context(closing(aws_client("sns", self.broker.aws_endpoint_url)))
 
@@ -128,6 +128,7 @@ def folder(tmp_path):
     return tmp_path / "backups"
 
 
+@pytest.mark.in_process
 def test_a_restored_cluster_continues_with_receives_delays_and_ids(source, stack, folder, monkeypatch):
     monkeypatch.setattr("odradek.client.backup.restoring.aws._BYTES_AT_ONCE", 100)
     odradek(source.broker, "backup", "create", folder)
@@ -138,6 +139,7 @@ def test_a_restored_cluster_continues_with_receives_delays_and_ids(source, stack
     target.assert_continues(source)
 
 
+@pytest.mark.in_process
 def test_chosen_queues_come_back_beside_the_others(source, folder):
     def restore(*words, **more):
         return odradek(source.broker, "backup", "restore", folder, "--topic", *words, **more)
@@ -160,6 +162,7 @@ def test_chosen_queues_come_back_beside_the_others(source, folder):
     source.assert_continues(source)
 
 
+@pytest.mark.in_process
 def test_a_standby_serves_the_queues_and_topics_of_its_last_backup_after_its_promotion(source, stack, folder):
     def save_and_follow():
         odradek(source.broker, "backup", "create", folder)
@@ -209,6 +212,7 @@ def test_a_backup_by_an_older_command_brings_the_messages_back_into_queues(
     assert target.send_first("pay.fifo") == source.first_id
 
 
+@pytest.mark.in_process
 def test_a_queue_is_not_served_until_its_restore_ends(source, stack, folder, monkeypatch):
     async def interrupt(*_):
         raise OSError("interrupted")

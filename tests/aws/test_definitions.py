@@ -8,8 +8,7 @@ from contextlib import closing
 import pytest
 from tests.aws.secured import secured_broker
 from tests.support.clients.aws import aws_client
-
-from odradek.testing import BrokerThread
+from tests.support.processes.hosts import queue_broker
 
 pytestmark = pytest.mark.ci
 
@@ -67,7 +66,7 @@ def assert_routes(sqs, sns):
 
 
 def test_a_start_creates_them_and_applies_edits_but_keeps_what_clients_have_changed(file):
-    with BrokerThread(definitions=file) as broker:
+    with queue_broker(definitions=file) as broker:
         with closing(aws_client("sns", broker.aws_endpoint_url)) as sns:
             sqs = aws_client("sqs", broker.aws_endpoint_url)
             assert_routes(sqs, sns)
@@ -84,7 +83,7 @@ def test_a_start_creates_them_and_applies_edits_but_keeps_what_clients_have_chan
 
 
 def test_an_export_makes_the_same_cluster_and_an_import_updates_it(file):
-    with BrokerThread(grpc=True) as broker, broker.admin() as admin:
+    with queue_broker(grpc=True) as broker, broker.admin() as admin:
         assert set(outcomes(admin, file, validate_only=True).values()) == {"create"}
         assert "sqs_queues" not in admin.export_definitions()
         assert set(outcomes(admin, file).values()) == {"create"}
@@ -100,7 +99,7 @@ def test_an_export_makes_the_same_cluster_and_an_import_updates_it(file):
         assert set(outcomes(admin, file).values()) == {"unchanged"}
         shorter = {"sqs_queues": [{"name": "jobs", "attributes": {"MessageRetentionPeriod": 60}}]}
         assert set(outcomes(admin, shorter).values()) == {"blocking"}
-    with BrokerThread(grpc=True, definitions=exported) as broker, broker.admin() as admin:
+    with queue_broker(grpc=True, definitions=exported) as broker, broker.admin() as admin:
         assert json.loads(admin.export_definitions()) == exported
         with closing(aws_client("sqs", broker.aws_endpoint_url)) as sqs:
             sqs.delete_queue(QueueUrl="dead")
@@ -132,6 +131,7 @@ def test_a_mistake_blocks_with_its_line(aws_broker, file, right, wrong, line, no
         assert '"pay.fifo"' not in admin.export_definitions()
 
 
+@pytest.mark.in_process
 def test_the_subscriptions_of_a_start_need_no_acls(file, tmp_path):
     settings = {"odradek.definitions": str(file)}
     with secured_broker(tmp_path, settings) as secured:

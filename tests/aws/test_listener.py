@@ -11,9 +11,8 @@ import pytest
 from botocore.exceptions import ClientError
 from tests.support.clients.aws import aws_client, send_http
 from tests.support.garbage import left_in_cycles
+from tests.support.processes.hosts import queue_broker
 from tests.support.waiting import wait_until
-
-from odradek.testing import BrokerThread
 
 SIGNED = {"Authorization": "AWS4-HMAC-SHA256 Credential=a/20270101/us-east-1/sqs/aws4_request, Signature=b"}
 LOADED = """
@@ -161,6 +160,7 @@ def test_the_largest_message_fits_however_it_is_escaped(aws_broker, sqs, name):
 
 
 @pytest.mark.ci
+@pytest.mark.in_process
 def test_a_refused_request_leaves_no_garbage(aws_broker):
     endpoint = aws_broker.aws_endpoint_url
     body = b"x" * 100_000
@@ -173,7 +173,7 @@ def test_a_refused_request_leaves_no_garbage(aws_broker):
 
 @pytest.mark.ci
 def test_settings_give_the_region_and_the_account():
-    with BrokerThread(
+    with queue_broker(
         settings={"odradek.aws.region": "eu-west-1", "odradek.aws.account": "123456789012"}
     ) as broker:
         endpoint = broker.aws_endpoint_url
@@ -189,6 +189,7 @@ def test_a_node_loads_the_protocol_at_its_first_request():
     subprocess.run([sys.executable, "-c", LOADED], check=True)
 
 
+@pytest.mark.in_process
 def test_the_clock_skips_a_delay_and_a_visibility_timeout_and_wakes_a_poll(own_broker):
     sqs = aws_client("sqs", own_broker.aws_endpoint_url)
     url = sqs.create_queue(QueueName="jobs", Attributes={"VisibilityTimeout": "3600"})["QueueUrl"]

@@ -80,6 +80,7 @@ def test_a_key_ends_with_its_user(secured):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("loss", ["key", "user", "topic", "group", "connection"])
+@pytest.mark.in_process
 def test_a_long_poll_ends_with_its_access(secured, name, loss):
     owner = secured.user(*ALL).client()
     url = owner.create_queue(QueueName=name)["QueueUrl"]
@@ -106,6 +107,7 @@ def test_a_long_poll_ends_with_its_access(secured, name, loss):
 
 
 @pytest.mark.ci
+@pytest.mark.in_process
 def test_a_wrong_clock_learns_the_real_time_and_a_skipped_one_does_not_count(tmp_path, monkeypatch):
     with secured_broker(tmp_path) as secured:
         sqs = secured.user().client()
@@ -121,6 +123,7 @@ def test_a_wrong_clock_learns_the_real_time_and_a_skipped_one_does_not_count(tmp
 
 
 @pytest.mark.ci
+@pytest.mark.in_process
 def test_a_large_body_without_a_key_takes_no_memory(secured, monkeypatch):
     reserved = []
     monkeypatch.setattr(
@@ -178,6 +181,7 @@ def test_changes_and_denials_are_audited(secured, name):
 
 
 @pytest.mark.ci
+@pytest.mark.in_process
 def test_each_quota_throttles_only_its_own_actions_and_user(secured, name, monkeypatch):
     monkeypatch.setattr(throttle, "DELAY_MS_MAX", 1)
     free = secured.user(*ALL).client()
@@ -214,7 +218,7 @@ def test_doctor_notes_attributes_without_effect(secured, name):
     policy = json.dumps({"Version": "2012-10-17", "Statement": []})
     sqs.create_queue(QueueName=f"{name}a", Attributes={"Policy": policy, "KmsMasterKeyId": "alias/mine"})
     sqs.create_queue(QueueName=f"{name}b", Attributes={"SqsManagedSseEnabled": "false"})
-    (report,) = secured.admin.list_configs(ConfigResource.node(secured.node.node_id), [SETTING])
+    (report,) = secured.admin.list_configs(ConfigResource.node(1), [SETTING])
     assert [one["problem"] for one in json.loads(report.value) if one["check"] == "aws-attribute"] == [
         f"The attribute {attribute} is stored, but has no effect, on sqs.{name}a."
         for attribute in ("Policy", "KmsMasterKeyId")

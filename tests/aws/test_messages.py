@@ -277,6 +277,7 @@ def test_a_duplicate_gets_the_ids_of_its_original_and_its_own_digest(sqs, name):
 
 
 @ci
+@pytest.mark.in_process
 def test_a_queue_gives_the_default_delay_and_visibility_timeout(own_broker, own_sqs):
     url = create(own_sqs, "q", DelaySeconds="300", VisibilityTimeout="1000")
     own_sqs.send_message(QueueUrl=url, MessageBody="default")
@@ -300,6 +301,7 @@ def test_a_queue_gives_the_default_delay_and_visibility_timeout(own_broker, own_
 
 
 @ci
+@pytest.mark.in_process
 def test_a_fifo_queue_keeps_its_delay_and_refuses_an_expired_handle(own_broker, own_sqs):
     url = create(own_sqs, "q.fifo", DelaySeconds="300", ContentBasedDeduplication="true")
     own_sqs.send_message(QueueUrl=url, MessageBody="x", MessageGroupId="g", DelaySeconds=0)
@@ -348,6 +350,7 @@ def test_the_records_of_another_producer_are_messages(aws_broker, sqs, name, suf
         (CopyStatus.QUEUE_GONE, "AWS.SimpleQueueService.NonExistentQueue"),
     ],
 )
+@pytest.mark.in_process
 def test_a_request_fails_if_its_queue_fails_any_message(sqs, url, monkeypatch, status, code):
     async def send(self, copies):
         return [CopyOutcome(status if copy.entry[2] == b"lost" else CopyStatus.STORED) for copy in copies]
@@ -362,6 +365,7 @@ def test_a_request_fails_if_its_queue_fails_any_message(sqs, url, monkeypatch, s
 
 @ci
 @pytest.mark.parametrize("suffix", ["", ".fifo"])
+@pytest.mark.in_process
 def test_a_send_fails_if_its_queue_is_deleted_meanwhile(sqs, name, monkeypatch, suffix):
     url = create(sqs, name + suffix)
     send = MessageSender.send
@@ -377,6 +381,7 @@ def test_a_send_fails_if_its_queue_is_deleted_meanwhile(sqs, name, monkeypatch, 
 
 
 @ci
+@pytest.mark.in_process
 def test_only_a_standard_queue_reports_too_many_messages_in_flight(sqs, url, fifo_url, monkeypatch):
     async def at_limit(*_):
         raise TooManyInFlightError("too many")

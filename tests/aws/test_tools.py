@@ -8,6 +8,7 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 from tests.support.clients.aws import ACCOUNT, REGION, aws_client
+from tests.support.processes.hosts import queue_broker
 from tests.support.processes.servers import HOST, free_port
 
 from odradek.client.cli import exits
@@ -19,7 +20,6 @@ from odradek.node.api.grpc.queues import aws_descriptions, sqs_redrive
 from odradek.node.cli import main
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
 from odradek.proto.aws.names import queue_arn
-from odradek.testing import BrokerThread
 
 pytestmark = pytest.mark.ci
 
@@ -40,9 +40,9 @@ def shop():
     """A topic feeds `jobs`, of whose three messages one is ready, one is received, and one has gone to `failed`."""
     http = f"{HOST}:{free_port()}"
     with (
-        BrokerThread(grpc=True, settings=AUTHORIZER | {"odradek.http.listener": http}) as broker,
-        closing(aws_client("sqs", broker.aws_endpoint_url)) as sqs,
-        closing(aws_client("sns", broker.aws_endpoint_url)) as sns,
+        queue_broker(grpc=True, settings=AUTHORIZER | {"odradek.http.listener": http}) as broker,
+        closing(aws_client("sqs", broker.aws_endpoint_url, reconnects=False)) as sqs,
+        closing(aws_client("sns", broker.aws_endpoint_url, reconnects=False)) as sns,
     ):
         sqs.create_queue(QueueName="failed")
         redrive = json.dumps({"deadLetterTargetArn": arn("failed"), "maxReceiveCount": 1})
@@ -139,6 +139,7 @@ def test_a_redrive_says_why_it_cannot_start_or_end(shop, odradek):
     assert "after 1 of 2 messages: the next message is no dead letter" in said
 
 
+@pytest.mark.in_process
 def test_a_redrive_leaves_a_task_running_that_waits_for_a_received_message(shop, odradek, monkeypatch):
     monkeypatch.setattr(sqs_redrive, "_WAIT_S_MAX", 0.1)
     shop.sqs.receive_message(QueueUrl="failed", VisibilityTimeout=3600)
@@ -189,6 +190,7 @@ def test_a_running_move_task_is_shown(shop, odradek):
     assert "move task: 0 of 1 moved back to their queues" in odradek("queue describe sqs.failed")
 
 
+@pytest.mark.in_process
 def test_doctor_advises_in_the_terms_of_sqs(shop):
     def findings(name):
         with shop.broker.admin() as admin:

@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 
 import botocore.session
 from botocore.config import Config
+from tests.support.processes.count import PROCESSES
 
 from odradek.common.addresses import is_loopback
 
@@ -25,12 +26,16 @@ def _session():
     return boto3.Session("test", "test", region_name=REGION, botocore_session=session)
 
 
-def aws_client(service, endpoint_url, *, key="test", secret="test", verify=None, **config):
-    """A boto3 client that sends each request once. `config` are arguments of botocore's `Config`."""
+def aws_client(
+    service, endpoint_url, *, key="test", secret="test", verify=None, reconnects=PROCESSES > 1, **config
+):
+    """A boto3 client that sends each request once. `config` are arguments of botocore's `Config`.
+
+    If it `reconnects`, each request has a connection of its own, and so reaches another process than the last."""
     assert is_loopback(urlsplit(endpoint_url).hostname), endpoint_url
     os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
     defaults = {"retries": {"total_max_attempts": 1}, "proxies": {}, "max_pool_connections": 32}
-    return _session().client(
+    client = _session().client(
         service,
         endpoint_url=endpoint_url,
         aws_access_key_id=key,
@@ -38,6 +43,13 @@ def aws_client(service, endpoint_url, *, key="test", secret="test", verify=None,
         verify=verify,
         config=Config(**defaults | config),
     )
+    if reconnects:
+        client.meta.events.register("before-send", _close_afterwards)
+    return client
+
+
+def _close_afterwards(request, **_):
+    request.headers["Connection"] = "close"
 
 
 def aws_environment(endpoint_url, key="test", secret="test"):

@@ -29,8 +29,9 @@ from odradek.jepsen.db.kafka_jars import KAFKA_VERSION, kafka_classpath, maven_j
 
 HOST = "127.0.0.1"
 _POLL_S = 0.002
-#: The odd ports stay free for listeners whose port follows from another, as those of `--processes 2`.
-_ALL_PORTS = range(10_240, 32_000, 2)
+#: The ports after a drawn one stay free for listeners whose port follows from it, as those of `--processes 4`.
+PORTS_IN_A_ROW = 4
+_ALL_PORTS = range(10_240, 32_000, PORTS_IN_A_ROW)
 _SLICES = 16
 #: tests/run.py runs pytest several times at once, and the workers of each have the same names.
 _FIRST_SLICE = int(os.environ.get("TESTS_FIRST_PORT_SLICE", "0"))
