@@ -85,7 +85,7 @@ def test_a_reply_goes_directly_from_each_process_to_another(channels, name):
         _, request, _ = server.basic_get(name, auto_ack=True)
         server.queue_declare(request.reply_to, passive=True)
         server.basic_publish("", request.reply_to, b"answer")
-        await_messages([client], replies.__len__)
+        await_messages([client], lambda replies=replies: bool(replies))
         assert [body for _, body in replies] == [b"answer"]
         node_ids.add(request.reply_to.split(".")[3])
     assert len(node_ids) == PROCESSES
