@@ -104,14 +104,39 @@ def _produce(cluster, *, partitions=100, is_idempotent=False):
     return one_round
 
 
+def _join(connection, group_id):
+    """Make a classic group with one member, and return the fields that name it in a request."""
+    protocols = [{"name": "range", "metadata": b""}]
+    join = {"group_id": group_id, "session_timeout_ms": 45_000, "protocol_type": NAME, "protocols": protocols}
+    joined = yield from connection.ask(ApiKey.JOIN_GROUP, 0, **join)
+    member = {"group_id": group_id, "generation_id": joined.generation_id, "member_id": joined.member_id}
+    yield from connection.ask(ApiKey.SYNC_GROUP, 0, **member)
+    return member
+
+
 def _heartbeat(cluster):
     connection = yield from cluster.connect(1)
-    protocols = [{"name": "range", "metadata": b""}]
-    join = {"group_id": NAME, "session_timeout_ms": 45_000, "protocol_type": NAME, "protocols": protocols}
-    joined = yield from connection.ask(ApiKey.JOIN_GROUP, 0, **join)
-    member = {"group_id": NAME, "generation_id": joined.generation_id, "member_id": joined.member_id}
-    yield from connection.ask(ApiKey.SYNC_GROUP, 0, **member)
-    return partial(connection.ask, ApiKey.HEARTBEAT, 4, **member)
+    return partial(connection.ask, ApiKey.HEARTBEAT, 4, **(yield from _join(connection, NAME)))
+
+
+def _commit(cluster, count=1):
+    yield from cluster.create_topic(1)
+    connections = []
+    for _ in range(count):
+        connection = yield from cluster.connect(cluster.coordinator)
+        connections.append(connection)
+    member = yield from _join(connections[0], NAME)
+    member["generation_id_or_member_epoch"] = member.pop("generation_id")
+    topics = [{"name": NAME, "partitions": [{"partition_index": 0, "committed_offset": 1}]}]
+
+    def one_round():
+        responses = []
+        for connection in connections:
+            connection.send(ApiKey.OFFSET_COMMIT, 9, responses.append, topics=topics, **member)
+        yield from until(lambda: len(responses) == count)
+        assert not any(one.topics[0].partitions[0].error_code for one in responses), responses
+
+    return one_round
 
 
 def _amqp_publish(cluster):
@@ -220,6 +245,8 @@ _OPEN = {
     ),
     "produce-6": _in_crowd("A one-record request, 6 partitions", partial(_produce, partitions=6)),
     "heartbeat": Load("A heartbeat in a classic group", _heartbeat),
+    "commit": Load("An offset commit by a member of a classic group", _commit),
+    "commit-50": _in_crowd("An offset commit", partial(_commit, count=_CROWD)),
 }
 _AMQP = {
     "amqp-publish": Load("An AMQP message published and confirmed", _amqp_publish, has_amqp=True),

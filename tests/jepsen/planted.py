@@ -18,7 +18,7 @@ from odradek.node import cli
 from odradek.node.calls import named_producers
 from odradek.node.cluster.lease import Lease
 from odradek.node.controller.topics import topics
-from odradek.node.coordinator.runtime import CoordinatorRuntime
+from odradek.node.coordinator.runtime import CoordinatorRuntime, Shard
 from odradek.node.dataplane.fetch import FetchOperation
 from odradek.node.dataplane.fetch_reader import FetchReader
 from odradek.node.dataplane.produce import ProduceService
@@ -195,16 +195,16 @@ def batches_in_the_wrong_order_now_and_then(patch: Patches) -> None:
 
 def commits_not_written_now_and_then(patch: Patches) -> None:
     """Every tenth commit of offsets is acknowledged, and that is all."""
-    write = CoordinatorRuntime.write
+    write = Shard.write
     count = 0
 
-    def forgetful(self, kind, key, operation, command):
+    def forgetful(self, kind, operation, command):
         nonlocal count
         if operation is GroupShard.commit and (count := count + 1) % 10 == 0:
             return Deferred.resolved(ErrorCode.NONE)
-        return write(self, kind, key, operation, command)
+        return write(self, kind, operation, command)
 
-    patch.setattr(CoordinatorRuntime, "write", forgetful)
+    patch.setattr(Shard, "write", forgetful)
 
 
 def topic_ids_given_again(patch: Patches) -> None:

@@ -17,12 +17,13 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import Final, TypeVar
 
 from odradek.common.slices import Steps, finish
-from odradek.proto.kafka.codec import decode, decode_steps, encode_steps
+from odradek.proto.kafka.codec import decode, decode_steps, decoder_of, encode_steps
 from odradek.proto.kafka.schema import Buffer, Message
 from odradek.raft.ports import LaterReleaseError
 
 LAYOUT: Final = 0
-_STEP_BYTES: Final = 1024
+_START: Final = bytes((LAYOUT,))
+_STEP_BYTES: Final = 4096
 """Replay yields after so many bytes of small records."""
 _HEADER: Final = struct.Struct(">hhi")
 
@@ -49,7 +50,7 @@ def encode_entry(records: Iterable[Message]) -> bytes:
 
 
 def encode_entry_steps(records: Iterable[Message]) -> Steps[bytes]:
-    parts: list[Buffer] = [bytes((LAYOUT,))]
+    parts: list[Buffer] = [_START]
     for record in records:
         version = record.INFO.versions.last
         body = yield from encode_steps(record, version)
@@ -60,7 +61,7 @@ def encode_entry_steps(records: Iterable[Message]) -> Steps[bytes]:
 
 def join_entries(entries: Iterable[bytes]) -> bytes:
     """Return one entry with the records of several, in their order."""
-    return bytes((LAYOUT,)) + b"".join([entry[1:] for entry in entries])
+    return _START + b"".join([entry[1:] for entry in entries])
 
 
 def encode_pieces(records: Iterable[Message]) -> Iterator[bytes]:
@@ -104,22 +105,24 @@ def replay_entry(
     if data[0] != LAYOUT:
         raise LaterReleaseError(f"layout {data[0]} of the groups' records")
     position = step_start = 1
-    while position < len(data):
+    end = len(data)
+    while position < end:
         if position - step_start >= _STEP_BYTES:
             step_start = position
             yield
-        if position + _HEADER.size > len(data):
-            raise CorruptEntryError(f"entry of {len(data)} bytes ends inside a record header at {position}")
+        start = position + _HEADER.size
+        if start > end:
+            raise CorruptEntryError(f"entry of {end} bytes ends inside a record header at {position}")
         number, version, size = _HEADER.unpack_from(data, position)
-        position += _HEADER.size
         cls = types.get(number)
-        if cls is None or version not in cls.INFO.versions:
+        if cls is None or not cls.INFO.versions.first <= version <= cls.INFO.versions.last:
             raise LaterReleaseError(f"records of groups of type {number}, version {version}")
-        if size < 0 or position + size > len(data):
-            raise CorruptEntryError(f"record of {size} bytes at {position} does not fit {len(data)} bytes")
+        position = start + size
+        if size < 0 or position > end:
+            raise CorruptEntryError(f"record of {size} bytes at {start} does not fit {end} bytes")
         if size < _STEP_BYTES:
-            record = decode(cls, version, data[position : position + size])
+            record, _ = decoder_of(cls, version)(data[start:position], 0)
         else:
-            record = yield from decode_steps(cls, version, memoryview(data)[position : position + size])
-        yield from apply(record) or ()
-        position += size
+            record = yield from decode_steps(cls, version, memoryview(data)[start:position])
+        if (steps := apply(record)) is not None:
+            yield from steps

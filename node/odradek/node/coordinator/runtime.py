@@ -75,7 +75,7 @@ _ENTRY_RESULTS_MAX: Final = 64
 _ENTRY_BYTES: Final = 32 * 1024
 """An entry of this size takes no further result. A result of this size gets an entry of its own, so that it fails
 alone if it is too large for the log."""
-_APPLIED_AT_ONCE_BYTES: Final = 2048
+_APPLIED_AT_ONCE_BYTES: Final = 4096
 """The leader yields between the results of its own entry after so many bytes."""
 _ANSWERS_AT_ONCE: Final = 8
 """More responses than this are sent with yields to the event loop, because each is encoded and written to a socket."""
@@ -320,7 +320,7 @@ class Shard:
 
     def _execute(self, machine: Machine, result: Result[object]) -> None:
         if not result.records:
-            self._settle(machine, result)
+            self._settle([(machine, result, b"")])
         else:
             self._unencoded.append((machine, result))
             if len(self._unencoded) == 1:
@@ -383,11 +383,11 @@ class Shard:
 
     def _on_proposed(self, changes: list[_Change], epoch: int, future: asyncio.Future[int]) -> None:
         error = asyncio.CancelledError() if future.cancelled() else future.exception()
+        if epoch != self._load_epoch:
+            return  # the requests of that epoch have all been answered
         if error is None:
-            for machine, result, _ in changes:
-                if epoch == self._load_epoch:  # else the requests of that epoch have all been answered
-                    self._settle(machine, result)
-        elif epoch == self._load_epoch:
+            self._settle(changes)
+        else:
             self._reload_after(error)  # the entry may still commit, so it cannot be undone
 
     def _on_refused(self, changes: list[_Change], error: BaseException) -> None:
@@ -433,19 +433,29 @@ class Shard:
             self._answer([(token, code) for _, result, _ in changes for token, _ in result.replies])
         return True
 
-    def _settle(self, machine: Machine, result: Result[object]) -> None:
-        for stored in result.then:
-            follow_up = machine.on_committed(stored, self._runtime.now())
-            if follow_up.records or follow_up.replies or follow_up.then:
-                self._execute(machine, follow_up)
-        self._watch(machine)
-        if result.replies:
-            self._answer(result.replies)
+    def _settle(self, changes: Sequence[_Change]) -> None:
+        """Continue the commands whose records are applied, and send their responses."""
+        epoch = self._load_epoch
+        now = watched = None
+        for machine, result, _ in changes:
+            for stored in result.then:
+                now = now or self._runtime.now()
+                follow_up = machine.on_committed(stored, now)
+                if follow_up.records or follow_up.replies or follow_up.then:
+                    self._execute(machine, follow_up)
+                    if epoch != self._load_epoch:
+                        return
+        for machine, result, _ in changes:
+            if machine is not watched:
+                self._watch(watched := machine)
+            if result.replies and epoch == self._load_epoch:
+                self._answer(result.replies)
 
     def _answer(self, replies: Sequence[tuple[Token, object]]) -> None:
         answers = []
         for token, value in replies:
-            if self.log is not None and getattr(value, "error", None) in EXPELLING:
+            error = getattr(value, "error", None)
+            if error and error in EXPELLING and self.log is not None:
                 read = self.log.read_index(applied=False)
                 read.add_done_callback(partial(self._on_confirmed, token, value))
             else:

@@ -30,6 +30,7 @@ from odradek.node.groups.commands import (
     DeleteGroup,
     DeleteOffsets,
     DeleteOffsetsResult,
+    OffsetToCommit,
 )
 from odradek.node.groups.group import SHARE, AnyGroup, OffsetWrites
 from odradek.node.groups.pending import PendingOffsets, clearing_record
@@ -56,11 +57,43 @@ class OffsetsStored(NamedTuple):
     pending: Sequence[OffsetCommitRecord.Topic] = ()
 
 
-class PreparedCommit(NamedTuple):
-    """The record and the response of an offset commit, built before the group has accepted it."""
+class PreparedCommit:
+    """The record and the error codes of an offset commit, built before the group has accepted it."""
 
-    record: OffsetCommitRecord
-    result: CommitResult
+    __slots__ = ("_metadata_max", "_topics", "errors", "record")
+
+    def __init__(self, command: CommitOffsets, config: CoordinatorConfig, now_wall_ms: int) -> None:
+        expires_ms = NO_TIMESTAMP
+        if command.retention_ms >= 0:
+            expires_ms = min(now_wall_ms + command.retention_ms, MAX_TIMESTAMP)
+        self.record = OffsetCommitRecord(
+            group_id=command.group_id, commit_timestamp_ms=now_wall_ms, expire_timestamp_ms=expires_ms
+        )
+        self.errors: list[ErrorCode] = []
+        self._metadata_max = config.offset_metadata_max_bytes
+        self._topics: dict[tuple[str, bytes], OffsetCommitRecord.Topic] = {}
+
+    def add(self, offsets: Iterable[OffsetToCommit]) -> None:
+        for name, topic_id, partition, offset, leader_epoch, metadata in offsets:
+            if len(metadata) > self._metadata_max:
+                self.errors.append(ErrorCode.OFFSET_METADATA_TOO_LARGE)
+                continue
+            self.errors.append(ErrorCode.NONE)
+            topic = self._topics.get((name, topic_id))
+            if topic is None:
+                topic = self._topics[name, topic_id] = OffsetCommitRecord.Topic(topic=name, topic_id=topic_id)
+                self.record.topics.append(topic)
+            topic.partitions.append(
+                OffsetCommitRecord.Partition(
+                    partition=partition, offset=offset, leader_epoch=leader_epoch, metadata=metadata
+                )
+            )
+
+    def add_in_steps(self, offsets: Sequence[OffsetToCommit]) -> Steps[None]:
+        for start in range(0, len(offsets), STEP_ITEMS):
+            if start:
+                yield
+            self.add(offsets[start : start + STEP_ITEMS])
 
 
 class GroupOffsets:
@@ -99,7 +132,7 @@ class GroupOffsets:
                 record if command.transaction is None else _pending(record, *command.transaction)
             )
             _note_in_flight(group, out, () if command.transaction is None else record.topics)
-        out.reply(token, prepared.result)
+        out.reply(token, CommitResult(tuple(prepared.errors)))
 
     def end_transaction(
         self,
@@ -213,38 +246,3 @@ def keep_only_missing(
     for topic in record.topics:
         topic.partitions = [one for one in topic.partitions if not has_offset(topic, one.partition)]
     record.topics = [topic for topic in record.topics if topic.partitions]
-
-
-def prepare_commit(
-    command: CommitOffsets, config: CoordinatorConfig, now_wall_ms: int
-) -> Steps[PreparedCommit]:
-    topics: dict[tuple[str, bytes], OffsetCommitRecord.Topic] = {}
-    errors = [ErrorCode.NONE] * len(command.offsets)
-    for position, offset in enumerate(command.offsets):
-        if position and position % STEP_ITEMS == 0:
-            yield
-        if len(offset.metadata) > config.offset_metadata_max_bytes:
-            errors[position] = ErrorCode.OFFSET_METADATA_TOO_LARGE
-            continue
-        key = (offset.topic, offset.topic_id)
-        topic = topics.get(key)
-        if topic is None:
-            topic = topics[key] = OffsetCommitRecord.Topic(topic=offset.topic, topic_id=offset.topic_id)
-        topic.partitions.append(
-            OffsetCommitRecord.Partition(
-                partition=offset.partition,
-                offset=offset.offset,
-                leader_epoch=offset.leader_epoch,
-                metadata=offset.metadata,
-            )
-        )
-    expires_ms = NO_TIMESTAMP
-    if command.retention_ms >= 0:
-        expires_ms = min(now_wall_ms + command.retention_ms, MAX_TIMESTAMP)
-    record = OffsetCommitRecord(
-        group_id=command.group_id,
-        commit_timestamp_ms=now_wall_ms,
-        expire_timestamp_ms=expires_ms,
-        topics=list(topics.values()),
-    )
-    return PreparedCommit(record, CommitResult(tuple(errors)))

@@ -7,7 +7,7 @@ none has to rejoin.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain
 from random import Random
@@ -49,7 +49,7 @@ from odradek.node.groups.history import RebalanceCause, RebalanceHistory, rebala
 from odradek.node.groups.jobs import Jobs
 from odradek.node.groups.modern.group import ModernGroup
 from odradek.node.groups.modern.protocol import GroupStored, KeptAlive, ModernProtocol
-from odradek.node.groups.offsets import GroupOffsets, OffsetsStored, keep_only_missing, prepare_commit
+from odradek.node.groups.offsets import GroupOffsets, OffsetsStored, PreparedCommit, keep_only_missing
 from odradek.node.groups.ports import GroupPorts
 from odradek.node.groups.records import (
     GroupEpochRecord,
@@ -71,7 +71,14 @@ from odradek.node.groups.restoring import RunningGroups
 from odradek.node.groups.share.group import ShareGroup
 from odradek.node.groups.share.protocol import ShareProtocol
 from odradek.node.groups.share.single_active import ActiveChanged
-from odradek.node.groups.stored import StoredGroup, StoredGroups, TopicOffsets, group_record, load_group
+from odradek.node.groups.stored import (
+    STEP_ITEMS,
+    StoredGroup,
+    StoredGroups,
+    TopicOffsets,
+    group_record,
+    load_group,
+)
 from odradek.node.groups.streams.group import StreamsGroup
 from odradek.node.groups.streams.protocol import StreamsProtocol
 from odradek.node.groups.table import EXPIRY, MEMBER_LIST, GroupTable
@@ -231,9 +238,7 @@ class GroupShard(Machine):
             case OffsetsStored():
                 self._offsets.on_stored(stored)
                 # The cleanup missed pending offsets that were in flight when their topic was deleted.
-                if gone := {
-                    one.topic: one.topic_id for one in stored.pending if one.topic_id in now.deleted_topics
-                }:
+                if stored.pending and (gone := _deleted_among(stored.pending, now)):
                     return self.on_topics_deleted(gone, now)
             case AssignmentStored():
                 self._protocol.on_assignment_stored(stored, now, out)
@@ -337,12 +342,31 @@ class GroupShard(Machine):
 
     def commit(
         self, command: CommitOffsets, token: Token, now: MachineContext
+    ) -> Result[CommitResult] | Steps[Result[CommitResult]]:
+        prepared = PreparedCommit(command, self._config, now.wall_ms)
+        if command.is_restore or len(command.offsets) > STEP_ITEMS:
+            return self._commit_in_steps(command, prepared, token, now)
+        prepared.add(command.offsets)
+        return self._commit(command, prepared, token, now, Result())
+
+    def _commit_in_steps(
+        self, command: CommitOffsets, prepared: PreparedCommit, token: Token, now: MachineContext
     ) -> Steps[Result[CommitResult]]:
         out: Result[CommitResult] = Result()
-        prepared = yield from prepare_commit(command, self._config, now.wall_ms)
+        yield from prepared.add_in_steps(command.offsets)
         if command.is_restore and not (yield from self._running.release(command, now, out)):
             out.reply(token, CommitResult((ErrorCode.REBALANCE_IN_PROGRESS,) * len(command.offsets)))
             return out
+        return self._commit(command, prepared, token, now, out)
+
+    def _commit(
+        self,
+        command: CommitOffsets,
+        prepared: PreparedCommit,
+        token: Token,
+        now: MachineContext,
+        out: Result[CommitResult],
+    ) -> Result[CommitResult]:
         is_overtaken = command.admit is not None and not command.admit()
         if is_overtaken or (command.transaction and self.stored.pending.has_ended(*command.transaction)):
             # A later request or the transaction's marker overtook this commit, or a stale coordinator verified it.
@@ -453,6 +477,10 @@ def _load(group_id: str, stored: StoredGroup, now_wall_ms: int) -> Steps[AnyGrou
     )
     yield from group.load(stored)
     return group
+
+
+def _deleted_among(topics: Iterable[OffsetCommitRecord.Topic], now: MachineContext) -> dict[str, bytes]:
+    return {one.topic: one.topic_id for one in topics if one.topic_id in now.deleted_topics}
 
 
 def _changes_partitions(delta: MetadataDelta) -> bool:

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from itertools import chain, islice, starmap
 from typing import Final, NamedTuple
 
-from odradek.common.slices import Steps, release
+from odradek.common.slices import Steps, finish, release
 from odradek.node.coordinator.records import encode_pieces
 from odradek.node.groups.classic.group import ClassicGroup, ClassicMember, GroupState
 from odradek.node.groups.commands import CommittedOffset, GroupProtocol
@@ -96,14 +96,7 @@ class StoredGroups:
         """Apply a committed record, or return a generator that applies it without blocking the event loop."""
         match record:
             case OffsetCommitRecord() | OffsetTombstone():
-                items = 0
-                for topic in record.topics:
-                    items += len(topic.partitions) or 1
-                    if items > _UNPAUSED_OFFSETS_MAX:
-                        self.frozen_offsets(record.group_id)  # readers see the record only when fully applied
-                        return self._change_offsets(record)
-                for _ in self._change_offsets(record):
-                    pass
+                return self._apply_offsets(record)
             case GroupMetadataRecord():
                 group = self.groups[record.group_id] = self._to_change(record.group_id)
                 group.metadata, group.epochs, group.members, group.topology = record, None, {}, None
@@ -172,6 +165,22 @@ class StoredGroups:
             )
         return group
 
+    def _apply_offsets(self, record: OffsetCommitRecord | OffsetTombstone) -> Steps[None] | None:
+        items = 0
+        for topic in record.topics:
+            items += len(topic.partitions) or 1
+            if items > _UNPAUSED_OFFSETS_MAX:
+                self.frozen_offsets(record.group_id)  # readers see the record only when fully applied
+                return self._change_offsets(record)
+        if items and type(record) is OffsetCommitRecord and not self.pending.partitions(record.group_id):
+            # The most frequent record needs no generator.
+            group = self.groups[record.group_id] = self._to_change(record.group_id)
+            for committed in record.topics:
+                _put(group, record, committed, committed.partitions)
+        else:
+            finish(self._change_offsets(record))
+        return None
+
     def _change_offsets(self, record: OffsetCommitRecord | OffsetTombstone) -> Steps[None]:
         group = self._to_change(record.group_id)
         yield from (
@@ -229,15 +238,25 @@ def _free(topics: list[dict[int, CommittedOffset]]) -> Steps[None]:
 
 
 def _commit(group: StoredGroup, record: OffsetCommitRecord) -> Steps[None]:
-    committed_ms, expires_ms = record.commit_timestamp_ms, record.expire_timestamp_ms
     for topic in record.topics:
-        of_topic = group.to_change(topic.topic)
         for start in range(0, len(topic.partitions), STEP_ITEMS):
-            for p in topic.partitions[start : start + STEP_ITEMS]:
-                values = p.offset, p.leader_epoch, p.metadata, committed_ms, expires_ms, topic.topic_id
-                # Twice as fast as the constructor.
-                of_topic[p.partition] = tuple.__new__(CommittedOffset, values)
+            _put(group, record, topic, topic.partitions[start : start + STEP_ITEMS])
             yield
+
+
+def _put(
+    group: StoredGroup,
+    record: OffsetCommitRecord,
+    topic: OffsetCommitRecord.Topic,
+    partitions: Iterable[OffsetCommitRecord.Partition],
+) -> None:
+    """Store the offsets of some partitions of a commit's topic."""
+    of_topic = group.to_change(topic.topic)
+    committed_ms, expires_ms = record.commit_timestamp_ms, record.expire_timestamp_ms
+    for p in partitions:
+        values = p.offset, p.leader_epoch, p.metadata, committed_ms, expires_ms, topic.topic_id
+        # Twice as fast as the constructor.
+        of_topic[p.partition] = tuple.__new__(CommittedOffset, values)
 
 
 def _delete(group: StoredGroup, record: OffsetTombstone) -> Steps[None]:

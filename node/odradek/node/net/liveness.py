@@ -33,13 +33,16 @@ class ClientLiveness:
 
     `requests/request_order` refuses a delayed request whose client left before a later change. Times are loop µs."""
 
-    __slots__ = ("_began_us", "_is_over", "_seen_us", "_transport", "holders", "on_closed")
+    __slots__ = ("_began_us", "_seen_us", "_transport", "holders", "identity", "is_over", "on_closed")
 
     def __init__(self, transport: asyncio.BaseTransport | None = None) -> None:
         self._transport = transport
         self._began_us = loop_us()
         self._seen_us: int | None = None
-        self._is_over = False
+        self.is_over = False
+        """Whether the client is known to have left. Only `is_connected` asks the kernel."""
+        self.identity = object()
+        """Stands for this connection where its transport must not be kept alive."""
         self.on_closed: list[Callable[[], None]] | None = []
         """What to call when the connection has ended, after its last request. None from then on."""
         self.holders: list[Callable[[], bool]] = []
@@ -52,12 +55,12 @@ class ClientLiveness:
 
     def end(self) -> None:
         """Records that the client has closed its side of the connection."""
-        self._is_over = True
+        self.is_over = True
 
     def is_connected(self) -> bool:
-        if not self._is_over and self._transport is not None and not is_established(self._transport):
-            self._is_over = True
-        return not self._is_over
+        if not self.is_over and self._transport is not None and not is_established(self._transport):
+            self.is_over = True
+        return not self.is_over
 
     def last_seen_us(self, now_us: int) -> int:
         """Return `now_us` if the client is still connected, or else a time no later than its disconnect."""

@@ -17,9 +17,10 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
+from dataclasses import dataclass
 from typing import Any, Final
 
-from odradek.node.net.liveness import loop_us
+from odradek.node.net.liveness import ClientLiveness, loop_us
 from odradek.node.requests.api import Api, Owner
 from odradek.node.requests.context import RequestContext, Stamp
 from odradek.proto.kafka.api import ApiKey
@@ -64,15 +65,26 @@ def subjects_of(api: Api, context: RequestContext, request: Any, version: int) -
     return ()
 
 
+@dataclass(slots=True)
+class _LastChange:
+    """The stamp of a subject's last admitted request, with the time of its admission as `owner_us`."""
+
+    node_id: int
+    node_us: int
+    owner_us: int
+    connection: object = None
+    """The `identity` of the client's connection, if that is one to this node."""
+
+
 class RequestOrder:
     """Timestamps the requests that this node forwards, and refuses those that a later one may have overtaken here."""
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
         self._now_us = 0
-        self._changes: OrderedDict[int, Stamp] = OrderedDict()
-        """The stamp of each subject's last admitted request, by the subject's hash, the oldest first."""
-        self._forgotten = Stamp(_NOBODY, 0, self.now_us())
+        self._changes: OrderedDict[int, _LastChange] = OrderedDict()
+        """Each subject's last change, by the subject's hash, the oldest first."""
+        self._forgotten = _LastChange(_NOBODY, 0, self.now_us())
         self._clocks: dict[int, tuple[int, int]] = {}
         """For each other node: the time in its last Envelope response, and this node's time when that arrived."""
         self._precedence: dict[tuple[Hashable, ...], set[asyncio.Future[None]]] = {}
@@ -131,38 +143,55 @@ class RequestOrder:
         """Return False if a later request may have overtaken this one. Otherwise record it as the latest change."""
         if not subjects:
             return True
+        liveness = context.liveness if context.stamp is None else None
+        if liveness is not None and len(subjects) == 1 and self._follows_own_change(liveness, subjects[0]):
+            return True
         stamp = self._own_stamp(context)
         if self.may_be_late(stamp, subjects):
             return False
+        connection = None if liveness is None else liveness.identity
         for subject in subjects:
-            self._note(subject, Stamp(stamp.node_id, stamp.node_us, self.now_us()))
+            self._note(subject, _LastChange(stamp.node_id, stamp.node_us, self.now_us(), connection))
+        return True
+
+    def _follows_own_change(self, liveness: ClientLiveness, subject: Hashable) -> bool:
+        """Record a change if the subject's last one came over the same connection, so that nothing has overtaken it.
+
+        That saves asking the kernel whether the client is still there. To assume so only refuses more late requests."""
+        key = hash(subject)
+        last = self._changes.get(key)
+        if last is None or last.connection is not liveness.identity:
+            return False
+        last.owner_us = self.now_us()
+        if not liveness.is_over:
+            last.node_us = last.owner_us
+        self._changes.move_to_end(key)
         return True
 
     def may_be_late(self, stamp: Stamp, subjects: tuple[Hashable, ...]) -> bool:
-        now_us = self.now_us()
         for subject in subjects:
             last = self._changes.get(hash(subject), self._forgotten)
             # Stamps from the same node are compared by that node's clock, which gives their exact order.
             is_next = stamp.node_id == last.node_id and stamp.node_us >= last.node_us
             # A stamp in the future was taken from this host's clock before a reboot.
-            if not is_next and not last.owner_us < stamp.owner_us < now_us:
+            if not is_next and not last.owner_us < stamp.owner_us < self.now_us():
                 return True
         return False
 
     def on_marker(self, producer_id: int) -> None:
         """Refuse TxnOffsetCommits sent before this marker: without KIP-890 they would join the next transaction."""
-        self._note(producer_id, Stamp(_NOBODY, 0, self.now_us()))
+        self._note(producer_id, _LastChange(_NOBODY, 0, self.now_us()))
 
     def on_leadership_change(self) -> None:
         """Treat all requests sent before now as possibly late: the previous leader may have served later ones."""
         self._changes.clear()
-        self._forgotten = Stamp(_NOBODY, 0, self.now_us())
+        self._forgotten = _LastChange(_NOBODY, 0, self.now_us())
 
-    def _note(self, subject: Hashable, change: Stamp) -> None:
+    def _note(self, subject: Hashable, change: _LastChange) -> None:
         self._changes.pop(hash(subject), None)
         self._changes[hash(subject)] = change
         if len(self._changes) > SUBJECTS_MAX:
-            self._forgotten = Stamp(_NOBODY, 0, self._changes.popitem(last=False)[1].owner_us)
+            self._forgotten = _LastChange(_NOBODY, 0, self._changes.popitem(last=False)[1].owner_us)
 
     def _own_stamp(self, context: RequestContext) -> Stamp:
         """Return when the client was last known to be connected. For gRPC that is now: lost calls are cancelled."""

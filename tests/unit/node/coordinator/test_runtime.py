@@ -364,9 +364,9 @@ async def test_a_snapshot_takes_the_pieces_of_a_machine_one_at_a_time(start, mon
 
 async def test_a_large_snapshot_is_restored_in_steps_and_counts_after_the_last(start):
     runtime, _ = start(lead=False)
-    data = encode_entry(LockRecord(topic=str(n), ttl_ms=1) for n in range(500))
+    data = encode_entry(LockRecord(topic=str(n), ttl_ms=1) for n in range(2000))
     assert [locked(runtime) for _ in runtime.state_machines()[0].restore(data)] == [[]] * 8
-    assert len(locked(runtime)) == 500
+    assert len(locked(runtime)) == 2000
 
 
 async def test_the_next_leader_takes_over_the_deadlines_of_each_machine(start):

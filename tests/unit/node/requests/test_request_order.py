@@ -70,6 +70,21 @@ async def test_what_is_sent_after_its_client_has_left_keeps_the_old_stamp(later_
     assert not nodes.admits(nodes.sent(1, client))
 
 
+async def test_a_connection_follows_its_own_change_without_asking_the_kernel(monkeypatch):
+    nodes = Nodes()
+    client, other = (replace(CLIENT, liveness=ClientLiveness()) for _ in range(2))
+    assert nodes.admits(client) and nodes.admits(other, "another group")
+    other.liveness.end()
+    earlier = nodes.sent(1)
+    with monkeypatch.context() as patch:
+        patch.delattr(ClientLiveness, "is_connected")
+        assert nodes.admits(client)
+    assert not nodes.admits(earlier) and not nodes.admits(other)
+    client.liveness.end()
+    assert nodes.admits(client)
+    assert nodes.admits(CLIENT) and not nodes.admits(client)
+
+
 async def test_what_the_owner_cannot_know_counts_as_changed(monkeypatch):
     monkeypatch.setattr(request_order, "SUBJECTS_MAX", 2)
     nodes = Nodes()

@@ -11,9 +11,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Sequence
 from functools import partial
+from struct import Struct
 from typing import Any, Final, Generic, TypeVar
 
 from odradek.common.slices import Steps, collect, finish, release, run
+from odradek.node.api.kafka.replies import Reply, SessionRoute
 from odradek.node.coordinator.runtime import Shard
 from odradek.node.groups.commands import (
     START_OFFSETS_MAX,
@@ -24,15 +26,19 @@ from odradek.node.groups.commands import (
 )
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.stored import STEP_ITEMS, TopicOffsets
+from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.node import Node
-from odradek.node.requests.api import Answer
+from odradek.node.requests.api import Answer, Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.transactions.states import ProducerIdAndEpoch
 from odradek.node.transactions.verification import RETRY, verify
+from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.codec import decoder_of
 from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.headers import response_frame_steps
 from odradek.proto.kafka.messages.offsets import (
     OffsetCommitRequest,
     OffsetCommitResponse,
@@ -42,13 +48,15 @@ from odradek.proto.kafka.messages.offsets import (
     OffsetFetchResponse,
 )
 from odradek.proto.kafka.messages.transactions import TxnOffsetCommitRequest, TxnOffsetCommitResponse
-from odradek.proto.kafka.schema import ZERO_UUID, Message
+from odradek.proto.kafka.schema import ZERO_UUID, Buffer, Message
 
 _FIRST_WITH_GROUPS: Final = 8
 _FIRST_WITH_MEMBER_EPOCH: Final = 9
 _FIRST_WITH_TOPIC_IDS: Final = 10
 _FIRST_OF_V2: Final = 5
 _FIRST_TXN_WITH_TOPIC_IDS: Final = 6
+_FAST_BYTES_MAX: Final = 8192
+_FRAME_PREFIX: Final = Struct(">ii")  # size, correlation id
 _RESULTS: Final[dict[type, tuple[Any, Any]]] = {
     OffsetCommitResponse: (
         OffsetCommitResponse.OffsetCommitResponseTopic,
@@ -165,10 +173,7 @@ class _Commit(Generic[_Response]):
                 result = partition_result(partition_index=at.partition_index, error_code=missing)
                 self.response.topics[-1].partitions.append(result)
                 if topic is not None and 0 <= at.partition_index < len(topic.partitions):
-                    value = at.committed_offset, at.committed_leader_epoch, at.committed_metadata or ""
-                    self.offsets.append(
-                        OffsetToCommit(topic.name, topic.topic_id, at.partition_index, *value)
-                    )
+                    self.offsets.append(_offset_of(topic.name, topic.topic_id, at))
                     self._results.append(result)
                     result.error_code = ErrorCode.NONE
                 if count % STEP_ITEMS == 0:
@@ -204,15 +209,158 @@ class _Commit(Generic[_Response]):
         return self._node.coordinators.write(GroupShard, request.group_id, GroupShard.commit, command)
 
     def respond(self, answer: CommitResult | ErrorCode) -> Steps[_Response]:
-        if answer is ErrorCode.UNKNOWN_SERVER_ERROR:
-            # Raft's log rejects an entry permanently only if it is too large.
-            answer = ErrorCode.INVALID_COMMIT_OFFSET_SIZE
-        errors = (answer,) * len(self._results) if isinstance(answer, ErrorCode) else answer.errors
+        errors = _errors_of(answer, len(self._results))
         if any(errors):
             yield from _fill_in(self._results, errors)
         if len(self.offsets) > STEP_ITEMS:
             yield from release(self.offsets)
         return self.response
+
+
+def _offset_of(topic: str, topic_id: bytes, at: _AskedPartition) -> OffsetToCommit:
+    metadata = at.committed_metadata or ""
+    values = topic, topic_id, at.partition_index, at.committed_offset, at.committed_leader_epoch, metadata
+    return tuple.__new__(OffsetToCommit, values)  # twice as fast as the constructor
+
+
+def _errors_of(answer: CommitResult | ErrorCode, count: int) -> Sequence[ErrorCode]:
+    """Return the error code of each of a commit's `count` offsets."""
+    if isinstance(answer, CommitResult):
+        return answer.errors
+    if answer is ErrorCode.UNKNOWN_SERVER_ERROR:
+        # Raft's log rejects an entry permanently only if it is too large.
+        answer = ErrorCode.INVALID_COMMIT_OFFSET_SIZE
+    return (answer,) * count
+
+
+class CommitFastPath:
+    """Serves a connection's small OffsetCommits without the router, if this node coordinates their group.
+
+    The group's state machine checks them like any other. The handler gets every request with an unknown partition, a
+    denial or an audited decision, and those of a restore or a migration."""
+
+    __slots__ = ("_decode", "_node", "_route", "_success", "_success_for")
+
+    def __init__(self, node: Node, route: SessionRoute) -> None:
+        self._node = node
+        self._route = route
+        self._decode = decoder_of(OffsetCommitRequest, route.version)
+        self._success = b""
+        """The last response without errors. A consumer commits the same partitions again and again."""
+        self._success_for: list[object] = []
+        """The topics and partitions in that response."""
+
+    def __call__(self, frame: memoryview, correlation_id: int) -> Reply | None:
+        node, route = self._node, self._route
+        if len(frame) > _FAST_BYTES_MAX:
+            return None
+        request: OffsetCommitRequest = self._decode(frame.tobytes(), route.body_at)[0]
+        image = node.image
+        if request.is_start or node.coordinators.node_id not in image.brokers:
+            return None
+        shard = node.coordinators.shard(request.group_id)
+        if not shard.is_leading or (found := self._resolve(request, image)) is None:
+            return None
+        # So few offsets reach the group without a pause, in which a later request could overtake them.
+        offsets, layout = found
+        if not 0 < len(offsets) <= STEP_ITEMS or not node.router.admit(route.context, request, route.version):
+            return None
+        command = CommitOffsets(
+            request.group_id,
+            request.generation_id_or_member_epoch,
+            request.member_id,
+            request.group_instance_id,
+            request.retention_time_ms,
+            tuple(offsets),
+            has_member_epoch=route.version >= _FIRST_WITH_MEMBER_EPOCH,
+        )
+        answer = shard.write(GroupShard, GroupShard.commit, command)
+        reply = _CommitReply(route, correlation_id)
+        reply.path = self
+        reply.request = request
+        reply.layout = layout
+        reply.count = len(offsets)
+        if answer.done:
+            reply.answer = answer.value
+            reply.buffers = reply.encode()
+        else:
+            answer.then(reply.on_answer)
+        return reply
+
+    def _resolve(
+        self, request: OffsetCommitRequest, image: MetadataImage
+    ) -> tuple[list[OffsetToCommit], list[object]] | None:
+        """Return the request's offsets, and its topics and partitions in order. None if it needs the handler."""
+        access, route = self._node.access, self._route
+        if access.is_enabled and not access.fast_path_allows(route.api, route.context, request.group_id):
+            return None
+        offsets: list[OffsetToCommit] = []
+        layout: list[object] = []
+        for asked in request.topics:
+            if route.version >= _FIRST_WITH_TOPIC_IDS:
+                topic = image.topics_by_id.get(asked.topic_id)
+            else:
+                topic = image.topics_by_name.get(asked.name)
+            if topic is None or (not request.member_id and image.is_being_restored(topic.name)):
+                return None
+            if access.is_enabled and not access.allows(
+                route.context, Operation.READ, Resource.TOPIC, topic.name
+            ):
+                return None
+            layout.append(topic.topic_id)
+            for at in asked.partitions:
+                if not 0 <= at.partition_index < len(topic.partitions):
+                    return None
+                offsets.append(_offset_of(topic.name, topic.topic_id, at))
+                layout.append(at.partition_index)
+        return offsets, layout
+
+    def success(self, reply: _CommitReply) -> bytes:
+        """Return the response that reports no error."""
+        if reply.layout != self._success_for:
+            response = _response_to(reply.request, (ErrorCode.NONE,) * reply.count)
+            frame = finish(response_frame_steps(0, ApiKey.OFFSET_COMMIT, self._route.version, response))
+            self._success = b"".join(frame)[_FRAME_PREFIX.size :]
+            self._success_for = reply.layout
+        return _FRAME_PREFIX.pack(4 + len(self._success), reply.correlation_id) + self._success
+
+
+class _CommitReply(Reply):
+    """The response to an OffsetCommit on the fast path."""
+
+    __slots__ = ("answer", "count", "layout", "path", "request")
+
+    path: CommitFastPath
+    request: OffsetCommitRequest
+    layout: list[object]
+    count: int
+    answer: CommitResult | ErrorCode
+
+    def on_answer(self, answer: CommitResult | ErrorCode) -> None:
+        self.answer = answer
+        self.route.complete(self)
+
+    def encode(self) -> Sequence[Buffer] | None:
+        errors = _errors_of(self.answer, self.count)
+        if not any(errors):
+            return (self.path.success(self),)
+        self.outcome = _response_to(self.request, errors)
+        return super().encode()
+
+
+def _response_to(request: OffsetCommitRequest, errors: Sequence[ErrorCode]) -> OffsetCommitResponse:
+    """Build the response to a request, given an error code for each of its partitions."""
+    response, error_codes = OffsetCommitResponse(), iter(errors)
+    for asked in request.topics:
+        topic = response.OffsetCommitResponseTopic(name=asked.name, topic_id=asked.topic_id)
+        for at in asked.partitions:
+            topic.partitions.append(
+                response.OffsetCommitResponsePartition(
+                    partition_index=at.partition_index, error_code=next(error_codes)
+                )
+            )
+        response.topics.append(topic)
+    return response
 
 
 def _fill_in(
