@@ -412,12 +412,12 @@ class Router:
         A client that has changed an ACL or a setting may go on at once, over a connection to any of them."""
         await self.ask_siblings(AwaitMetadataRequest(index=self._controller.image.applied_index), CATCH_UP_S)
 
-    async def ask_siblings(self, request: Request[Message], wait_s: float) -> None:
-        """Send a request to each of the `siblings` that is live, and wait until all have responded or failed."""
+    async def ask_siblings(self, request: Request[ResponseT], wait_s: float) -> list[ResponseT]:
+        """Send a request to each of the `siblings` that is live, and return their responses or errors."""
         brokers = self._controller.image.brokers
         live = [one for one in self.siblings if one in brokers and not brokers[one].fenced]
         deadline = after(wait_s)
-        await asyncio.gather(*(self.send(self.own, request, deadline, to=one) for one in live))
+        return await asyncio.gather(*(self.send(self.own, request, deadline, to=one) for one in live))
 
     def _needs_client(self, api: Api, context: RequestContext, request: Message, version: int) -> bool:
         """Whether a request to another broker needs an Envelope, so that the broker sees the original client's

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import Final
 
 from odradek.node.node import Node
-from odradek.node.requests.router import after
 from odradek.proto.kafka.messages.between_nodes import FindQuorumRequest
 
 _WAIT_S: Final = 0.5
@@ -24,13 +22,8 @@ def own_alarm(node: Node) -> str:
 
 
 async def host_alarm(node: Node) -> str:
-    """Return an alarm of any process of this host, since each may serve a publisher. A silent process has none."""
+    """Return an alarm of any process that serves this host's AMQP clients. A silent process has none."""
     if alarm := own_alarm(node):
         return alarm
-    router, deadline = node.router, after(_WAIT_S)
-    live = {one.broker_id for one in node.image.live_brokers}
-    others = [one for one in node.config.process_ids if one != node.node_id and one in live]
-    answers = await asyncio.gather(
-        *(router.send(router.own, FindQuorumRequest(), deadline, to=one) for one in others)
-    )
+    answers = await node.router.ask_siblings(FindQuorumRequest(), _WAIT_S)
     return next((one.condition.alarm for one in answers if one.condition and one.condition.alarm), "")
