@@ -18,6 +18,8 @@ from tests.support.clients.amqp_wire import content_frames, method_frame
 
 _OPERATIONS = {1: (2_000, 10_000), 100: (40_000, 150_000)}
 """By prefetch: the messages of the warm-up, and those that are measured."""
+_SETTLE_S = 1
+"""An acknowledgement has no reply, and RabbitMQ drops those that it still holds when their channel closes."""
 _CHANNEL = 1
 _FRAME_HEADER = struct.Struct(">BHI")
 _METHOD, _BODY = 1, 3
@@ -141,6 +143,7 @@ async def flow(rig: Rig, queues: int, prefetch: int) -> Span:
         client.publish(prefetch)
     while ledger.missing or any(client.unconfirmed for client in clients):  # noqa: ASYNC110
         await asyncio.sleep(0.02)
+    await asyncio.sleep(_SETTLE_S)
 
     await asyncio.gather(*(client.close_channel() for client in clients))
     await asyncio.gather(*(client.delete_queue() for client in clients[:queues]))

@@ -5,6 +5,7 @@ import base64
 import itertools
 import math
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from tests.bench.scale.meter import Meter, Span
 from tests.bench.scale.rig import CLIENTS, Rig, ask, connect
@@ -29,6 +30,11 @@ async def commits(rig: Rig) -> Span:
     return await _run(rig, _commit, Meter(rig, warm_up=5_000, measured=25_000))
 
 
+async def commits_at_one_leader(rig: Rig) -> Span:
+    """The same with groups that all have one coordinator, so that the busiest process leads each commit."""
+    return await _run(rig, partial(_commit, leader=1), Meter(rig, warm_up=5_000, measured=50_000))
+
+
 async def transactions(rig: Rig) -> Span:
     """Each client is a producer that writes one record and commits."""
     return await _run(rig, _transact, Meter(rig, warm_up=1_500, measured=5_000))
@@ -46,16 +52,25 @@ async def _run(rig: Rig, client: _Client, meter: Meter) -> Span:
     return meter.span
 
 
-async def _connect_to_coordinator(rig: Rig, key: str, key_type: int) -> Wire:
+async def _find_coordinator(rig: Rig, key: str, key_type: int) -> int:
     wire = await connect(rig.brokers[1])
     found = await ask(wire, ApiKey.FIND_COORDINATOR, 3, key=key, key_type=key_type)
     wire.close()
     assert not found.error_code, found
-    return await connect(rig.brokers[found.node_id])
+    return found.node_id
 
 
-async def _commit(rig: Rig, number: int, partition: Partition, meter: Meter) -> None:
-    group = f"group{number}"
+async def _connect_to_coordinator(rig: Rig, key: str, key_type: int) -> Wire:
+    return await connect(rig.brokers[await _find_coordinator(rig, key, key_type)])
+
+
+async def _commit(
+    rig: Rig, number: int, partition: Partition, meter: Meter, leader: int | None = None
+) -> None:
+    for attempt in itertools.count():
+        group = f"group{number}-{attempt}"
+        if leader is None or await _find_coordinator(rig, group, _GROUP) == leader:
+            break
     coordinator = await _connect_to_coordinator(rig, group, _GROUP)
     offset = 0
     while not meter.is_over:

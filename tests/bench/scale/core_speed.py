@@ -9,7 +9,7 @@ import time
 from collections import deque
 from statistics import median
 
-_REFERENCE_S = 60e-6
+_REFERENCE_S = 100e-6
 _INTERVAL_S = 0.004
 _SAMPLES = 7
 _PAIR = struct.Struct(">iq")

@@ -48,10 +48,10 @@ def _model_rate(
     return _load(f"model-{name}", partial(in_model, _THREE_HOSTS, work), (line, Span.rate))
 
 
-def _real_cpu(name: str, words: str, work: Work[Span], times: float, shape: Shape = _THREE_HOSTS) -> Load:
+def _real_cpu(name: str, words: str, work: Work[Span], times: float) -> Load:
     return _load(
         f"real-{name}",
-        partial(on_processes, shape, work),
+        partial(on_processes, _THREE_HOSTS, work),
         (Line(f"{words}: the busiest process", "CPU µs", times_other=times), Span.busiest_us),
         (Line(f"{words}: all processes", "CPU µs"), Span.total_us),
     )
@@ -112,12 +112,11 @@ _REAL_CPU = [
     _real_cpu("queues-prefetch100", "AMQP, 24 queues, prefetch 100", _amqp(24, 100), times=3.5),
     _real_cpu("queues-prefetch1", "AMQP, 24 queues, prefetch 1", _amqp(24, 1), times=1.2),
     _real_cpu("queues-sqs", "SQS, 24 queues", _sqs(24), times=2),
-    _real_cpu(
-        "commits",
-        "An offset commit on 3 hosts of 1",
-        coordinator_loads.commits,
-        times=2,
-        shape=Shape(hosts=3),
+    _load(
+        "real-commits",
+        partial(on_processes, Shape(hosts=3), coordinator_loads.commits_at_one_leader),
+        (Line("An offset commit on 3 hosts of 1: its leader", "CPU µs", times_other=2), Span.busiest_us),
+        (Line("An offset commit on 3 hosts of 1: all processes", "CPU µs"), Span.total_us),
     ),
 ]
 _REAL_LARGE = [
@@ -150,6 +149,6 @@ SCENARIOS = [
     Scenario("Model: queues on 3 hosts of 8 processes", _MODEL_QUEUES),
     Scenario("Model: the coordinators of 3 hosts of 8 processes", _MODEL_COORDINATORS),
     Scenario("Model: 30 brokers", _MODEL_RING),
-    Scenario("Real processes: CPU time for a message or commit, on 3 hosts of 8", _REAL_CPU),
+    Scenario("Real processes: queues on 3 hosts of 8, and commits", _REAL_CPU),
     Scenario("Real processes: many brokers and partitions", _REAL_LARGE),
 ]

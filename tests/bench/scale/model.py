@@ -15,7 +15,7 @@ from collections.abc import Coroutine, Mapping
 from typing import Any, TypeVar
 
 from tests.bench.scale.core_speed import CoreSpeed
-from tests.bench.scale.rig import SETTINGS, Reading, Shape, Work, wait_for_brokers
+from tests.bench.scale.rig import SETTINGS, Reading, Shape, Work, wait_until_settled
 from tests.sim import cluster as sim_cluster
 from tests.sim.cluster import CLIENT_PORT, RAFT_PORT, Cluster, Node
 from tests.sim.disk import SimDisk
@@ -179,5 +179,5 @@ class Model:
 
 def run_load(shape: Shape, settings: Mapping[str, str], work: Work[T], scale: float, seed: int) -> T:
     model = Model(shape, settings, scale, seed)
-    model.run(wait_for_brokers(model))
+    model.run(wait_until_settled(model))
     return model.run(work(model))

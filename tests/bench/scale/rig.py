@@ -74,11 +74,23 @@ def ask(wire: Wire, key: ApiKey, version: int, /, **fields: Any) -> asyncio.Futu
     return wire.send(build(request_class(key), fields), version)
 
 
-async def wait_for_brokers(rig: Rig) -> None:
-    """Returns when each broker lists all brokers."""
+async def wait_until_settled(rig: Rig) -> None:
+    """Returns when each broker lists all brokers, and the controllers have shared out the coordinator shards."""
     for address in rig.brokers.values():
         while await _count_brokers(address) < len(rig.brokers):  # noqa: ASYNC110
             await asyncio.sleep(0.1)
+    while not await _are_coordinators_even(rig.brokers[1]):  # noqa: ASYNC110
+        await asyncio.sleep(0.1)
+
+
+async def _are_coordinators_even(address: Address) -> bool:
+    """Of the eight shards, none of the three controllers leads more than three in the end."""
+    groups = [f"probe{number}" for number in range(800)]
+    wire = await connect(address)
+    response = await ask(wire, ApiKey.FIND_COORDINATOR, 4, coordinator_keys=groups)
+    wire.close()
+    counts = Counter(one.node_id for one in response.coordinators)
+    return -1 not in counts and max(counts.values()) < len(groups) * 3.5 / 8
 
 
 async def _count_brokers(address: Address) -> int:

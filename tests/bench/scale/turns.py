@@ -9,7 +9,7 @@ from typing import NamedTuple, TypeVar
 from tests.bench import scenarios
 from tests.bench.scale import metadata_entry, model
 from tests.bench.scale.real import FOLDER, Real, new_cluster, running
-from tests.bench.scale.rig import Shape, Work, wait_for_brokers
+from tests.bench.scale.rig import Shape, Work, wait_until_settled
 from tests.bench.scale.topics import REPLICAS, Placement, create_topics, read_placement
 from tests.bench.scale.versions import Version
 from tests.bench.stage import PATIENCE_S, Stage, output_of
@@ -37,7 +37,7 @@ def in_model(shape: Shape, work: Work[T], turn: Turn) -> T:
 def on_processes(shape: Shape, work: Work[T], turn: Turn) -> T:
     with running(new_cluster(turn.version, FOLDER, shape, turn.settings)) as cluster:
         rig = Real(cluster, shape.processes, turn.scale, turn.seed)
-        rig.run(wait_for_brokers(rig))
+        rig.run(wait_until_settled(rig))
         os.sync()
         return rig.run(work(rig))
 
