@@ -21,6 +21,7 @@ from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.earlier_code import EarlierNode, unpack_commit
 from tests.support.processes.presets import OF_THREE, QUICK_GROUPS, replicated_topic
 from tests.support.processes.servers import HOST, free_port
+from tests.support.waiting import wait_until
 
 from odradek.client import OdradekError, sync
 from odradek.client.descriptions import ConfigChange, ConfigResource
@@ -51,9 +52,12 @@ def cluster(commit, tmp_path):
 
 
 def upgrade(cluster, before_each):
-    """Upgrade the nodes while a producer writes, and check that each of its records is there once."""
+    """Upgrade the nodes while a producer writes, and check that each of its records is there once, and that no
+    partition has moved."""
+    cluster.create_topic("scattered", 12, 2)
     topic = replicated_topic(cluster, PARTITIONS, {"min.insync.replicas": "2"})
     load = Load(cluster, topic, per_s=100, enable_idempotence=True)
+    before = replicas_of(cluster, "scattered")
     try:
         for node, server in cluster.nodes.items():
             before_each(node)
@@ -67,6 +71,13 @@ def upgrade(cluster, before_each):
     finally:
         load.abandon()
     assert_exactly_once_in_order(cluster, topic, load)
+    assert len({tuple(replicas) for replicas in before}) > 3, "a ring of three has three lists"
+    assert replicas_of(cluster, "scattered") == before
+
+
+def replicas_of(cluster, topic):
+    partitions = confluent.admin(cluster).list_topics(topic, timeout=30).topics[topic].partitions
+    return [partitions[index].replicas for index in sorted(partitions)]
 
 
 def grpc_address(cluster):
@@ -156,6 +167,24 @@ def test_a_group_a_queue_and_open_transactions_continue_through_an_upgrade(capsy
     declare_amqp_queue(cluster)
     producer.abort_transaction(60)
     assert [value for _, _, value in read_table(cluster, results)] == [b"1", b"2", b"3"]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("commit", [RELEASES["0.5.0"]])
+def test_a_rebalance_puts_the_replicas_of_earlier_nodes_into_the_ring(capsys, cluster):
+    cluster.create_topic("orders", 12, 2)
+    rebalance = ["cluster", "rebalance", "--yes", "-s", grpc_address(cluster)]
+    before = replicas_of(cluster, "orders")
+    assert main([*rebalance, "--balance-only"]) == 0
+    assert replicas_of(cluster, "orders") == before
+    assert "ring" not in capsys.readouterr().out
+
+    assert main(rebalance) == 0
+    said = capsys.readouterr().out
+    assert "a broker has 1.0 followers" in said
+    assert "--balance-only would change 0 partitions, copy 0 B, and leave 2.0 followers" in said
+    ring = [[1, 2]] * 4 + [[2, 3]] * 4 + [[3, 1]] * 4
+    wait_until(lambda: sorted(replicas_of(cluster, "orders")) == ring, 60, cluster.log_tails)
 
 
 @pytest.mark.ci

@@ -5,44 +5,9 @@ from fractions import Fraction
 from random import Random
 
 import pytest
-from tests.support.cluster_shapes import check_rules, followers, random_shape, shaped
+from tests.support.cluster_shapes import PlacedCluster, check_rules, followers, random_shape, shaped
 
-from odradek.common.slices import finish
-from odradek.node.controller.partitions.placement import BrokerLoad, place_replicas
-from odradek.node.metadata.image import BrokerImage
 from odradek.proto.ring import ring_of
-
-SIZES = (1, 1, 1, 2, 3, 6, 10, 30)
-
-
-class Cluster:
-    """Places topics as the controller does, and keeps their partitions."""
-
-    def __init__(self, members):
-        self.members = members
-        self.load = BrokerLoad()
-        self.placements = []
-
-    def create(self, count, factor=3, *, fenced=(), leader=None):
-        brokers = [
-            BrokerImage(number, 1, b"", {}, rack, fenced=number in fenced, first_process_id=host)
-            for number, rack, host in self.members
-        ]
-        placed = finish(place_replicas(brokers, count, factor, cluster=self.load, leader=leader))
-        assert len(placed) == count
-        for replicas in placed:
-            self.load.add(replicas)
-        self.placements += placed
-        return placed
-
-    def fill(self, random, each, factors=(3,), **options):
-        """Create topics of many sizes, with about `each` partitions for a broker to lead."""
-        wanted = len(self.placements) + each * len(self.members)
-        while len(self.placements) < wanted:
-            self.create(random.choice(SIZES), random.choice(factors), **options)
-
-    def of_brokers(self, counts):
-        return [counts[one.broker_id] for one in self.members]
 
 
 def is_within_a_tenth(counts):
@@ -82,7 +47,7 @@ def test_the_lists_of_any_ring_keep_the_rules_and_are_as_even_as_the_rules_allow
     ids=str,
 )
 def test_a_broker_has_two_followers_and_each_takes_over_half(racks):
-    cluster = Cluster(shaped(*racks))
+    cluster = PlacedCluster(shaped(*racks))
     cluster.fill(Random(1), 20)
     cluster.create(1000)
     assert {len(some) for some in followers(cluster.placements).values()} == {2}
@@ -97,7 +62,7 @@ def test_a_broker_has_two_followers_and_each_takes_over_half(racks):
 def test_every_broker_gets_its_share_in_any_cluster(seeds):
     for seed in seeds:
         random = Random(seed)
-        cluster = Cluster(random_shape(random))
+        cluster = PlacedCluster(random_shape(random))
         factor = random.choice([2, 3, 3])
         cluster.fill(random, 40, [factor])
         for replicas in set(cluster.placements):
@@ -111,7 +76,7 @@ def test_every_broker_gets_its_share_in_any_cluster(seeds):
 
 
 def test_racks_of_unequal_size_are_even_with_few_followers():
-    cluster = Cluster(shaped(5, 4, 4))
+    cluster = PlacedCluster(shaped(5, 4, 4))
     cluster.fill(Random(1), 40)
     held = cluster.of_brokers(cluster.load.replicas)
     assert is_within_a_tenth(held[:5])
@@ -120,7 +85,7 @@ def test_racks_of_unequal_size_are_even_with_few_followers():
 
 
 def test_topics_with_different_numbers_of_replicas_are_even_together():
-    cluster = Cluster(shaped(12))
+    cluster = PlacedCluster(shaped(12))
     cluster.fill(Random(1), 40, [1, 2, 3])
     assert is_within_a_tenth(cluster.of_brokers(cluster.load.replicas))
     assert is_within_a_tenth(cluster.of_brokers(cluster.load.preferred))
@@ -133,7 +98,7 @@ def test_only_active_brokers_get_replicas_while_they_are_on_enough_hosts():
         fenced = {one.broker_id for one in random.sample(members, random.randint(1, len(members) - 1))}
         active = [one for one in members if one.broker_id not in fenced]
         count = min(3, len({one.host for one in active}))
-        for replicas in Cluster(members).create(20, fenced=fenced):
+        for replicas in PlacedCluster(members).create(20, fenced=fenced):
             assert len({broker % 1000 for broker in replicas}) == 3, seed
             assert fenced.isdisjoint(replicas[:count]), seed
             check_rules(active, replicas[:count])
@@ -141,7 +106,7 @@ def test_only_active_brokers_get_replicas_while_they_are_on_enough_hosts():
 
 @pytest.mark.parametrize("racks", [[30], [10, 10, 10], [[8, 8, 8]]], ids=str)
 def test_a_broker_that_is_fenced_for_a_while_changes_the_followers_of_few(racks):
-    cluster = Cluster(shaped(*racks))
+    cluster = PlacedCluster(shaped(*racks))
     cluster.create(10 * len(cluster.members))
     cluster.create(30, fenced={2})
     cluster.fill(Random(1), 10)
@@ -149,7 +114,7 @@ def test_a_broker_that_is_fenced_for_a_while_changes_the_followers_of_few(racks)
 
 
 def test_a_new_broker_catches_up_with_new_queues_and_its_neighbours_stay_even():
-    cluster = Cluster(shaped(9))
+    cluster = PlacedCluster(shaped(9))
     cluster.create(360)
     cluster.members = shaped(10)
     for _ in range(170):
@@ -159,7 +124,7 @@ def test_a_new_broker_catches_up_with_new_queues_and_its_neighbours_stay_even():
 
 
 def test_the_followers_of_a_leader_that_is_always_asked_for_are_relieved():
-    cluster = Cluster(shaped(9))
+    cluster = PlacedCluster(shaped(9))
     for _ in range(200):
         cluster.create(1, leader=1)
     assert is_within_a_tenth(cluster.of_brokers(cluster.load.replicas)[1:])

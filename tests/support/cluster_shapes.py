@@ -2,7 +2,42 @@
 
 from collections import Counter, defaultdict
 
+from odradek.common.slices import finish
+from odradek.node.controller.partitions.placement import BrokerLoad, place_replicas
+from odradek.node.metadata.image import BrokerImage
 from odradek.proto.ring import RingMember
+
+SIZES = (1, 1, 1, 2, 3, 6, 10, 30)
+
+
+class PlacedCluster:
+    """Places topics as the controller does, and keeps their partitions."""
+
+    def __init__(self, members):
+        self.members = members
+        self.load = BrokerLoad()
+        self.placements = []
+
+    def create(self, count, factor=3, *, fenced=(), leader=None):
+        brokers = [
+            BrokerImage(number, 1, b"", {}, rack, fenced=number in fenced, first_process_id=host)
+            for number, rack, host in self.members
+        ]
+        placed = finish(place_replicas(brokers, count, factor, cluster=self.load, leader=leader))
+        assert len(placed) == count
+        for replicas in placed:
+            self.load.add(replicas)
+        self.placements += placed
+        return placed
+
+    def fill(self, random, each, factors=(3,), **options):
+        """Create topics of many sizes, with about `each` partitions for a broker to lead."""
+        wanted = len(self.placements) + each * len(self.members)
+        while len(self.placements) < wanted:
+            self.create(random.choice(SIZES), random.choice(factors), **options)
+
+    def of_brokers(self, counts):
+        return [counts[one.broker_id] for one in self.members]
 
 
 def shaped(*racks):

@@ -33,6 +33,12 @@ def add_cluster_verbs(verbs: Verbs) -> None:
         ),
         "topic",
     )
+    rebalance.add_argument(
+        "--balance-only",
+        action="store_true",
+        help="copy only what an even spread needs; by default, replicas also move to their leader's neighbours in"
+        " the ring of brokers, which makes small writes cheaper",
+    )
     _add_move_options(rebalance)
     verbs.add_filled("voters", "list, add and remove the controllers that vote", _fill_voters)
 

@@ -33,6 +33,9 @@ class Choice(NamedTuple):
 def balance(choices: Sequence[Choice], load: Counter[int], locations: Mapping[int, Location]) -> None:
     """Change `choices` and `load` until the load is even. Each choice must start as the cheapest one that its racks
     allow. `load` counts all choices, also those that are not given because they cannot change."""
+    loads = [load[broker] for broker in locations]
+    if not choices or max(loads) - min(loads) <= 1:
+        return
     graph = _ExchangeGraph(choices, locations)
     while path := _best_path(graph, load):
         graph.exchange(path)
@@ -42,12 +45,14 @@ def balance(choices: Sequence[Choice], load: Counter[int], locations: Mapping[in
 
 def _best_path(graph: _ExchangeGraph, load: Counter[int]) -> list[int]:
     """Return brokers along which exchanges make the load more even, or as even and cheaper. Empty if there are none."""
-    for source in sorted(graph.weights, key=lambda broker: (-load[broker], broker)):
-        distance, previous = graph.shortest_paths(source)
-        gains = [(load[one] + 1 - load[source], distance[one], one) for one in previous]
+    for level in sorted({load[broker] for broker in graph.weights}, reverse=True)[:-1]:
+        distance, previous = graph.shortest_paths(
+            [broker for broker in graph.weights if load[broker] == level]
+        )
+        gains = [(load[one] + 1 - level, distance[one], one) for one in previous]
         if gains and (best := min(gains))[:2] < (0, 0):
             path = [best[2]]
-            while path[-1] != source:
+            while path[-1] in previous:
                 path.append(previous[path[-1]])
             return path[::-1]
     return []
@@ -68,13 +73,16 @@ class _ExchangeGraph:
         for pair in self._heaps:
             self._refresh(*pair)
 
-    def shortest_paths(self, source: int) -> tuple[dict[int, int], dict[int, int]]:
-        """Return the distance and the predecessor of each broker that `source` reaches (Bellman-Ford)."""
-        distance, previous, waiting = {source: 0}, {}, deque([source])
+    def shortest_paths(self, sources: Sequence[int]) -> tuple[dict[int, int], dict[int, int]]:
+        """Return each broker's distance from the nearest of `sources`, and its predecessor (Bellman-Ford)."""
+        distance = dict.fromkeys(sources, 0)
+        previous = {}
+        waiting = deque(sources)
         while waiting:
             old = waiting.popleft()
+            so_far = distance[old]
             for new, weight in self.weights[old].items():
-                through = distance[old] + weight
+                through = so_far + weight
                 if new not in distance or through < distance[new]:
                     distance[new], previous[new] = through, old
                     if new not in waiting:
@@ -96,10 +104,12 @@ class _ExchangeGraph:
 
     def _offer(self, index: int) -> list[tuple[int, int]]:
         costs, pairs = self._choices[index].costs, list(self._exchanges(index))
-        for old, new in pairs:
+        version, scale = self._versions[index], len(self._locations)
+        for pair in pairs:
+            old, new = pair
             # The 1 counts the edges of a path, and never outweighs a difference in cost.
-            weight = (costs[new] - costs[old]) * len(self._locations) + 1
-            heappush(self._heaps[old, new], (weight, index, self._versions[index]))
+            weight = (costs[new] - costs[old]) * scale + 1
+            heappush(self._heaps[pair], (weight, index, version))
         return pairs
 
     def _refresh(self, old: int, new: int) -> None:

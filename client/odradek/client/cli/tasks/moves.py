@@ -22,7 +22,7 @@ from odradek.client.cli.main import complain, say, show
 from odradek.client.cli.output.confirming import confirm, is_shown
 from odradek.client.cli.output.progress import TransferProgress
 from odradek.client.cli.output.rendering import Table
-from odradek.client.cli.tasks.planner import BrokerState, Placement, Plan, Replicas
+from odradek.client.cli.tasks.planner import BrokerState, Placement, Plan
 from odradek.client.cli.tasks.space import Sizes, replica_sizes, shortages
 from odradek.client.cli.tasks.throttle import reset_throttle, set_throttle, usual_rate
 from odradek.client.connection.admin_calls import PAGE_SIZE
@@ -38,6 +38,7 @@ from odradek.client.errors import AccessDeniedError, CallTimeoutError, NodeUnava
 from odradek.client.records import TopicPartition
 from odradek.client.text.quantities import format_duration_ms, format_size
 from odradek.client.text.wording import counted, few
+from odradek.proto.ring import Replicas
 
 KRAFT_VERSION: Final = "kraft.version"
 PASSING: Final = (NodeUnavailableError, CallTimeoutError)

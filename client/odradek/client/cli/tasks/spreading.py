@@ -21,7 +21,9 @@ from odradek.client.cli.tasks.moves import (
     tell,
 )
 from odradek.client.cli.tasks.planner import Plan, PlanningError, plan_rebalance, plan_replica_count
+from odradek.client.cli.tasks.ring_planner import count_followers, plan_ring
 from odradek.client.doctor.placement import min_in_sync_of
+from odradek.client.text.quantities import format_size
 from odradek.client.text.wording import counted, few
 
 
@@ -31,21 +33,18 @@ async def rebalance(options: argparse.Namespace) -> int:
         for topic in options.topics:
             await admin.get_topic(topic)
         survey = await look_at(admin)
-        plan = plan_rebalance(survey.brokers, survey.partitions, options.topics)
+        plan = balanced = plan_rebalance(survey.brokers, survey.partitions, options.topics)
+        if not options.balance_only:
+            plan = plan_ring(survey.brokers, survey.partitions, options.topics, balanced)
         scope = [one for one in survey.partitions if not options.topics or one.topic in options.topics]
         alive = {one.node_id for one in survey.brokers if one.is_alive}
-        warnings = [
-            f"node {one.node_id} is cordoned: it keeps its replicas, and gets none"
-            if one.is_alive
-            else f"node {one.node_id} is down: its partitions stay where they are"
-            for one in survey.brokers
-            if one.is_cordoned or not one.is_alive
-        ]
+        warnings = _unusable_nodes(survey)
         warnings += [] if options.topics else _uneven_bytes(survey, plan)
         needs_election = plan or any(
             one.replicas[0] in alive and survey.leaders[one] != one.replicas[0] for one in scope
         )
-        steps = ["elect the preferred leaders"] if needs_election else []
+        steps = [] if plan == balanced else _ring_steps(survey, plan, balanced)
+        steps += ["elect the preferred leaders"] if needs_election else []
         task = ClusterTask(survey, plan, list(filter(is_moving, scope)), steps, warnings)
         if await agree(options, admin, task):
             await carry_out(options, admin, task)
@@ -53,6 +52,29 @@ async def rebalance(options: argparse.Namespace) -> int:
         if not (options.dry_run and (task.moves or steps)):
             tell(options, "replicas and leaders are spread as evenly as they can be")
     return exits.OK
+
+
+def _unusable_nodes(survey: Survey) -> list[str]:
+    return [
+        f"node {one.node_id} is cordoned: it keeps its replicas, and gets none"
+        if one.is_alive
+        else f"node {one.node_id} is down: its partitions stay where they are, and none moves for the ring"
+        for one in survey.brokers
+        if one.is_cordoned or not one.is_alive
+    ]
+
+
+def _ring_steps(survey: Survey, plan: Plan, balanced: Plan) -> list[str]:
+    """Say what the ring gains, and what the plan would copy without it."""
+    with_ring, without = (
+        count_followers(some.get(one, one.replicas) for one in survey.partitions) for some in (plan, balanced)
+    )
+    copied_bytes = sum(one.size_bytes * len(set(new) - set(one.holders)) for one, new in balanced.items())
+    return [
+        f"put replicas into the ring, for cheaper writes: a broker has {with_ring:.1f} followers on average",
+        f"(--balance-only would change {counted(len(balanced), 'partition')}, copy {format_size(copied_bytes)},"
+        f" and leave {without:.1f} followers)",
+    ]
 
 
 def _uneven_bytes(survey: Survey, plan: Plan) -> list[str]:
