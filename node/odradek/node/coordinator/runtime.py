@@ -108,6 +108,10 @@ def shard_of(key: str, shards: int) -> int:
     return (0 if value == -(1 << 31) else abs(value)) % shards
 
 
+def _by_kind(machines: Sequence[Machine]) -> dict[type[Machine], Any]:
+    return {type(machine): machine for machine in machines}
+
+
 def _replayer(machines: Sequence[Machine]) -> Callable[[bytes], Steps[None]]:
     """Return a function that passes each record of a log entry to the state machine that handles its type."""
     types = record_types(cls for machine in machines for cls in machine.RECORD_TYPES)
@@ -129,6 +133,7 @@ class Shard:
         self.scheduled_ms: float = inf  # the deadline that the timer has for this shard
         self._runtime = runtime
         self._machines = runtime.new_machines()
+        self._by_kind = _by_kind(self._machines)
         self._replay = _replayer(self._machines)
         self._next_token: Token = 0
         self._due: dict[Token, Deferred[Any]] = {}
@@ -143,10 +148,8 @@ class Shard:
 
     def machine(self, kind: type[M]) -> M:
         """Return the state machine of this class, also on a follower. Do not keep it: a snapshot replaces it."""
-        for machine in self._machines:
-            if type(machine) is kind:
-                return machine
-        raise AssertionError(f"the shards have no {kind.__name__}")
+        machine: M = self._by_kind[kind]
+        return machine
 
     # The log's state machine
 
@@ -178,6 +181,7 @@ class Shard:
         replay = _replayer(machines)
         yield from replay(data)
         replaced, self._machines, self._replay = self._machines, machines, replay
+        self._by_kind = _by_kind(machines)
         for machine in replaced:
             yield from machine.discard()
 
@@ -228,7 +232,7 @@ class Shard:
         token = self._next_token
         answer: Deferred[R | ErrorCode] = Deferred()
         self._due[token] = answer
-        machine = self.machine(kind)
+        machine = self._by_kind[kind]
         result = operation(machine, command, token, self._runtime.now())
         if isinstance(result, Result):
             self._execute(machine, result)
@@ -319,13 +323,15 @@ class Shard:
                 self._runtime.schedule(self)
 
     def _execute(self, machine: Machine, result: Result[object]) -> None:
-        if not result.records:
-            self._settle([(machine, result, b"")])
-        else:
+        self._watch(machine)
+        if result.records:
             self._unencoded.append((machine, result))
             if len(self._unencoded) == 1:
                 self._begin(self._encode())
-            self._watch(machine)
+        elif result.then:
+            self._settle([(machine, result, b"")])
+        elif result.replies:
+            self._answer(result.replies)
 
     def _watch(self, machine: Machine) -> None:
         """Set the timer if the state machine's next deadline has come nearer."""
@@ -436,7 +442,7 @@ class Shard:
     def _settle(self, changes: Sequence[_Change]) -> None:
         """Continue the commands whose records are applied, and send their responses."""
         epoch = self._load_epoch
-        now = watched = None
+        now = None
         for machine, result, _ in changes:
             for stored in result.then:
                 now = now or self._runtime.now()
@@ -445,9 +451,11 @@ class Shard:
                     self._execute(machine, follow_up)
                     if epoch != self._load_epoch:
                         return
+        watched = None
         for machine, result, _ in changes:
-            if machine is not watched:
-                self._watch(watched := machine)
+            if result.then and machine is not watched:
+                watched = machine
+                self._watch(machine)
             if result.replies and epoch == self._load_epoch:
                 self._answer(result.replies)
 

@@ -46,7 +46,7 @@ async def envelope(
 async def _carry_out(node: Node, context: RequestContext, request: EnvelopeRequest) -> EnvelopeResponse:
     try:
         client = unwrap(request, context, node.monotonic_ms())
-        header, inner = await slices.run(_decode(node, request.request_data))
+        header, inner = await slices.run_if_long(_decode(node, request.request_data))
     except IdentityError:
         return EnvelopeResponse(error_code=ErrorCode.PRINCIPAL_DESERIALIZATION_FAILURE)
     except ControllerError as error:
@@ -81,8 +81,8 @@ async def _carry_out(node: Node, context: RequestContext, request: EnvelopeReque
         await slices.run(with_errors(response, (ErrorCode.NOT_CONTROLLER,)))
     ):
         return EnvelopeResponse(error_code=ErrorCode.NOT_CONTROLLER)
-    data = await slices.run(_encode(header, response))
-    return await slices.run(wrap_response(request, data))
+    data = await slices.run_if_long(_encode(header, response))
+    return await slices.run_if_long(wrap_response(request, data))
 
 
 async def answer_node(node: Node, frame: bytes) -> bytes:
