@@ -368,6 +368,8 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
         # See `queues/leader/priorities` in the node.
         {"name": "Priority", "type": "int64", "versions": "2+", "taggedVersions": "2+", "tag": 10_010},
         {"name": "HasMoreCredit", "type": "bool", "versions": "2+", "taggedVersions": "2+", "tag": 10_011},
+        # See `queues/leader/portions` in the node.
+        {"name": "Consumers", "type": "int32", "versions": "2+", "taggedVersions": "2+", "tag": 10_012},
         # See `queues/limits/credit` in the node.
         {
             "name": "Capacity",

@@ -6,6 +6,7 @@ import uuid
 
 import pika
 import pytest
+from tests.support.processes.count import PROCESSES
 from tests.support.waiting import wait_until
 
 
@@ -100,7 +101,9 @@ def test_work_queues_without_a_prefetch_limit_give_tasks_to_workers_in_turn(conn
     for number in range(10):
         sender.basic_publish("", "tasks", str(number))
     shares = [[int(worker.take()[2]) for _ in range(5)] for worker in workers]
-    assert sorted(shares) == [[0, 2, 4, 6, 8], [1, 3, 5, 7, 9]]
+    assert sorted(shares[0] + shares[1]) == list(range(10))
+    if PROCESSES == 1:  # workers at different processes get as many, but in runs
+        assert sorted(shares) == [[0, 2, 4, 6, 8], [1, 3, 5, 7, 9]]
 
 
 def test_publish_subscribe_gives_each_subscriber_what_is_sent_while_it_is_there(connect):

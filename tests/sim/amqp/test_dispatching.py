@@ -64,7 +64,32 @@ def test_a_burst_is_dispatched_to_sleeping_consumers_too(stage):
     queue = Consumed(stage, [1, 2, 3])
     queue.publish(range(90))
     assert sorted(number for got in queue.got() for number in got) == list(range(90))
-    assert all(15 <= len(got) <= 45 for got in queue.got()), queue.got()
+    assert [len(got) for got in queue.got()] == [30, 30, 30]
+    queue.close()
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("bursts", [[1, 1199], [1200] * 3, [7] * 12, [1] * 12], ids=str)
+def test_each_consumer_gets_as_many_messages_however_many_share_its_node(stage, bursts):
+    queue = Consumed(stage, [1, 2, 2, 2, 3, 3])
+    for size in bursts:
+        queue.publish(range(size), pause_s=0)
+    stage.wait(0.2)
+    counts = [len(got) for got in queue.got()]
+    assert sum(counts) == sum(bursts)
+    assert max(counts) - min(counts) <= 2, counts
+    queue.close()
+
+
+@pytest.mark.ci
+def test_the_portion_of_a_full_consumer_goes_to_the_others_at_once(stage):
+    queue = Consumed(stage, [1, 2])
+    limited = StagedClient(stage, stage.cluster.brokers[2])
+    limited.consume(queue.name, prefetch=2)
+    queue.consumers.append(limited)
+    queue.publish(range(100))
+    counts = [len(got) for got in queue.got()]
+    assert (sum(counts), counts[-1]) == (100, 2)
     queue.close()
 
 

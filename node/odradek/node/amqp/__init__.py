@@ -42,7 +42,7 @@ docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the small
 * A consistent-hash exchange counts the higher weight of a queue that is bound twice.
 * A change of a queue's or the cluster's consumer timeout applies to messages that are already held. Both cover
   `basic.get`.
-* The priorities of an alias's consumers hold only within one node. A crash flags an alias's whole backlog as
+* The priorities of an alias's consumers hold only within one process. A crash flags an alias's whole backlog as
   `redelivered`. After a restore, all queues have the flags of the time of the backup.
 * A failing message that backs off in a quorum queue counts as ready, but `basic.get` does not return it.
 * A planned change of leader can double dead letters whose destination refuses them, or takes over a second.

@@ -44,6 +44,8 @@ class Demand(NamedTuple):
     """The priority of the consumers whose credit it uses: see `queues/leader/priorities`."""
     has_more_credit: bool = False
     """Whether these consumers may have credit beyond `most`."""
+    consumers: int = 0
+    """How many consumers have the credit: see `queues/leader/portions`. With 0, it claims no portion."""
     capacity: int = -1
     """For a limited queue, what the consumers hold plus their credit (`limits/credit`). -1 changes nothing."""
 

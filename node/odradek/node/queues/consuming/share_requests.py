@@ -39,6 +39,7 @@ def set_limits(request: ShareFetchRequest, demand: Demand) -> None:
     request.risk_filter = demand.risk_filter
     request.priority = demand.priority
     request.has_more_credit = demand.has_more_credit
+    request.consumers = demand.consumers
     request.capacity = demand.capacity
 
 

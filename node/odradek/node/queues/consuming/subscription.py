@@ -165,6 +165,9 @@ class QueueSubscription:
         self.consumers[consumer] = None
         consumer.wake = self._on_credit
         self._on_credit(consumer)
+        if len(self.consumers) > 1:
+            for fetcher in [*self.fetchers.values()]:
+                fetcher.on_further_consumer()
         if self.is_limited:
             self._tell_capacity()
         if self.is_ended:

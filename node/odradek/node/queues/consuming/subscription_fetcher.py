@@ -93,6 +93,7 @@ class SubscriptionFetcher:
 
     __slots__ = (
         "_cancel",
+        "_consumers",
         "_has_backlog",
         "_is_busy",
         "_leader",
@@ -121,6 +122,8 @@ class SubscriptionFetcher:
         """The limit of the next acquisition."""
         self._priority: int | None = 0
         """The consumer priority of the last acquisition. None if it is outdated."""
+        self._consumers = 0
+        """For how many consumers the last acquisition has claimed a portion of the messages."""
         self._has_backlog = False
         self._is_busy = False
         self._pause_s = _PAUSE_MIN_S
@@ -135,8 +138,12 @@ class SubscriptionFetcher:
         elif self._priority is not None and priority > self._priority:
             self.ask_anew()
 
+    def on_further_consumer(self) -> None:
+        if self._consumers and self._priority is not None:
+            self.ask_anew()
+
     def ask_anew(self) -> None:
-        """Tell the leader of a change in the highest priority that has credit."""
+        """Tell the leader of a change in the highest priority that has credit, or in its number of consumers."""
         self._priority = None
         self.stop_waiting()
 
@@ -218,6 +225,7 @@ class SubscriptionFetcher:
             wait_ms,
             priority=self._priority,
             has_more_credit=most == self._most,
+            consumers=self._consumers,
         )
         if subscription.is_limited:
             demand = demand._replace(capacity=subscription.capacity())
@@ -233,6 +241,8 @@ class SubscriptionFetcher:
             reserved = dispatcher.reserve(self._most)
             if reserved.count:
                 break
+        # Another queue may use up a shared credit, while the leader keeps messages for it.
+        self._consumers = 0 if reserved.is_shared else len(dispatcher.with_credit)
         if reserved.count and self._has_backlog and (reserved.is_shared or len(subscription.fetchers) > 1):
             self._reserved = reserved
         else:

@@ -8,7 +8,8 @@ AMQP consumers of a queue at one node) or a worker (one gRPC client).
 
 * Requests: `fetch` serves ShareFetch and ShareAcknowledge within the members' `sessions`. `continuous_fetch` is the
   fetch of a subscription in this process. `watch` has the one-shot wake-ups of hosted members that wait without a
-  fetch. `priorities` keeps the records for the subscription whose consumers have the highest priority.
+  fetch. `priorities` keeps the records for the subscription whose consumers have the highest priority, and
+  `portions` divides them among subscriptions of one priority.
 * The log: `log_view` says how far it reaches, `reader` reads it, and `acquired` builds the batches of a response.
   `sweeping` finishes the records that no consumer will get, and `aging` those older than a queue's own retention.
   `ordering` looks ahead for an ordered queue, with `key_reader`.

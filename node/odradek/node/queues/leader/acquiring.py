@@ -58,11 +58,13 @@ def acquire(
     is_first: bool,
     whole_batches: bool,
     risk_max: int,
+    is_portion: bool = False,
 ) -> AcquiredBatches | None:
     """Lock and read up to `most` records in `room` bytes. The first batch of a response may be larger.
 
-    With `whole_batches`, also lock the rest of the last batch. `arrived_ms` is when the fetch began. None if there is
-    nothing to deliver now. Raises ShareError."""
+    With `whole_batches`, also lock the rest of the last batch. `arrived_ms` is when the fetch began. Unless `most`
+    `is_portion` already, a burst is divided among the waiters. None if there is nothing to deliver now. Raises
+    ShareError."""
     ownership = share.ownership
     if now_ms >= ownership.until_ms and not (
         ownership.has_waited(arrived_ms, now_ms) or share.check_at_once(now_ms)
@@ -74,7 +76,7 @@ def acquire(
     if share.turn is not None:
         waiters = share.turn.waiters
         _overtake_worker(share, share.turn, member_id)
-    if waiters > 1 and share.settings.kind.splits_bursts:
+    if waiters > 1 and share.settings.kind.splits_bursts and not is_portion:
         most = _fair_share(share, most, waiters)
     is_kafka_client = member_id not in share.hosted.members
     for attempt in _ATTEMPTS:

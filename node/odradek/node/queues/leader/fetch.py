@@ -19,7 +19,7 @@ from odradek.node.metadata import guards
 from odradek.node.metadata.node_bound import is_node_bound
 from odradek.node.partition.replica import LED_ELSEWHERE
 from odradek.node.queues.errors import ONLY_AMQP_CONSUMERS
-from odradek.node.queues.leader import acquiring, locks, priorities
+from odradek.node.queues.leader import acquiring, locks, portions, priorities
 from odradek.node.queues.leader.acquired import AcquiredBatches
 from odradek.node.queues.leader.ownership import SLOW_CONFIRMATION_MS, PartitionId
 from odradek.node.queues.leader.partition import SharePartition
@@ -450,6 +450,7 @@ class ShareRequest:
         if self._acls is not None and shares.acls is not self._acls:
             return True  # the next request is authorized anew
         session.asked_ms = now_ms
+        session.consumers = request.consumers
         most = request.max_records
         room = min(request.max_bytes, SMALL_BYTES if shares.memory.is_tight else shares.response_bytes_max)
         risk_max = (
@@ -457,7 +458,6 @@ class ShareRequest:
             if session.last_attempt_in and session.has_last_attempt()
             else RISK_MAX[request.risk_filter]
         )
-        whole_batches = self.batch_size is not None
         is_answer = False
         is_first = True
         for partition in sources:
@@ -469,17 +469,7 @@ class ShareRequest:
                 if request.max_records <= 0:
                     is_answer |= self._watch(partition, session, now_ms, risk_max)
                     continue
-                acquired = acquiring.acquire(
-                    partition,
-                    session.member_id,
-                    most,
-                    room,
-                    self._started_ms,
-                    now_ms,
-                    is_first,
-                    whole_batches,
-                    risk_max,
-                )
+                acquired = self._acquire_in(partition, session, most, room, now_ms, is_first, risk_max)
             except ShareError as failure:
                 is_answer |= self._on_failure(partition, failure)
                 continue
@@ -502,6 +492,43 @@ class ShareRequest:
             is_first = False
             risk_max = min(risk_max, SUSPECT)
         return is_answer
+
+    def _acquire_in(
+        self,
+        partition: SharePartition,
+        session: ShareSession,
+        most: int,
+        room: int,
+        now_ms: int,
+        is_first: bool,
+        risk_max: int,
+    ) -> AcquiredBatches | None:
+        """Acquire up to `most` records, and for a subscription no more than its portion. Raises ShareError."""
+        sessions = self._shares.sessions
+        portion = None
+        if session.consumers and len(sessions.node_bound.get(session.group_id, ())) > 1:
+            portion = portions.portion_of(partition, session, sessions, now_ms)
+        if portion == 0:
+            portions.hold_back(partition, session, now_ms)
+            return None
+        whole_batches = self.batch_size is not None
+        acquired = acquiring.acquire(
+            partition,
+            session.member_id,
+            most if portion is None else min(most, portion),
+            room,
+            self._started_ms,
+            now_ms,
+            is_first,
+            whole_batches,
+            risk_max,
+            is_portion=portion is not None,
+        )
+        if acquired is not None and session.consumers:
+            session.portion -= acquired.count
+            if acquired.count >= most and not self.fetch_request.has_more_credit:
+                session.consumers = 0
+        return acquired
 
     def _is_outranked(self, partition: SharePartition, session: ShareSession, now_ms: int) -> bool:
         request = self.fetch_request

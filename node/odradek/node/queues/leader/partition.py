@@ -22,6 +22,7 @@ Nothing polls, and a waiter needs no deadline. Whatever keeps a record from a wa
 | an earlier waiter has the turn                    | `wake`, when that one is served or has left         |
 | a sleeping member has the `turn`                  | that member's next fetch, or else the timer         |
 | a member of a higher priority has credit          | `priorities`                                        |
+| the records are other subscriptions' portions     | their next fetch, or else the timer                 |
 | the state was reset                               | `close`, which `admin/resets` asks for              |
 
 `close` calls each waiter's `attempt` once more, which raises the error.
@@ -129,6 +130,7 @@ class SharePartition:
         "error",
         "fetches",
         "group_id",
+        "has_portions",
         "has_priorities",
         "hosted",
         "key",
@@ -204,6 +206,8 @@ class SharePartition:
         self.watchers: dict[Waiter, None] = {}
         """The waiters that acquire nothing, and only wait until there is something to acquire."""
         self.turn: KeptTurn | None = None
+        self.has_portions = False
+        """Whether a subscription has had to leave records to another: see `portions`."""
         self.has_priorities = False
         """Whether a subscription has asked for consumers with a priority: see `priorities`."""
         self.while_storing: list[Callable[[int], None]] = []
@@ -538,7 +542,8 @@ class SharePartition:
             if self._will_serve or self.empty_until_ms or self.queue is None:
                 return  # the next turn is arranged, or nothing is left
             has_left = is_over or fetch not in self.fetches
-            if not (has_left or self.queue.is_refusing or self.turn or self.has_priorities):
+            may_be_for_another = self.queue.is_refusing or self.has_priorities or self.has_portions
+            if not (has_left or self.turn or may_be_for_another):
                 return
         if self.watchers:
             self._wake_watchers()

@@ -14,7 +14,7 @@ from typing import Final
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.sessions import ShareSession, ShareSessions
 
-_RETURN_MS: Final = 250
+RETURN_MS: Final = 250
 """How long a subscription with credit is expected to fetch again after a response. Its node may be dead."""
 
 
@@ -33,7 +33,7 @@ def on_wait_over(
     """Note that a fetch or a watch has ended. `session` is None if another request has displaced it."""
     if session is not None:
         is_expected = session.has_credit or has_more_credit
-        session.expected_until_ms = now_ms + _RETURN_MS if is_expected else 0
+        session.expected_until_ms = now_ms + RETURN_MS if is_expected else 0
     share.serve_soon()
 
 

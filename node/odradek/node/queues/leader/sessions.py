@@ -37,16 +37,19 @@ class ShareSession:
         "asked_ms",
         "capacity",
         "connection",
+        "consumers",
         "end_fetch",
         "expected_until_ms",
         "fetch_count",
         "group_id",
         "has_credit",
+        "has_portion",
         "is_open",
         "last_attempt_in",
         "member_id",
         "next_epoch",
         "partitions",
+        "portion",
         "priority",
         "stream_number",
         "used_ms",
@@ -76,7 +79,7 @@ class ShareSession:
         self.capacity = 0
         """What a subscription to a limited queue holds and has credit for: see `limits/credit`."""
         self.asked_ms = 0
-        """When such a subscription has last fetched or was woken."""
+        """When a subscription has last fetched or was woken."""
         self.end_fetch: Callable[[], None] | None = None
         """Answers the parked fetch without records."""
         self.watches: list[Callable[[], None]] = []
@@ -85,6 +88,11 @@ class ShareSession:
         self.has_credit = True
         self.expected_until_ms = 0
         """These three are kept by `priorities`."""
+        self.consumers = 0
+        """How many of a subscription's consumers have credit, as far as the leader knows."""
+        self.has_portion = False
+        self.portion = 0.0
+        """These two are kept by `portions`."""
         self._on_closed = on_closed
 
     @property

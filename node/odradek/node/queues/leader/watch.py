@@ -15,7 +15,7 @@ from typing import Final
 from odradek.common.slices import UNPAUSED_STEPS, Steps, begin
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.node_bound import is_node_bound
-from odradek.node.queues.leader import acquiring, priorities
+from odradek.node.queues.leader import acquiring, portions, priorities
 from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
@@ -82,6 +82,8 @@ class PartitionsWatch:
         if woken_by.has_priorities and self._is_outranked(woken_by, now_ms):
             return False
         try:
+            if self._is_held_back(woken_by, now_ms):
+                return False
             if acquiring.has_records(woken_by, self._member_id, now_ms, self._risk_max):
                 if self._session is not None:
                     self._session.asked_ms = now_ms
@@ -97,6 +99,16 @@ class PartitionsWatch:
         return session is not None and priorities.is_outranked(
             partition, session, self._shares.sessions, now_ms
         )
+
+    def _is_held_back(self, partition: SharePartition, now_ms: int) -> bool:
+        """Whether the records are the portions of other subscriptions. Raises ShareError."""
+        session = self._session
+        if session is None or not session.consumers:
+            return False
+        if portions.portion_of(partition, session, self._shares.sessions, now_ms) != 0:
+            return False
+        portions.hold_back(partition, session, now_ms)
+        return True
 
     def wake(self, error: ErrorCode = ErrorCode.NONE) -> None:
         on_wake = self._on_wake
