@@ -1,5 +1,7 @@
 """The queues of a node share the requests and the Raft entries that store their state."""
 
+from unittest.mock import patch
+
 import pytest
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
@@ -54,9 +56,12 @@ def test_acknowledgements_of_many_queues_share_entries_at_another_node(monkeypat
         client, deliveries = holding_one_of_each(stage)
         (controller,) = stage.cluster.voters
         before = entries(controller)
-        acknowledge_together(stage, client, deliveries)
-        written = entries(controller) - before
-        assert written >= len(QUEUES) if level == 1000 else written <= len(QUEUES) // 2
+        router = stage.node.broker.node.router
+        with patch.object(router, "attempt", wraps=router.attempt) as attempt:
+            acknowledge_together(stage, client, deliveries)
+        sent = sum(call.args[1].INFO.name.startswith("UpdateShareState") for call in attempt.call_args_list)
+        assert sent >= len(QUEUES) if level == 1000 else 0 < sent <= len(QUEUES) // 2
+        assert level == 1000 or entries(controller) - before <= len(QUEUES) // 2
         assert left_after_a_crash(stage) == []
 
 
