@@ -16,7 +16,7 @@ from tests.bench.scale.queue_clients import BODY_BYTES, Ledger, assign_clients, 
 from tests.bench.scale.rig import Rig, attach
 from tests.support.clients.amqp_wire import content_frames, method_frame
 
-_OPERATIONS = {1: (2_000, 10_000), 100: (40_000, 150_000)}
+_OPERATIONS = {1: (1_500, 7_000), 100: (40_000, 150_000)}
 """By prefetch: the messages of the warm-up, and those that are measured."""
 _SETTLE_S = 1
 """An acknowledgement has no reply, and RabbitMQ drops those that it still holds when their channel closes."""

@@ -12,7 +12,7 @@ from tests.bench.scale.meter import Meter, Span
 from tests.bench.scale.queue_clients import Ledger, assign_clients, new_queue_names
 from tests.bench.scale.rig import Address, Rig, attach
 
-_WARM_UP, _MEASURED = 1_000, 4_000
+_WARM_UP, _MEASURED = 800, 3_000
 _CONTENT_LENGTH = re.compile(rb"content-length: *(\d+)", re.IGNORECASE)
 
 

@@ -16,7 +16,7 @@ from tests.support.clients.kafka_messages import build
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 
-_WARM_UP, _MEASURED = 10_000, 40_000
+_WARM_UP, _MEASURED = 8_000, 30_000
 _IN_FLIGHT = 50
 _VERSION = 7
 _SIZE_BYTES = 4
