@@ -84,6 +84,14 @@ def test_racks_of_unequal_size_are_even_with_few_followers():
     assert max(map(len, followers(cluster.placements).values())) <= 4
 
 
+@pytest.mark.parametrize("count", [5, 10])
+def test_many_topics_of_one_size_do_not_favour_the_same_leaders(count):
+    cluster = PlacedCluster(shaped(5, 4, 4))
+    for _ in range(520 // count):
+        cluster.create(count)
+    assert is_within_a_tenth(cluster.of_brokers(cluster.load.preferred))
+
+
 def test_topics_with_different_numbers_of_replicas_are_even_together():
     cluster = PlacedCluster(shaped(12))
     cluster.fill(Random(1), 40, [1, 2, 3])

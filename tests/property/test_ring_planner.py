@@ -115,6 +115,23 @@ def test_an_added_broker_gets_the_least_copies_that_keep_the_ring():
     assert 36 < copies(plan) <= 36 + 2 * 12
 
 
+def test_one_partition_outside_the_ring_moves_alone():
+    members = shaped(13)
+    partitions = as_partitions(PlacedCluster(members).create(13 * 3 + 2), 1)
+    leader, first, second = (stray := partitions[0]).replicas
+    far = (leader + 5) % 13 + 1
+    partitions[0] = stray._replace(replicas=(leader, first, far), holders=(leader, first, far))
+    plan = rebalance(states(members), partitions)
+    assert {one: set(new) for one, new in plan.items()} == {partitions[0]: {leader, first, second}}
+
+
+def test_partitions_without_followers_even_out_the_rest():
+    members = shaped(6)
+    crowded = [Placement("single", number, (1,), (1,), 10**13) for number in range(12)]
+    partitions = scattered(members, 60, Random(1)) + crowded
+    assert count_followers(lists(applied(partitions, rebalance(states(members), partitions)))) == 2
+
+
 def test_a_decommission_adds_few_followers_and_a_rebalance_closes_the_ring():
     members = shaped(30)
     partitions = in_ring(members, 900)
