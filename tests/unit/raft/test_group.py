@@ -271,6 +271,16 @@ class TestTransfer:
         assert cluster.groups[leader].is_leader
 
     @in_virtual_time
+    async def test_what_was_collected_before_a_transfer_is_committed(self):
+        cluster, leader = await three_nodes()
+        group = cluster.groups[leader]
+        proposed = []
+        group.before_write(lambda: proposed.append(group.propose(b"a")))
+        await group.transfer_leadership(followers(cluster, leader)[0])
+        await cluster.same([b"a"])
+        await asyncio.gather(*proposed, return_exceptions=True)  # the leadership may have ended first
+
+    @in_virtual_time
     async def test_who_cannot_be_a_successor_and_who_cannot_hand_over(self):
         cluster, leader = await three_nodes()
         for to in (leader, 9):

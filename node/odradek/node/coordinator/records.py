@@ -16,8 +16,8 @@ import struct
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import Final, TypeVar
 
-from odradek.common.slices import Steps, finish
-from odradek.proto.kafka.codec import decode, decode_steps, decoder_of, encode_steps
+from odradek.common.slices import Steps
+from odradek.proto.kafka.codec import decode, decode_steps, decoder_of, encode_onto, encode_steps
 from odradek.proto.kafka.schema import Buffer, Message
 from odradek.raft.ports import LaterReleaseError
 
@@ -46,7 +46,13 @@ def record_types(classes: Iterable[type[Message]]) -> RecordTypes:
 
 
 def encode_entry(records: Iterable[Message]) -> bytes:
-    return finish(encode_entry_steps(records))
+    """Encode an entry at once, which costs less than `encode_entry_steps` for a small one."""
+    parts: list[Buffer] = [_START]
+    for record in records:
+        version = record.INFO.versions.last
+        body = b"".join(encode_onto(record, version, bytearray()))
+        parts += _HEADER.pack(record.INFO.key, version, len(body)), body
+    return b"".join(parts)
 
 
 def encode_entry_steps(records: Iterable[Message]) -> Steps[bytes]:

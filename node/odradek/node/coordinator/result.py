@@ -47,7 +47,7 @@ class Result(Generic[R_co]):
     machine's `on_committed`, and sends `replies`. Without records, all of this happens at once.
     """
 
-    __slots__ = ("is_frozen", "records", "replies", "then")
+    __slots__ = ("is_frozen", "is_small", "records", "replies", "then")
 
     def __init__(self) -> None:
         self.records: list[Message] = []
@@ -55,6 +55,8 @@ class Result(Generic[R_co]):
         self.then: list[object] = []
         self.is_frozen = False
         """Whether `records` are the machine's own and never change, so that the leader can apply these objects."""
+        self.is_small = False
+        """Whether `records` are known to be so few that they can be encoded without a yield to the event loop."""
 
     def reply(self, token: Token, value: object) -> None:
-        self.replies.append(TokenReply(token, value))
+        self.replies.append(tuple.__new__(TokenReply, (token, value)))  # twice as fast as the constructor

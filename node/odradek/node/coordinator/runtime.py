@@ -324,7 +324,14 @@ class Shard:
 
     def _execute(self, machine: Machine, result: Result[object]) -> None:
         self._watch(machine)
-        if result.records:
+        if result.records and result.is_small and not self._unencoded:
+            try:
+                encoded = encode_entry(result.records)
+            except EncodeError as error:
+                self._on_unencodable(machine, result, error)
+            else:
+                self._add_to_entry((machine, result, encoded), len(encoded))
+        elif result.records:
             self._unencoded.append((machine, result))
             if len(self._unencoded) == 1:
                 self._begin(self._encode())
@@ -346,7 +353,7 @@ class Shard:
             try:
                 encoded = yield from encode_entry_steps(result.records)
             except EncodeError as error:
-                self._on_refused([(machine, result, b"")], ProposalTooLargeError(str(error)))
+                self._on_unencodable(machine, result, error)
             else:
                 self._add_to_entry((machine, result, encoded), len(encoded))
             if epoch != self._load_epoch:
@@ -355,6 +362,9 @@ class Shard:
             if not self._unencoded:
                 return
             yield
+
+    def _on_unencodable(self, machine: Machine, result: Result[object], error: EncodeError) -> None:
+        self._on_refused([(machine, result, b"")], ProposalTooLargeError(str(error)))
 
     def _add_to_entry(self, change: _Change, size: int) -> None:
         assert self.log is not None
@@ -609,7 +619,8 @@ class CoordinatorRuntime:
     def now(self) -> MachineContext:
         now_ms = self._timer.monotonic_ms()
         paused_ms = int(self._loop.time() * 1000) - now_ms
-        return MachineContext(now_ms, self._wall_ms(), self._image, self._deleted_topics, paused_ms)
+        values = now_ms, self._wall_ms(), self._image, self._deleted_topics, paused_ms
+        return tuple.__new__(MachineContext, values)  # twice as fast as the constructor
 
     def monotonic_ms(self) -> int:
         return self._timer.monotonic_ms()

@@ -347,7 +347,9 @@ class GroupShard(Machine):
         if command.is_restore or len(command.offsets) > STEP_ITEMS:
             return self._commit_in_steps(command, prepared, token, now)
         prepared.add(command.offsets)
-        return self._commit(command, prepared, token, now, Result())
+        out: Result[CommitResult] = Result()
+        out.is_small = True
+        return self._commit(command, prepared, token, now, out)
 
     def _commit_in_steps(
         self, command: CommitOffsets, prepared: PreparedCommit, token: Token, now: MachineContext

@@ -20,7 +20,7 @@ from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from odradek.node.net.liveness import ClientLiveness, loop_us
+from odradek.node.net.liveness import ClientLiveness
 from odradek.node.requests.api import Api, Owner
 from odradek.node.requests.context import RequestContext, Stamp
 from odradek.proto.kafka.api import ApiKey
@@ -81,6 +81,7 @@ class RequestOrder:
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
+        self._loop = asyncio.get_running_loop()
         self._now_us = 0
         self._changes: OrderedDict[int, _LastChange] = OrderedDict()
         """Each subject's last change, by the subject's hash, the oldest first."""
@@ -91,7 +92,7 @@ class RequestOrder:
 
     def now_us(self) -> int:
         """Return the event loop's time in microseconds, adjusted so that no two calls get the same value."""
-        self._now_us = max(self._now_us + 1, loop_us())
+        self._now_us = max(self._now_us + 1, int(self._loop.time() * 1_000_000))
         return self._now_us
 
     # -- the node that passes requests on

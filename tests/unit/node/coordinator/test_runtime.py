@@ -143,6 +143,9 @@ class Locks(Machine):
         self.timers.set(record.topic, now.monotonic_ms + record.ttl_ms)
         return Result()
 
+    def on_refused(self, result, error, now):
+        return Result()
+
     def lock(self, record, token, now):
         """Also deletes the offsets of group g in the topic. Answers with the image that it saw."""
         out = Result()
@@ -274,9 +277,12 @@ async def test_an_entry_has_a_limited_size_and_a_large_result_has_its_own(start)
     assert list(map(offsets_in, log.entries)) == [[0, 1], [2], [3], [4]]
 
 
-async def test_records_that_cannot_be_encoded_fail_alone(start):
+@pytest.mark.parametrize("is_small", [False, True])
+async def test_records_that_cannot_be_encoded_fail_alone(start, is_small):
     runtime, log = start()
-    first, bad, last = (write(runtime, GroupShard.commit, commit(value)) for value in (1, 1 << 70, 3))
+    first = write(runtime, GroupShard.commit, commit(1))
+    bad = write(runtime, GroupShard.commit, commit(1 << 70)) if is_small else lock(runtime, ttl_ms=1 << 70)
+    last = write(runtime, GroupShard.commit, commit(3))
     await turn()
     assert bad.value is ErrorCode.UNKNOWN_SERVER_ERROR
     assert first.value == last.value == CommitResult((ErrorCode.NONE,))
