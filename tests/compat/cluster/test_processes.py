@@ -19,6 +19,7 @@ from confluent_kafka import KafkaException
 from tests.support.clients import confluent, wire
 from tests.support.clients.aws import aws_client
 from tests.support.processes.clusters import Cluster, OdradekFromFile, make_topic
+from tests.support.processes.hosts import Host
 from tests.support.processes.presets import on_kafka
 from tests.support.processes.servers import HOST, Odradek, Server, free_port
 from tests.support.security.pki import Authority
@@ -251,7 +252,7 @@ def test_a_process_does_not_take_the_id_of_a_broker_that_is_down(tmp_path):
         assert "another broker is registered as node 1001" in refusal(first, "--processes", "2")
 
 
-class QueueHost(Server):
+class QueueHost(Host):
     """A node with the processes 1 and 1001, which share the ports of AMQP and SQS."""
 
     def __init__(self, folder, properties=None):
@@ -261,7 +262,7 @@ class QueueHost(Server):
             "odradek.amqp.listener": f"{HOST}:{self.amqp_port}",
             "odradek.aws.listener": self.aws_address,
         }
-        super().__init__(Odradek(), folder, TWO | listeners | (properties or {}))
+        super().__init__(folder, listeners | (properties or {}), processes=2)
 
     def amqp(self):
         return pika.BlockingConnection(pika.ConnectionParameters(HOST, self.amqp_port, stack_timeout=60))
@@ -303,6 +304,20 @@ def test_the_setting_keeps_connections_and_their_queues_in_the_first_process(tmp
         connections = [stack.enter_context(host.amqp()) for _ in range(4)]
         assert host.leaders_of_new_queues(connections[0]) == {1: 4}
         assert host.processes_of(connections) == {1: 4}
+
+
+@pytest.mark.ci
+def test_a_stop_closes_the_clients_of_the_first_process_before_the_leaders_of_their_queues_stop(tmp_path):
+    with QueueHost(tmp_path) as host:
+        start(host)
+        kill(host, 1001, signal.SIGSTOP)  # so the first process gets the client, and no SIGTERM
+        connection = host.amqp()
+        host.process.terminate()
+        with pytest.raises(pika.exceptions.ConnectionClosedByBroker, match="shutting down"):
+            connection.sleep(60)
+        assert "[node 1] node: stopping" not in host.log.read_text()
+        kill(host, 1001, signal.SIGCONT)
+        assert host.wait(90) == 0
 
 
 @pytest.mark.ci

@@ -61,10 +61,13 @@ class Host(Server):
         with contextlib.ExitStack() as stack:
             is_running = self.process is not None and self.process.poll() is None
             children = [pid for pid in self.node_pids if pid != self.pid] if is_running else []
-            handles = [os.pidfd_open(pid) for pid in children]
-            for handle in handles:
-                stack.callback(os.close, handle)
-                signal.pidfd_send_signal(handle, signal.SIGKILL)
+            handles = []
+            for pid in children:
+                with contextlib.suppress(ProcessLookupError):  # it has ended already
+                    handle = os.pidfd_open(pid)
+                    stack.callback(os.close, handle)
+                    signal.pidfd_send_signal(handle, signal.SIGKILL)
+                    handles.append(handle)
             super().kill()
             for handle in handles:
                 select.select([handle], [], [])

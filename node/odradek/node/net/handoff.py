@@ -30,15 +30,19 @@ class HandoffKind(IntEnum):
     """Serve this connection even if you are not: no process is, and the client must learn that."""
     PROBE = 3
     """Answer with READY. The message's number is the port."""
+    DRAIN = 4
+    """The host stops. Close your clients' connections, and finish what they have sent."""
 
     # From a process:
-    OPENED = 4
+    OPENED = 5
     """The process has begun to read. It gets a probe, the first process only once the port listens."""
-    READY = 5
-    TAKEN = 6
-    DECLINED = 7
-    CLOSED = 8
+    READY = 6
+    TAKEN = 7
+    DECLINED = 8
+    CLOSED = 9
     """The process reads no more offers."""
+    DRAINED = 10
+    """The process has closed, and its clients' work is done."""
 
 
 class HandoffMessage(NamedTuple):

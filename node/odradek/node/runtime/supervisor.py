@@ -39,6 +39,11 @@ class Exited(NamedTuple):
 
     status: int
 
+    @property
+    def is_clean(self) -> bool:
+        # SIGTERM kills only a child that has not begun to start, or has finished its stop.
+        return self.status in (0, -signal.SIGTERM)
+
 
 class StopRequestedError(Exception):
     """The supervisor has received SIGTERM, SIGINT or SIGHUP."""
@@ -152,7 +157,6 @@ class Supervisor:
                     os.kill(self.pids[name], signal.SIGTERM)
                 deadline_s = monotonic() + STOP_TIMEOUT_S
                 while self.pids.keys() & names and (event := self.next_event(deadline_s)):
-                    # SIGTERM kills only a child that has not begun to start, or has finished its stop.
-                    if isinstance(event[1], Exited) and event[1].status not in (0, -signal.SIGTERM):
+                    if isinstance(event[1], Exited) and not event[1].is_clean:
                         is_clean = False
         return is_clean and not self.pids

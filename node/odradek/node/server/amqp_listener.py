@@ -45,11 +45,9 @@ class AmqpListener(ProtocolListener):
             if connection.is_open:  # one that is still in its handshake is refused at the end of that
                 connection.force_close(reason)
 
-    async def stop(self) -> None:
-        self.stop_accepting()
+    async def _finish_clients(self) -> None:
         if self.node.loaded_amqp is not None:
             await self.node.loaded_amqp.close_clients()
-        self.close_connections()
 
 
 async def bind_amqp_listener(node: Node, inlet: socket.socket | None) -> AmqpListener | None:

@@ -55,15 +55,12 @@ class AwsListener(ProtocolListener):
         for connection in cast("list[AwsConnection]", self.connections):
             connection.send_away(reason)
 
-    async def stop(self) -> None:
-        """Give the running actions some time to end, and close all connections."""
-        self.stop_accepting()
+    async def _finish_clients(self) -> None:
         self.stop_reading()
         connections = cast("list[AwsConnection]", self.connections)
         running = [connection.task for connection in connections if connection.task is not None]
         if running:
             await asyncio.wait(running, timeout=_STOP_S)
-        self.close_connections()
 
 
 async def bind_aws_listener(node: Node, inlet: socket.socket | None) -> AwsListener | None:

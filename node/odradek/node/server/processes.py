@@ -3,13 +3,14 @@
 The first process starts alone. It checks the settings and the directories, so that a mistake is reported once and
 nothing is written to a wrong place. It may be the only controller, so it stops last.
 
-The same loop serves the ports that the processes share (`server/shared_port`).
+The same loop serves the ports that the processes share (`server/shared_port`). Their clients are closed before any
+process stops, because what they have sent may be on its way to a queue that another process leads.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -27,6 +28,8 @@ STEADY_S: Final = 30.0
 """After a process has run for so long, the pause before its restart is the shortest again."""
 FAILED_STARTS_MAX: Final = 6
 """The restarts of one process that may fail in a row. Another program may have its port for a moment."""
+DRAIN_S: Final = 5.0
+"""How long a stop waits for the processes to close the clients of the shared ports."""
 
 RunProcess = Callable[[NodeConfig, bool, Parent], int]
 """Runs a node in a child and returns the exit code. The second argument is true for a restart."""
@@ -67,8 +70,7 @@ class HostProcesses:
     def run(self) -> bool:
         """Run until a signal, or until a process cannot start, and stop all processes. Returns whether that was a clean
         stop after a signal. Raises ConfigError with the reason that a process gave for not starting."""
-        first, *others = self._processes
-        self._processes[first].due_s = 0
+        next(iter(self._processes.values())).due_s = 0
         is_asked = False
         with self._supervisor as supervisor:
             try:
@@ -77,9 +79,7 @@ class HostProcesses:
                 is_asked = True
                 log.info("stopping all processes; a second signal ends them at once")
             finally:
-                for port in self._ports:
-                    port.close()
-                is_clean = supervisor.stop(others, [first])
+                is_clean = self._stop()
                 for name in supervisor.pids:
                     log.error("%s has not stopped, and is killed", name)
         return is_asked and is_clean
@@ -90,7 +90,7 @@ class HostProcesses:
                 if process.due_s is not None and process.due_s <= monotonic():
                     process.due_s, process.started_s = None, monotonic()
                     self._supervisor.start(name, partial(self._run, process.config, self._has_served))
-            match self._next_event():
+            match self._next_event([process.due_s for process in self._processes.values()]):
                 case _, Registered():
                     for process in self._processes.values():
                         if not process.started_s:
@@ -100,21 +100,48 @@ class HostProcesses:
                 case name, StartFailed(reason):
                     self._processes[name].refusal = reason
                 case name, Exited(status):
-                    for port in self._ports:
-                        port.on_exit(self._processes[name].config.node_id)
                     if not self._plan_restart(name, status):
                         return
 
-    def _next_event(self) -> tuple[str, object] | None:
-        """Serve the ports, and wait for a child's event, for a planned start or for the ports' next work."""
+    def _stop(self) -> bool:
+        """Close the clients of the shared ports, and stop the processes. Returns whether all stopped cleanly."""
+        try:
+            is_clean = self._drain_ports()
+        except StopRequestedError:
+            return False
+        finally:
+            for port in self._ports:
+                port.close()
+        first, *others = self._processes
+        return self._supervisor.stop(others, [first]) and is_clean
+
+    def _drain_ports(self) -> bool:
+        """Returns False if a process has failed meanwhile. Raises StopRequestedError."""
+        for port in self._ports:
+            port.drain()
+        is_clean = True
+        deadline_s = monotonic() + DRAIN_S
+        while monotonic() < deadline_s and not all(port.is_drained for port in self._ports):
+            match self._next_event([deadline_s]):
+                case _, Exited(is_clean=False):
+                    is_clean = False
+        return is_clean
+
+    def _next_event(self, deadlines_s: Iterable[float | None]) -> tuple[str, object] | None:
+        """Serve the ports, and wait for a child's event, for one of the deadlines or for the ports' next work."""
         readers = {}
-        times = [process.due_s for process in self._processes.values()]
+        times = list(deadlines_s)
         for port in self._ports:
             port.advance(monotonic())
             readers.update(port.readers)
             times.append(port.due_s)
         deadline_s = min((one for one in times if one is not None), default=None)
-        return self._supervisor.next_event(deadline_s, readers)
+        event = self._supervisor.next_event(deadline_s, readers)
+        match event:
+            case name, Exited():
+                for port in self._ports:
+                    port.on_exit(self._processes[name].config.node_id)
+        return event
 
     def _on_listening(self, name: str, listening: Listening) -> None:
         self._processes[name].listening = listening

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
+from collections.abc import Coroutine
 from functools import partial
 from itertools import islice
 from typing import NoReturn
@@ -41,7 +42,7 @@ class ProtocolListener(SocketListener):
         self.node = node
         self._inlet = inlet
         self._has_port = asyncio.Event()
-        self._adoptions: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[None]] = set()
         self._is_required = is_required
         self._setting = f"odradek.{name.lower()}.listener"
         if node.config.security_of(name).uses_tls:
@@ -81,6 +82,17 @@ class ProtocolListener(SocketListener):
             await self.bind(self.host, 0)
             await self.accept()
 
+    async def stop(self) -> None:
+        """Stop accepting, give the clients' last requests some time, and close all connections."""
+        self.stop_accepting()
+        await self._finish_clients()
+        self.close_connections()
+        if self._inlet is not None:
+            send_handoff(self._inlet, HandoffMessage(HandoffKind.DRAINED))
+
+    async def _finish_clients(self) -> None:
+        raise NotImplementedError
+
     def stop_accepting(self) -> None:
         super().stop_accepting()
         if self._inlet is not None:
@@ -100,6 +112,8 @@ class ProtocolListener(SocketListener):
                 self.port = message.number
                 self._has_port.set()
                 send_handoff(end, HandoffMessage(HandoffKind.READY))
+            elif message.kind is HandoffKind.DRAIN:
+                self._spawn(self.stop())
             else:
                 self._answer(end, message)
 
@@ -112,12 +126,15 @@ class ProtocolListener(SocketListener):
         can_serve = self.node.lease.is_held() and refusal(connection.fileno()) is None
         if can_serve or offer.kind is HandoffKind.LAST_OFFER:
             send_handoff(end, HandoffMessage(HandoffKind.TAKEN, offer.number))
-            adoption = asyncio.create_task(self._adopt(connection))
-            self._adoptions.add(adoption)
-            adoption.add_done_callback(self._adoptions.discard)
+            self._spawn(self._adopt(connection))
         else:
             connection.close()
             send_handoff(end, HandoffMessage(HandoffKind.DECLINED, offer.number))
+
+    def _spawn(self, work: Coroutine[None, None, None]) -> None:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
 
     async def _adopt(self, connection: socket.socket) -> None:
         loop = asyncio.get_running_loop()

@@ -75,6 +75,7 @@ class _Taker:
     theirs: socket.socket
     state: _TakerState = _TakerState.CLOSED
     offers: dict[int, _Arrival] = field(default_factory=dict)
+    may_have_clients: bool = False
 
     @property
     def due_s(self) -> float | None:
@@ -100,6 +101,7 @@ class SharedPort:
         self._turns = deque(self._takers.values())
         self._sockets: list[socket.socket] = []
         self._is_listening = False
+        self._is_draining = False
         self._waiting: deque[_Arrival] = deque()
         self._numbers = count()
         self._retry_s: float | None = None
@@ -138,6 +140,21 @@ class SharedPort:
             if taker.node_id != node_id:
                 taker.theirs.close()
         return self._takers[node_id].theirs
+
+    def drain(self) -> None:
+        """Stop listening, and have the processes close their clients' connections. `is_drained` tells when they have."""
+        self._is_draining = True
+        self._is_listening = False
+        for bound in self._sockets:
+            bound.close()
+        for taker in self._takers.values():
+            if taker.state is not _TakerState.CLOSED:
+                taker.state = _TakerState.CLOSED
+                send_handoff(taker.ours, HandoffMessage(HandoffKind.DRAIN))
+
+    @property
+    def is_drained(self) -> bool:
+        return not any(taker.may_have_clients for taker in self._takers.values())
 
     def close(self) -> None:
         """Stop listening, and close the connections that no process has taken."""
@@ -180,6 +197,7 @@ class SharedPort:
         taker = self._takers[node_id]
         self._read_answers(taker)
         self._on_closed(taker)
+        taker.may_have_clients = False
 
     def _listen(self) -> None:
         try:
@@ -234,6 +252,7 @@ class SharedPort:
             return False
         arrival.due_s = now_s + ANSWER_S
         taker.offers[number] = arrival
+        taker.may_have_clients = True
         return True
 
     def _read_answers(self, taker: _Taker) -> None:
@@ -243,13 +262,15 @@ class SharedPort:
                     taker.offers.pop(answer.number).connection.close()
                 case HandoffKind.DECLINED:
                     self._on_declined(taker, taker.offers.pop(answer.number))
-                case HandoffKind.OPENED:
+                case HandoffKind.OPENED if not self._is_draining:
                     self._on_opened(taker)
                 case HandoffKind.READY if taker.state is _TakerState.SILENT:
                     taker.state = _TakerState.READY
                     self._withdraw(taker)  # answers come in order, so these offers were lost on the way
                 case HandoffKind.CLOSED:
                     self._on_closed(taker)
+                case HandoffKind.DRAINED:
+                    taker.may_have_clients = False
 
     def _on_declined(self, taker: _Taker, arrival: _Arrival) -> None:
         if taker.node_id in arrival.declined_by:  # it was the last offer
@@ -277,7 +298,7 @@ class SharedPort:
         for unread in received_handoffs(taker.theirs):
             if unread.connection is not None:
                 unread.connection.close()
-            if unread.kind is not HandoffKind.PROBE:
+            if unread.kind in (HandoffKind.OFFER, HandoffKind.LAST_OFFER):
                 self._waiting.append(taker.offers.pop(unread.number))
 
     def _probe(self, taker: _Taker) -> None:

@@ -30,6 +30,7 @@ class Host:
         self.now_s = 0.0
         self.running = set()
         self.fenced = set()
+        self.draining = set()
         self.known_ports = {}
 
     def start(self, *node_ids):
@@ -71,6 +72,10 @@ class Host:
             if kind is Kind.PROBE:
                 self.known_ports[node_id] = number
                 self.say(node_id, Kind.READY)
+                continue
+            if kind is Kind.DRAIN:
+                self.say(node_id, Kind.CLOSED)
+                self.draining.add(node_id)
                 continue
             with connection:
                 if kind is Kind.OFFER and node_id in self.fenced:
@@ -183,6 +188,31 @@ def test_a_stopping_process_gets_no_connections_and_without_any_they_are_closed(
         host.running.remove(node_id)
         host.say(node_id, Kind.CLOSED)
         assert takers(host.connect(4)) == expected
+
+
+def test_a_port_is_drained_when_each_process_with_clients_has_said_so_or_has_ended(host):
+    host.connect(2)
+    host.port.drain()
+    host.settle()
+    assert host.draining == {1, 2, 3}
+    with pytest.raises(ConnectionRefusedError):
+        host.connect()
+    host.say(1, Kind.DRAINED)
+    host.settle()
+    assert not host.port.is_drained
+    host.port.on_exit(2)
+    assert host.port.is_drained
+
+
+def test_a_drain_survives_processes_that_start_or_stop_by_themselves(host):
+    host.running.clear()
+    clients = host.connect(3)
+    host.port.on_exit(1)
+    host.port.drain()
+    host.say(2, Kind.CLOSED)  # with an offer and the request to drain unread
+    host.running.add(3)
+    host.start(1)
+    assert takers(clients) == "xx3"
 
 
 def test_a_connection_is_closed_if_even_its_last_offer_is_declined(host):
