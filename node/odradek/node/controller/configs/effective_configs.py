@@ -18,6 +18,7 @@ from odradek.node.config import ConfigError, NodeConfig, check_dynamic
 from odradek.node.config.definitions import broker_definition
 from odradek.node.config.group_configs import CoordinatorSettings, group_configs
 from odradek.node.config.ignored import note_on_config, notes_on_change
+from odradek.node.config.listeners import AMQP_LISTENER
 from odradek.node.config.mistakes import refuse_mistake
 from odradek.node.controller.configs.resource_definitions import check_match, client_metrics_definitions
 from odradek.node.controller.partitions.elections import TopicRules
@@ -39,6 +40,7 @@ from odradek.storage.log_config import LogConfig, topic_definitions
 _log = logging.getLogger(__name__)
 
 _QUEUE: Final = "odradek.queue.enable"
+_AMQP_PREFIX: Final = "odradek.amqp."
 _MIN_LAG: Final = "min.compaction.lag.ms"
 _MAX_LAG: Final = "max.compaction.lag.ms"
 _CACHED_MAX: Final = 4096
@@ -71,15 +73,25 @@ class EffectiveConfigs:
         if image.configs is self._last_configs:
             return self._current.node
         self._last_configs = image.configs
-        own = image.configs.get(self._own)
+        own = self._per_broker(image)
         everyone = image.configs.get((ResourceType.BROKER, ""))
-        if own is not self._current.own or everyone is not self._current.everyone:
+        if own != self._current.own or everyone is not self._current.everyone:
             self._current, self._previous = self._previous, self._current
-            if own is not self._current.own or everyone is not self._current.everyone:
+            if own != self._current.own or everyone is not self._current.everyone:
                 self._current = _ResolvedConfigs(
                     own, everyone, self._with_dynamic(everyone or {}, own or {}), {}
                 )
         return self._current.node
+
+    def _per_broker(self, image: MetadataImage) -> Configs | None:
+        """Return this broker's dynamic configs. A further process of a host also gets the AMQP settings of the first,
+        because a client cannot choose which one it reaches."""
+        own = image.configs.get(self._own)
+        if not self._static.borrows_listener(AMQP_LISTENER):
+            return own
+        of_first = image.config(ResourceType.BROKER, str(self._static.host_id))
+        shared = {name: text for name, text in of_first.items() if name.startswith(_AMQP_PREFIX)}
+        return {**(own or {}), **shared} if shared else own
 
     def _with_dynamic(self, everyone: Configs, own: Configs) -> NodeConfig:
         with suppress(ConfigError):

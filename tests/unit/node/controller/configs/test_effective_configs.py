@@ -1,6 +1,7 @@
 import pytest
 
 from odradek.node.config import NodeConfig
+from odradek.node.config.node_config import ProcessOfHost
 from odradek.node.controller.configs.effective_configs import EffectiveConfigs
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.records import ConfigRecord
@@ -18,6 +19,20 @@ def set_config(kind, name, **configs):
 
 
 class TestWhichValueCounts:
+    @pytest.mark.parametrize(("listener", "rule"), [("localhost:5672", "queue"), ("", "exchange")])
+    def test_a_process_that_shares_the_amqp_port_has_the_amqp_settings_of_the_first(
+        self, image, after, listener, rule
+    ):
+        settings = {"node.id": "1001", "odradek.amqp.listener": listener}
+        effective = EffectiveConfigs(NodeConfig(settings, process=ProcessOfHost((1, 1001), {}, {})))
+        image = after(image, [set_config(BROKER, "", odradek_amqp_authorization="exchange")])
+        image = after(image, [set_config(BROKER, "1001", max_connections="7")])
+        assert effective.node(image).amqp_authorization == "exchange"
+        of_first = set_config(BROKER, "1", odradek_amqp_authorization="queue", max_connections="5")
+        config = effective.node(after(image, [of_first]))
+        assert config.amqp_authorization == rule
+        assert config.max_connections == 7
+
     def test_topic_over_broker_over_all_brokers_over_file_over_default(self, image, after):
         def retention(effective, image):
             return effective.log_config(image, "t").retention_ms
