@@ -267,6 +267,12 @@ class QueueHost(Host):
     def amqp(self):
         return pika.BlockingConnection(pika.ConnectionParameters(HOST, self.amqp_port, stack_timeout=60))
 
+    def aws_status(self, headers):
+        """The status of ListQueues on a new connection, which the next process gets."""
+        with closing(HTTPConnection(self.aws_address, timeout=30)) as connection:
+            connection.request("GET", "/?Action=ListQueues", headers=headers)
+            return connection.getresponse().status
+
     def leaders(self, names):
         return Counter(replicas(self, f"amqp.{name}")[0][0] for name in names)
 
@@ -295,6 +301,8 @@ def test_both_processes_serve_amqp_and_sqs_and_lead_the_queues_of_one_connection
         assert receiver.get_queue_url(QueueName="jobs")["QueueUrl"] == url
         sender.send_message(QueueUrl=url, MessageBody="task")
         assert receiver.receive_message(QueueUrl=url, WaitTimeSeconds=20)["Messages"][0]["Body"] == "task"
+        for headers, status in ({}, 200), ({"Host": "page.example"}, 403), ({"Origin": "page.example"}, 403):
+            assert [host.aws_status(headers) for _ in range(2)] == [status, status]
 
 
 @pytest.mark.ci

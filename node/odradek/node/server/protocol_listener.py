@@ -124,12 +124,13 @@ class ProtocolListener(SocketListener):
             return
         # A broker that is fenced or out of service holds no lease.
         can_serve = self.node.lease.is_held() and refusal(connection.fileno()) is None
-        if can_serve or offer.kind is HandoffKind.LAST_OFFER:
-            send_handoff(end, HandoffMessage(HandoffKind.TAKEN, offer.number))
-            self._spawn(self._adopt(connection))
-        else:
+        if not can_serve and offer.kind is not HandoffKind.LAST_OFFER:
             connection.close()
             send_handoff(end, HandoffMessage(HandoffKind.DECLINED, offer.number))
+        elif send_handoff(end, HandoffMessage(HandoffKind.TAKEN, offer.number)):
+            self._spawn(self._adopt(connection))
+        else:
+            connection.close()  # without an answer, the supervisor offers it to another process
 
     def _spawn(self, work: Coroutine[None, None, None]) -> None:
         task = asyncio.create_task(work)

@@ -26,7 +26,7 @@ from typing import Final
 from odradek.common.addresses import format_address
 from odradek.common.clock import monotonic
 from odradek.common.rate_limited_log import RateLimitedLog
-from odradek.node.config import NodeConfig
+from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.listeners import AMQP_LISTENER, AWS_LISTENER, cannot_listen
 from odradek.node.net.handoff import (
     OFFERS_MAX,
@@ -37,11 +37,14 @@ from odradek.node.net.handoff import (
     send_handoff,
 )
 from odradek.node.net.listener import keep_accepted_alive
+from odradek.storage.disk import descriptors
 
 ANSWER_S: Final = 0.5
 """How long a process may take to answer an offer."""
 RETRY_S: Final = 0.1
 """The pause after the system had no descriptor or no memory for a connection."""
+_SPARE_DESCRIPTORS: Final = 64
+"""What the supervisor needs at least for the ports themselves, and for connections on their way."""
 
 log = logging.getLogger(__name__)
 
@@ -142,7 +145,7 @@ class SharedPort:
         return self._takers[node_id].theirs
 
     def drain(self) -> None:
-        """Stop listening, and have the processes close their clients' connections. `is_drained` tells when they have."""
+        """Stop listening, and have the processes close their clients. `is_drained` tells when they have."""
         self._is_draining = True
         self._is_listening = False
         for bound in self._sockets:
@@ -218,6 +221,10 @@ class SharedPort:
 
     def _accept(self, bound: socket.socket) -> None:
         while len(self._waiting) < OFFERS_MAX:
+            # The supervisor needs the last descriptors to restart a process.
+            if scarce := descriptors.refusal(descriptors.lowest_free()):
+                self._pause(f"cannot accept a connection: {scarce}", monotonic())
+                return
             try:
                 connection, _ = bound.accept()
             except (BlockingIOError, ConnectionAbortedError):
@@ -310,18 +317,31 @@ def open_shared_ports(config: NodeConfig) -> list[SharedPort]:
     """Bind the ports that the processes of a host share. `config` is that of the first. Raises ConfigError."""
     if not config.spreads_connections:
         return []
+    _check_descriptors(config)
+    backlog = config.socket_listen_backlog_size
     ports = []
     for name, address, is_required in (
         (AMQP_LISTENER, config.amqp_listener, config.amqp_required),
         (AWS_LISTENER, config.aws_listener, config.aws_required),
     ):
         if address is not None:
-            port = SharedPort(
-                name, config.process_ids, config.socket_listen_backlog_size, is_required=is_required
-            )
+            port = SharedPort(name, config.process_ids, backlog, is_required=is_required)
             if port.open(*address):
                 ports.append(port)
     return ports
+
+
+def _check_descriptors(config: NodeConfig) -> None:
+    """Raise ConfigError unless the supervisor can have its link to each process, and a socket pair for each port."""
+    port_count = sum(one is not None for one in (config.amqp_listener, config.aws_listener))
+    process_count = len(config.process_ids)
+    needed = descriptors.count() + process_count * (1 + 2 * port_count) + _SPARE_DESCRIPTORS
+    missing = needed - descriptors.limit()
+    if missing > 0:
+        raise ConfigError(
+            f"{process_count} processes need {missing} more open files than the limit allows: raise ulimit -Hn"
+            " (LimitNOFILE in systemd), or run fewer processes"
+        )
 
 
 def _bind(host: str, port: int) -> list[socket.socket]:

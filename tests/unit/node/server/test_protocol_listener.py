@@ -94,3 +94,20 @@ async def test_a_process_without_a_lease_or_descriptors_takes_only_a_last_offer(
             patched.setattr(*lack)
             assert await supervisor.offer(Kind.OFFER) == (Kind.DECLINED, b"")
             assert await supervisor.offer(Kind.LAST_OFFER) == (Kind.TAKEN, METHOD_FRAME)
+
+
+async def test_a_connection_is_left_alone_if_the_supervisor_cannot_be_told(supervisor, monkeypatch):
+    def send_and_report_failure(end, message):
+        send_handoff(end, message)  # only so that the test can go on
+        return False
+
+    with monkeypatch.context() as patched:
+        patched.setattr(protocol_listener, "send_handoff", send_and_report_failure)
+        _, first_byte = await supervisor.offer(Kind.OFFER)
+    assert first_byte == b""
+
+
+async def test_a_process_reports_that_it_has_closed_its_clients(supervisor):
+    await supervisor.offer(Kind.OFFER)
+    assert await supervisor.ask(Kind.DRAIN) is Kind.CLOSED
+    assert await supervisor.next_kind() is Kind.DRAINED

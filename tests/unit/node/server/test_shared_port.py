@@ -7,11 +7,13 @@ from contextlib import ExitStack
 
 import pytest
 
-from odradek.node.config import ConfigError
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.config.node_config import ProcessOfHost
 from odradek.node.net.handoff import OFFERS_MAX, HandoffMessage, received_handoffs, send_handoff
 from odradek.node.net.handoff import HandoffKind as Kind
 from odradek.node.server import shared_port
 from odradek.node.server.shared_port import ANSWER_S, RETRY_S, SharedPort
+from odradek.storage.disk import descriptors
 
 HOST = "127.0.0.1"
 
@@ -240,6 +242,25 @@ def test_without_descriptors_the_supervisor_pauses_and_loses_no_connection(host,
     assert caplog.text.count("the AMQP listener cannot") == 1
     host.wait(RETRY_S)
     assert sorted(takers(clients)) == list("123")
+
+
+def test_waiting_clients_leave_the_supervisor_descriptors_for_a_restart(host, monkeypatch, caplog):
+    with monkeypatch.context() as patched:
+        patched.setattr(descriptors, "lowest_free", descriptors.limit)
+        clients = host.connect(3)
+        host.wait(RETRY_S)
+    assert takers(clients) == "---"
+    assert "cannot accept a connection: too many open files" in caplog.text
+    host.wait(RETRY_S)
+    assert sorted(takers(clients)) == list("123")
+
+
+def test_a_limit_of_open_files_that_is_too_low_for_the_processes_is_refused(monkeypatch):
+    ids = tuple(range(1, 257))
+    settings = {"odradek.amqp.listener": f"{HOST}:0", "odradek.aws.listener": f"{HOST}:0"}
+    monkeypatch.setattr(descriptors, "limit", lambda: 960)
+    with pytest.raises(ConfigError, match=r"256 processes .* ulimit -Hn"):
+        shared_port.open_shared_ports(NodeConfig(settings, process=ProcessOfHost(ids, {}, {})))
 
 
 def test_the_port_listens_from_the_first_process_until_the_stop(stack):
