@@ -61,6 +61,8 @@ _BULK_FROM = 33
 _UNPAUSED_PARTITIONS = 8
 _GROUP_SIZE = 16
 """How many small batches of a wide request are appended as a group, without yielding to the event loop."""
+_GROUP_BYTES = SMALL_BYTES // 2
+"""A group also ends at this size, because the time to validate and to compress grows with the bytes."""
 _COLLECTED_BYTES_MAX = 32 * 1024 if COMPILED else 2 * 1024
 """The batches of a request up to this size wait for the end of the turn. A larger request is appended at once."""
 _FAST_BYTES_MAX = LARGE_BYTES if COMPILED else SMALL_BYTES
@@ -125,6 +127,9 @@ class _PendingProduce(Deferred[Outcome]):
         self._failures: dict[int, ErrorCode] = {}
         """For batches that are appended but cannot be acknowledged: the error, by their index in `_results`."""
         self._seen: set[LocalPartition] = set()
+        self._group: list[PartitionWrite] = []
+        """The batches to append next. It is empty at each yield, after which their checks would be out of date."""
+        self._group_bytes = 0
         self._verified: Verified | None = None
 
     def begin_verification(self, request: ProduceRequest) -> asyncio.Future[None] | None:
@@ -183,7 +188,6 @@ class _PendingProduce(Deferred[Outcome]):
         by_id = self._version >= _FIRST_WITH_TOPIC_IDS
         is_transactional = request.transactional_id is not None
         may_group = not self._is_small and not is_transactional
-        group: deque[Run] = deque()  # empty at each yield, after which its checks would be out of date
         for topic in request.topic_data:
             name = self._name_of(topic)
             topic_id = topic.topic_id if by_id else None
@@ -192,49 +196,56 @@ class _PendingProduce(Deferred[Outcome]):
             for asked in topic.partition_data:
                 indexes.append(asked.index)
                 records = cast("Records | None", asked.records)
-                quick = self._run_for((topic_id or name, asked.index), records) if may_group else None
-                if quick is not None:
-                    group.append(quick)
-                    if len(group) < _GROUP_SIZE:
-                        continue
-                if group:
-                    self._append_group(group)
-                if quick is None:
-                    yield from self._append_alone(name, topic_id, asked.index, records, is_transactional)
+                if may_group and self._add_to_group((topic_id or name, asked.index), records):
+                    if len(self._group) >= _GROUP_SIZE or self._group_bytes >= _GROUP_BYTES:
+                        self._append_group()
+                        yield
+                    continue
+                if self._group:
+                    self._append_group()
+                yield from self._append_alone(name, topic_id, asked.index, records, is_transactional)
                 if not self._is_small or len(records or ()) > 8 * SMALL_BYTES:
                     yield
             if not indexes and not self._is_small:
-                self._append_group(group)
+                self._append_group()
                 yield
-        if group:
-            self._append_group(group)
+        if self._group:
+            self._append_group()
         self._is_appended = True
         if not self._waiting:
             self._end()
 
-    def _run_for(self, key: PartitionKey, records: Records | None) -> Run | None:
-        """Return a run of this one batch, if it needs no wait, no check of the handler's and no new file."""
-        quick = self._node.produce_runs.open_run(key, (self._acks, self._timeout_ms), self._version, False)
-        if quick is None or not records or len(records) > SMALL_BYTES:
-            return None
-        partition = quick.partition
+    def _add_to_group(self, key: PartitionKey, records: Records | None) -> bool:
+        """Add a batch to the group and return True, if it needs no wait, no check of the handler's and no new file."""
+        if not records or len(records) > SMALL_BYTES:
+            return False
+        terms = self._acks, self._timeout_ms
+        write = self._node.produce_runs.open_run(key, terms, self._version, is_collected=False)
+        if write is None:
+            return False
+        partition = write.partition
         if partition in self._seen or partition.log.local is None:
-            return None
+            return False
         if self._node.produce.takes_long(partition, records):
-            return None
+            return False
         self._seen.add(partition)
-        quick.batches.append(records)
-        return quick
+        write.batches.append(records)
+        self._group.append(write)
+        self._group_bytes += len(records)
+        return True
 
-    def _append_group(self, group: deque[Run]) -> None:
-        """Append the runs, and leave `group` empty."""
-        runs = list(group)
-        for at, one in enumerate(runs, len(self._results)):
-            self._waiting[one.partition] = at
+    def _append_group(self) -> None:
+        """Append the group's batches, and begin a new group."""
+        group = self._group
+        self._group = []
+        self._group_bytes = 0
+        for at, write in enumerate(group, len(self._results)):
+            self._waiting[write.partition] = at
+        due = deque(group)
         has_lease = self._node.replicas.is_lease_held
-        while (final := self._node.produce.append(group, has_lease, self, self._bulk)) is not None:
+        while (final := self._node.produce.append(due, has_lease, self, self._bulk)) is not None:
             self._waiting.pop(final.partition, None)
-        self._results += [one.result for one in runs]
+        self._results += [write.result for write in group]
 
     def _append_alone(
         self, name: str, topic_id: bytes | None, index: int, records: Records | None, is_transactional: bool

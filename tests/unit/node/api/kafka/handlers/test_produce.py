@@ -219,6 +219,14 @@ async def test_a_wide_request_pauses_between_groups_and_sees_what_happened_meanw
     assert logs[39].log_end_offset == 1
 
 
+async def test_a_wide_request_of_full_batches_pauses_after_each(wide):
+    vars(asyncio.get_running_loop())["slice_clock"] = itertools.count().__next__  # each step ends a slice
+    logs = [wide.partition("t", index).log for index in WIDE]
+    outcome = wide.produce(*(("t", index, batch(value=bytes(16_000))) for index in WIDE))
+    assert 0 < sum(log.log_end_offset == 2 for log in logs) <= 2
+    assert (await answered(wide, outcome)).base_offsets == [1] * 40
+
+
 async def test_a_disk_that_fails_within_a_group_fails_every_batch(wide):
     wide.disk.fail_call(5, sticky=True)
     outcome = await answered(wide, wide.produce(*(("t", index, batch()) for index in WIDE)))
