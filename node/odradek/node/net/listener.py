@@ -70,8 +70,8 @@ class NodeConnections:
         self.of_clients: dict[Admitted, None] = {}  # oldest first
         self.protected: dict[Admitted, None] = {}
         self.rate = ConnectionRate()
-        self.close_files: Callable[[int], None] = lambda newest: None
-        """Has the disk close files if a new connection's descriptor is a high one (`Disk.give_way`)."""
+        self.close_spare_files: Callable[[], None] = lambda: None
+        """Every listener calls this for each socket that it accepts, so that a descriptor is free for the next."""
         self.broker_ids: Set[str] = frozenset()
         """The client ids by which the registered brokers identify themselves."""
         self.login_ids: Set[str] = frozenset()
@@ -194,7 +194,7 @@ class SocketListener(ConnectionOwner):
             connection.abort()
 
     def admit(self, connection: Admitted) -> bool:
-        self._node.close_files(connection.descriptor)
+        self._node.close_spare_files()
         # Refuse while some file descriptors are left: without any, libuv silently closes what it accepts.
         if (scarce := refusal(connection.descriptor)) is not None:
             self._refuse(connection, scarce)

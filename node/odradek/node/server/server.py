@@ -162,7 +162,7 @@ class Server:
             config, self._log_dirs, self._ports, self._new_timer, self._quorum, TABLE
         )
         self._node.retire = self._retire
-        self._node.connections.close_files = self._disk.give_way
+        self._node.connections.close_spare_files = self._disk.close_spare_files
         self._log_dirs.find = self._node.replicas.find_log
         self._cleaner = self._node.cleaner
         self._dynamic_quorum: DynamicQuorum | None = None

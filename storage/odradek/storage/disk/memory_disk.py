@@ -482,7 +482,7 @@ class MemoryDisk:
         self._locks.add(path)
         return _MemoryLock(self._locks, path)
 
-    def give_way(self, newest: int) -> None:
+    def close_spare_files(self) -> None:
         """Close nothing: files in memory have no descriptors."""
 
     def keep_reserve(self, directory: str, size: int) -> bool:

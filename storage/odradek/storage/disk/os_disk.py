@@ -353,13 +353,17 @@ class OsDisk:
         with self.lock_descriptors:
             self.open_files += 1
         if self.open_files > budget.assured:
-            self.give_way(fd)
+            self._evict_if_crowded(fd)
             self._watch()
         return fd
 
-    def give_way(self, newest: int) -> None:
+    def close_spare_files(self) -> None:
+        if self.open_files > self._budget.assured:
+            self._evict_if_crowded(lowest_free())
+
+    def _evict_if_crowded(self, new_descriptor: int) -> None:
         budget = self._budget
-        if newest >= budget.crowded_from and self.open_files > budget.assured:
+        if new_descriptor >= budget.crowded_from:
             budget.recount(self.open_files)
             self._evict(budget.allowed + 1)
 
@@ -370,7 +374,7 @@ class OsDisk:
 
     def _check_crowding(self) -> None:
         self._is_watching = False
-        self.give_way(lowest_free())
+        self.close_spare_files()
         if self.open_files > self._budget.assured:
             self._watch()
 

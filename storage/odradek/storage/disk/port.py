@@ -179,8 +179,8 @@ class Disk(Protocol):
     def lock(self, path: str) -> Lock:
         """Take the lock file at `path` for this process. Raises DiskLockedError, DiskError."""
 
-    def give_way(self, newest: int) -> None:
-        """Close files if the process's `newest` descriptor shows that descriptors are getting scarce."""
+    def close_spare_files(self) -> None:
+        """Close files if the process is running out of descriptors. They are reopened at their next use."""
 
     def keep_reserve(self, directory: str, size: int) -> bool:
         """Hold `size` bytes for the calls under `directory` that find no space. Returns False if some are missing."""

@@ -78,7 +78,7 @@ def test_files_give_way_to_connections_and_come_back(process, is_told, monkeypat
     for number in range(process.limit * 9 // 16):
         descriptor = process.connect()
         if is_told:
-            disk.give_way(descriptor)
+            disk.close_spare_files()
         elif number % 10 == 0:
             process.tick()
         assert descriptors.refusal(descriptor) is None

@@ -137,6 +137,7 @@ class HttpConnections(ServerState):
 
     def new_protocol(self) -> asyncio.BaseProtocol:
         """Return the protocol for an accepted socket: a connection, behind TLS if the listener has it."""
+        self._node.connections.close_spare_files()
         connection, certificates = HttpConnection(self), self._node.certificates
         if not self._node.config.security_of(HTTP_LISTENER).uses_tls:
             return connection

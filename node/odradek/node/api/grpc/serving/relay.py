@@ -16,7 +16,7 @@ from weakref import WeakSet
 
 from odradek.common.addresses import format_address, is_wildcard
 from odradek.node.config.listeners import GRPC_LISTENER
-from odradek.node.net.listener import keep_accepted_alive
+from odradek.node.net.listener import NodeConnections, keep_accepted_alive
 from odradek.node.net.relay_socket import RelaySocket
 from odradek.node.security.tls.certificates import Certificates
 from odradek.node.security.tls.transport import TlsTransport
@@ -37,8 +37,9 @@ class Caller(NamedTuple):
 class TlsRelay:
     """Accepts TLS connections and relays each to gRPC. Call `bind`, let gRPC listen on `address`, then `start`."""
 
-    def __init__(self, certificates: Certificates) -> None:
+    def __init__(self, certificates: Certificates, connections: NodeConnections) -> None:
         self._certificates = certificates
+        self._connections = connections
         self._name = _new_name()
         self.address = _SCHEME + self._name
         self.callers: dict[str, Caller] = {}
@@ -89,6 +90,7 @@ class TlsRelay:
                 transport.abort()
 
     def _accept(self) -> asyncio.BaseProtocol:
+        self._connections.close_spare_files()
         tls = self._certificates.of(GRPC_LISTENER)
         outer = RelaySocket(self._buffer, lambda end: end.transport.pause_reading())
 
@@ -115,6 +117,7 @@ class TlsRelay:
         return transport
 
     async def _connect(self, outer: RelaySocket, caller: Caller) -> None:
+        self._connections.close_spare_files()
         inner, name = RelaySocket(self._buffer), _new_name()
         inner.on_lost = lambda: self.callers.pop(_SCHEME + name, None)
         try:

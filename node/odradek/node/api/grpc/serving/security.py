@@ -105,7 +105,7 @@ class GrpcSecurity:
             )
         self._requires_certificate = is_optional or tls.client_auth == "required"
         if self._requires_certificate and sys.platform == "linux":
-            self.relay = TlsRelay(certificates)
+            self.relay = TlsRelay(certificates, self._node.connections)
             return None
         context = tls.server_context
         if context.minimum_version == context.maximum_version and not _reports_tls_version():
