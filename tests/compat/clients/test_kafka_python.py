@@ -257,3 +257,22 @@ def test_admin_cluster(node: Server, admin: Any, topic: CreateTopic) -> None:
     (directory,) = admin.describe_log_dirs()
     assert directory
     assert "topic" in {kind.lower() for kind in admin.list_config_resources(["TOPIC"])}
+
+
+@pytest.mark.ci
+def test_a_request_to_many_partitions_fails_only_its_invalid_batches(node: Server, admin: Any) -> None:
+    topic, partitions, without_key = "wide-and-compacted", range(150), {0, 17, 149}
+    options = {"num_partitions": 150, "replication_factor": 1, "configs": {"cleanup.policy": "compact"}}
+    admin.create_topics({topic: options})
+    client = kafka.KafkaProducer(bootstrap_servers=node.bootstrap, linger_ms=10_000, enable_idempotence=False)
+    try:
+        for offset in range(3):  # the first write to a log takes another path
+            sent = [
+                client.send(topic, b"v", key=None if index in without_key else b"k", partition=index)
+                for index in partitions
+            ]
+            client.flush(20)
+            assert {index for index in partitions if sent[index].failed()} == without_key
+            assert {one.get().offset for one in sent if one.succeeded()} == {offset}
+    finally:
+        client.close()
