@@ -46,7 +46,8 @@ def test_a_node_far_above_its_share_gets_only_exclusive_queues_and_a_cordoned_on
     assert leaders_of(stage, "ij") == {2: 1, 3: 1}
 
 
-def test_the_processes_of_the_declaring_host_share_its_queues():
+def host_of_three_and_another():
+    """Return a stage on which nodes 1 to 3 are the processes of one host, and node 4 is a host of its own."""
     stage = listening(Stage({"default.replication.factor": 2}, 4))
     config_of = stage.cluster.config
 
@@ -57,7 +58,11 @@ def test_the_processes_of_the_declaring_host_share_its_queues():
         return config.for_process(config.static_settings(), process) if is_on_host else config
 
     stage.cluster.config = as_process
-    with stage:
+    return stage
+
+
+def test_the_processes_of_the_declaring_host_share_its_queues():
+    with host_of_three_and_another() as stage:
         assert leaders_of(stage, "a") == {1: 1}
         names = "bcdefghi"
         clients = [StagedClient(stage) for _ in names]
@@ -70,3 +75,13 @@ def test_the_processes_of_the_declaring_host_share_its_queues():
         assert leaders_of(stage, "no") == {3: 2}
         stage.configure("BROKER", "1", {CORDON: "*"})
         assert leaders_of(stage, "pq") == {3: 2}
+
+
+def test_the_first_process_of_a_large_host_leads_a_queue_only_if_no_other_can(monkeypatch):
+    monkeypatch.setattr(amqp_topology, "LARGE_HOST_PROCESSES", 3)
+    with host_of_three_and_another() as stage:
+        assert leaders_of(stage, "abcd") == {2: 2, 3: 2}
+        assert leaders_of(stage, "efghi", BALANCED) == {2: 1, 3: 1, 4: 3}
+        for node in stage.cluster.brokers[1:3]:
+            stage.stop(node)
+        assert leaders_of(stage, "j") == {1: 1}

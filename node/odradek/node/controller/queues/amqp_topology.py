@@ -6,6 +6,7 @@ Each change may be repeated. One that finds a row in its way changes nothing, an
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from copy import copy
 from typing import Final
@@ -36,6 +37,9 @@ CreateTopics = Callable[[Sequence[NewTopic]], Steps[ControllerResult[list[TopicO
 
 EXTRA_LEADERSHIPS_MAX: Final = 100
 """A broker that leads so many partitions more than the average has no claim to the queues that are declared at it."""
+LARGE_HOST_PROCESSES: Final = 6
+"""From this many processes on, a host's first process is left to the coordinator shards, which store the progress of
+all queues. With fewer, the queues would miss its core."""
 
 
 def create_queue(
@@ -73,23 +77,31 @@ def choose_leader(
     """Return the broker that should lead a new queue, or None to place it like any topic.
 
     That is the broker at which it is declared, or with `on_host` the process of that host that leads the fewest
-    partitions. Otherwise all queues that one connection declares would share a core."""
+    partitions. Otherwise all queues that one connection declares would share a core. Without a declarer, any broker
+    will do. With `on_host`, the first process of a large host is spared in both cases."""
     if queue.owner:
         return node_of(queue.owner)  # only that node consumes an exclusive queue
     declarer = image.brokers.get(declarer_id)
+    spared = _first_processes_of_large_hosts(image) if on_host else set()
     if declarer is None:
-        return None
-    near = (
-        [one for one in image.brokers.values() if one.host_id == declarer.host_id] if on_host else [declarer]
-    )
+        near = [*image.brokers.values()] if spared else []
+    elif on_host:
+        near = [one for one in image.brokers.values() if one.host_id == declarer.host_id]
+    else:
+        near = [declarer]
     able = [one.broker_id for one in near if one.is_active and not one.unwritable]
     candidates = [one for one in able if not image.is_cordoned(one)]
     if not candidates:
         return None
     led = load_of(image).preferred
     average = sum(led.values()) / len(image.brokers)
-    chosen = min(candidates, key=lambda one: (led[one], one != declarer_id))
+    chosen = min(candidates, key=lambda one: (one in spared, led[one], one != declarer_id, one))
     return chosen if led[chosen] < average + EXTRA_LEADERSHIPS_MAX else None
+
+
+def _first_processes_of_large_hosts(image: MetadataImage) -> set[int]:
+    processes = Counter(one.host_id for one in image.brokers.values())
+    return {host_id for host_id, count in processes.items() if count >= LARGE_HOST_PROCESSES}
 
 
 def _is_temporary(queue: DeclaredQueueRecord) -> bool:
