@@ -370,6 +370,7 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
         {"name": "HasMoreCredit", "type": "bool", "versions": "2+", "taggedVersions": "2+", "tag": 10_011},
         # See `queues/leader/portions` in the node.
         {"name": "Consumers", "type": "int32", "versions": "2+", "taggedVersions": "2+", "tag": 10_012},
+        {"name": "IsUndivided", "type": "bool", "versions": "2+", "taggedVersions": "2+", "tag": 10_013},
         # See `queues/limits/credit` in the node.
         {
             "name": "Capacity",

@@ -1,14 +1,16 @@
 """Consumers at any node get their turns, also after they have slept, and cost nothing when idle."""
 
+import asyncio
 from itertools import count
 
 import pytest
-from tests.sim.amqp.dead_letters import led_by, publish_numbers, three_nodes
+from tests.sim.amqp.dead_letters import at_once, led_by, publish_numbers, three_nodes
 from tests.sim.amqp.staged import StagedClient
 
 from odradek.node.controller import features
 from odradek.node.metadata.data_levels import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.queues.leader.fetch import ShareRequest
+from odradek.proto.kafka.messages.share import ShareFetchRequest
 
 _NAMES = (f"dealt-{number}" for number in count())
 _QUIET_S = 2
@@ -78,6 +80,52 @@ def test_each_consumer_gets_as_many_messages_however_many_share_its_node(stage, 
     counts = [len(got) for got in queue.got()]
     assert sum(counts) == sum(bursts)
     assert max(counts) - min(counts) <= 2, counts
+    queue.close()
+
+
+def keep_busy(stage, queue, bursts, size):
+    """Commit a burst every 10 ms, and have the consumers accept each message at once."""
+
+    async def accept(client):
+        while True:
+            client.ack(await client.receive())
+
+    async def publish(client):
+        await client.call("Tx.Select")
+        for _ in range(bursts):
+            for _ in range(size):
+                client.publish("", queue.name, b"0")
+            await asyncio.gather(client.call("Tx.Commit"), asyncio.sleep(0.01))
+
+    def begin(work, staged):
+        return at_once(stage, staged, lambda client: asyncio.create_task(work(client)))
+
+    publisher = StagedClient(stage, confirms=False)
+    accepting = [begin(accept, consumer) for consumer in queue.consumers]
+    publishing = begin(publish, publisher)
+    stage.until(publishing.done)
+    publishing.result()
+    for task in accepting:
+        task.cancel()
+    publisher.close()
+
+
+def test_quick_consumers_take_whole_bursts_and_share_them_again_later(stage, fetches, monkeypatch):
+    monkeypatch.setattr(stage.cluster.network.weather, "delay_max_us", 100)
+    queue = Consumed(stage, [])
+    queue.consumers = [StagedClient(stage, node) for node in stage.cluster.brokers[1:]]
+    for consumer in queue.consumers:
+        consumer.consume(queue.name, prefetch=10)
+    fetches.clear()
+    keep_busy(stage, queue, bursts=50, size=6)
+    asked = [one for one in fetches if isinstance(one, ShareFetchRequest)]
+    assert len(asked) < 80, "a divided burst takes two fetches"
+    assert {one.max_records for one in asked[-20:]} == {10}, "a fetch waits for the credit to come back"
+    assert len(fetches) - len(asked) <= 14, "each node sends its few accepts once in 100 ms"
+
+    stage.wait(0.4)
+    queue.publish(range(6))
+    assert [len(got) for got in queue.got()] == [3, 3]
     queue.close()
 
 

@@ -202,7 +202,7 @@ ROWS = (
         " 1."),
     Row("odradek.processes.spread.connections", "BOOLEAN", "true", "", SUPPORTED,
         doc="Whether all processes take turns at the connections of AMQP, SQS and SNS, if odradek.processes is above"
-        " 1. If false, the first process serves them all, which can be faster for a single busy queue."),
+        " 1. If false, the first process serves them all, which is faster for a few clients."),
     Row("odradek.reassignment.throttled.rate", "LONG", "9223372036854775807", ">=1", SUPPORTED, CLUSTER_WIDE,
         doc="Maximum bytes per second that a node sends when partitions move between nodes. The same limit applies"
         " to the bytes that a node receives for such moves."),

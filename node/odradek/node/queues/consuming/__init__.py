@@ -8,7 +8,7 @@ locks survive a change of leader. There are two kinds. Start with either.
 * `subscriptions` finds it, and `consumer` has a consumer's credit.
 * `subscription_fetcher` acquires from one leader, and a `dispatcher` hands the messages round-robin to the consumers of
   one priority.
-* `ack_buffer` collects the consumers' acknowledgements.
+* `ack_buffer` collects the consumers' acknowledgements, and `pace` measures how fast they come.
 * `timeouts` notices a client that holds a message for too long.
 * `single_message` gets one message for `basic.get`.
 

@@ -1,8 +1,9 @@
 """Buffers the acknowledgements of a subscription's consumers, and tracks which have no result yet.
 
-No consumer waits for the result of an accept, so accepts linger for up to `_LINGER_S`, and share one write. Any other
-acknowledgement goes to the acknowledger in the next turn of the event loop, and takes the accepts along. In an ordered
-queue no accept lingers, because the next message of its key waits for it.
+No consumer waits for the result of an accept, so accepts linger for up to `_LINGER_S`, and share one write. A few that
+follow a write wait until `_SPACING_S` after it, because each process that has consumers makes writes of its own. Any
+other acknowledgement goes to the acknowledger in the next turn of the event loop, and takes the accepts along. In an
+ordered queue no accept lingers, because the next message of its key waits for it.
 
 Acknowledgements that can make dead letters keep their order. The acknowledger ensures that for one leader. But while it
 repeats some of them after a change of leader, it would send later ones straight to the new leader. So later ones wait
@@ -13,16 +14,21 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
+from math import inf
 from typing import Final, NamedTuple
 
 from odradek.common.slices import finish
 from odradek.node.queues.consuming.acknowledger import Acknowledger
 from odradek.node.queues.consuming.acks import MAY_DEAD_LETTER, ConsumerAck
+from odradek.node.queues.consuming.pace import AcceptPace
 from odradek.node.queues.state.acknowledgements import KEEPING, AcknowledgeType
 from odradek.node.runtime.deferred import Deferred
 
 _LINGER_S: Final = 0.02
 """A longer time saves syncs, but more accepted messages come again after a crash of this node."""
+_SPACING_S: Final = 0.1
+_FEW_ACCEPTS: Final = 64
+"""Fewer accepts than this are sent at most once in `_SPACING_S`."""
 
 
 class _Ordered(NamedTuple):
@@ -48,11 +54,13 @@ class AckBuffer:
         "_ordered",
         "_ordered_sent",
         "_sending",
+        "_sent_s",
         "_unordered",
         "_waits",
         "are_accepts_awaited",
         "keeps_order",
         "may_linger",
+        "pace",
         "pending",
         "returning",
     )
@@ -67,9 +75,11 @@ class AckBuffer:
         self._ordered: list[_Ordered] = []
         self._ordered_sent: set[int] = set()
         self._sending: asyncio.Handle | None = None
+        self._sent_s = -inf
         self._is_urgent = False
         """Whether `_sending` is due in the next turn."""
         self._waits: dict[Deferred[None], _Wait] = {}
+        self.pace = AcceptPace(asyncio.get_running_loop().time())
         self.pending: set[int] = set()
         self.returning: set[int] = set()
         """Those of `pending` that are not accepted."""
@@ -86,7 +96,15 @@ class AckBuffer:
         elif self.are_accepts_awaited or not self.may_linger:
             self._send_soon()
         elif self._sending is None:
-            self._sending = asyncio.get_running_loop().call_later(_LINGER_S, self._send)
+            self._sending = asyncio.get_running_loop().call_later(_LINGER_S, self._end_linger)
+
+    def _end_linger(self) -> None:
+        loop = asyncio.get_running_loop()
+        spaced_s = self._sent_s + _SPACING_S
+        if loop.time() < spaced_s and sum(map(len, self._unordered.values())) < _FEW_ACCEPTS:
+            self._sending = loop.call_at(spaced_s, self._send)
+        else:
+            self._send()
 
     def _send_soon(self) -> None:
         if self._is_urgent:
@@ -106,6 +124,7 @@ class AckBuffer:
 
     def _send(self) -> None:
         self._sending = None
+        self._sent_s = asyncio.get_running_loop().time()
         self._is_urgent = False
         due = [*self._unordered.items()]
         self._unordered.clear()
@@ -114,6 +133,8 @@ class AckBuffer:
             due += self._ordered
             self._ordered = []
         for ack, ids in due:
+            if ack.kind is AcknowledgeType.ACCEPT:
+                self.pace.add(len(ids), self._sent_s)
             finish(self._acknowledger.acknowledge(ids, ack))
 
     def take_results(self) -> None:

@@ -46,6 +46,8 @@ class Demand(NamedTuple):
     """Whether these consumers may have credit beyond `most`."""
     consumers: int = 0
     """How many consumers have the credit: see `queues/leader/portions`. With 0, it claims no portion."""
+    is_undivided: bool = False
+    """Whether these consumers are so quick that they need not share a burst with those of other nodes."""
     capacity: int = -1
     """For a limited queue, what the consumers hold plus their credit (`limits/credit`). -1 changes nothing."""
 

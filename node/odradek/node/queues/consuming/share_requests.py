@@ -40,6 +40,7 @@ def set_limits(request: ShareFetchRequest, demand: Demand) -> None:
     request.priority = demand.priority
     request.has_more_credit = demand.has_more_credit
     request.consumers = demand.consumers
+    request.is_undivided = demand.is_undivided
     request.capacity = demand.capacity
 
 

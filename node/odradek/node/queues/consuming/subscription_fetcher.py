@@ -12,6 +12,11 @@ An acquisition that waits reserves no credit, because another queue or leader ma
 then finds no consumer is put back, which counts as no delivery. While a leader has a backlog, acquisitions reserve
 credit and do not wait, so that all who share a credit get their turn.
 
+A leader divides a burst among the nodes (`leader/portions`), which costs a request for each part. Consumers that finish
+their whole credit in a moment (`pace`) gain nothing from that, so their acquisition is *undivided*. If that has had
+to wait and then takes most of their credit, the next one pauses for that credit to come back. Otherwise the credit
+would stay split between two requests for good.
+
 An acquisition is for the consumers of one priority: the highest that has credit.
 """
 
@@ -42,6 +47,12 @@ _MESSAGES_MIN: Final = 8
 _BYTES_MAX: Final = 1024 * 1024
 _BUSY_MS: Final = 1_000
 """A queue is busy for so long after a delivery."""
+_UNDIVIDED_MS: Final = 50
+"""An undivided acquisition waits only so long, because a later burst may have slow messages."""
+_GATHER_S: Final = 0.001
+"""The pause in which quick consumers return their credit."""
+_SLOW_RESPONSE_S: Final = 4 * _GATHER_S
+"""After a quicker response, that pause would cost too much of the rate."""
 _ORDER_S: Final = 1.0
 """How long an acquisition waits for requeued messages to be back, so that it does not overtake them."""
 _PAUSE_MIN_S: Final = 0.05
@@ -92,6 +103,7 @@ class SubscriptionFetcher:
     """Acquires for one subscription at one leader. It refers to its subscription, so `stop` must end it."""
 
     __slots__ = (
+        "_asked_s",
         "_cancel",
         "_consumers",
         "_has_backlog",
@@ -124,6 +136,8 @@ class SubscriptionFetcher:
         """The consumer priority of the last acquisition. None if it is outdated."""
         self._consumers = 0
         """For how many consumers the last acquisition has claimed a portion of the messages."""
+        self._asked_s = 0.0
+        """When the last acquisition began, if it was for a busy queue elsewhere."""
         self._has_backlog = False
         self._is_busy = False
         self._pause_s = _PAUSE_MIN_S
@@ -189,6 +203,10 @@ class SubscriptionFetcher:
         self._state = _FetcherState.PAUSED
         self._cancel = self._subscription.loop.call_soon(self._ask).cancel
 
+    def _ask_after(self, pause_s: float) -> None:
+        self._state = _FetcherState.PAUSED
+        self._cancel = self._subscription.loop.call_later(pause_s, self._ask).cancel
+
     def _ask(self) -> None:
         """Acquire, but first wait for the messages that consumers have requeued."""
         self._state = _FetcherState.PAUSED
@@ -227,6 +245,10 @@ class SubscriptionFetcher:
             has_more_credit=most == self._most,
             consumers=self._consumers,
         )
+        if wait_ms == _BUSY_MS:
+            self._asked_s = subscription.loop.time()
+            if subscription.acks.pace.is_quick(most, self._asked_s):
+                demand = demand._replace(wait_ms=_UNDIVIDED_MS, consumers=0, is_undivided=True)
         if subscription.is_limited:
             demand = demand._replace(capacity=subscription.capacity())
         answer = self._leader.acquire(demand)
@@ -289,17 +311,23 @@ class SubscriptionFetcher:
             return
         self._has_backlog = len(deliveries) >= demand.most
         self._most = self._next_most(len(deliveries))
-        self._is_busy = bool(deliveries) or was_reserving
+        self._is_busy = bool(deliveries) or was_reserving or demand.is_undivided
         if acquired.result.error and not deliveries:
             self._on_error(acquired.result.error)
             return
         self._pause_s = _PAUSE_MIN_S
         if acquired.keeps_place:
             self._ask()
+        elif demand.is_undivided and self._should_gather_credit(demand, len(deliveries)):
+            self._ask_after(_GATHER_S)
         elif self._is_busy or demand.wait_ms > _BUSY_MS or not self.partitions or self._priority is None:
             self._ask_soon()
         else:
             self._sleep()
+
+    def _should_gather_credit(self, demand: Demand, count: int) -> bool:
+        has_taken_most = count > 1 and 2 * count >= demand.most and not demand.has_more_credit
+        return has_taken_most and self._subscription.loop.time() >= self._asked_s + _SLOW_RESPONSE_S
 
     def _next_most(self, last_count: int) -> int:
         """Return a low limit for a local leader without a backlog, because counting credit visits each consumer."""
@@ -329,8 +357,7 @@ class SubscriptionFetcher:
             self._leader.acquire(Demand(self.partitions, most=0, max_bytes=1))
 
     def _on_error(self, error: ErrorCode) -> None:
-        self._state = _FetcherState.PAUSED
-        self._cancel = self._subscription.loop.call_later(self._pause_s, self._ask).cancel
+        self._ask_after(self._pause_s)
         self._pause_s = min(2 * self._pause_s, _PAUSE_MAX_S)
         if not error.retriable:
             self._subscription.cancel_consumers(error)

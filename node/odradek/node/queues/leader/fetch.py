@@ -505,7 +505,7 @@ class ShareRequest:
     ) -> AcquiredBatches | None:
         """Acquire up to `most` records, and for a subscription no more than its portion. Raises ShareError."""
         sessions = self._shares.sessions
-        portion = None
+        portion = most if self.fetch_request.is_undivided else None
         if session.consumers and len(sessions.node_bound.get(session.group_id, ())) > 1:
             portion = portions.portion_of(partition, session, sessions, now_ms)
         if portion == 0:

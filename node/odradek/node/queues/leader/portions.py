@@ -6,6 +6,8 @@ the others would stay idle.
 
 The waiting messages are divided in proportion to the consumers, and so is each one that arrives later. A subscription
 acquires no more than its portion, rounded up. The portions add up to the waiting messages, so one can always acquire.
+
+A subscription whose consumers are quick names none of them, and its fetch `is_undivided`: its portion is its credit.
 """
 
 from __future__ import annotations

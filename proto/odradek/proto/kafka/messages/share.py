@@ -163,6 +163,7 @@ class ShareFetchRequest(Request[ShareFetchResponse], key=78, versions="1-2", fle
     priority: int = int64("2+", tag=10010)
     has_more_credit: bool = boolean("2+", tag=10011)
     consumers: int = int32("2+", tag=10012)
+    is_undivided: bool = boolean("2+", tag=10013)
     capacity: int = int32("2+", default=-1, tag=10004)
 
     class FetchTopic(Struct):
