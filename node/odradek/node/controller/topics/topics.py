@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Final
+from zlib import crc32
 
 from odradek.common.slices import Steps, collect
 from odradek.node.controller.item_error import ItemError
@@ -303,6 +304,10 @@ def _create(
     topic_id = new_topic_id(random, is_temporary=topic.is_temporary)
     while topic_id in image.topics_by_id:
         topic_id = new_topic_id(random, is_temporary=topic.is_temporary)
+    if not topic.assignments:
+        # In an even cluster all topics are placed alike, and some clients write only to partition 0.
+        first = crc32(topic_id) % len(placements)
+        placements = placements[first:] + placements[:first]
     runs = yield from _runs(image, placements, first_epoch(image, topic.name))
     records: list[Record] = [TopicRecord(name=topic.name, topic_id=topic_id, partitions=runs)]
     if configs:

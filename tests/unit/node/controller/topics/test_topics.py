@@ -84,6 +84,13 @@ class TestCreate:
             topic = NewTopic("t", 1, 1, configs={"retention.ms": value})
             assert error_of(image, topic) is ErrorCode.INVALID_CONFIG
 
+    def test_the_first_partitions_of_equal_topics_have_different_leaders(self, make_image, make_broker):
+        image = make_image(*map(make_broker, range(1, 7)))
+        records, _ = create(image, *[NewTopic(f"t{number}", 6, 3) for number in range(120)])
+        leaders = Counter(record.partitions[0].replicas[0] for record in records)
+        assert len(leaders) == 6
+        assert max(leaders.values()) < 40
+
     def test_a_manual_assignment_places_the_partitions(self, make_image, make_broker):
         image = make_image(make_broker(1), make_broker(2))
         (record,), outcomes = create(image, NewTopic("t", assignments=[(1, [2, 1]), (0, [1, 2])]))
