@@ -2,6 +2,7 @@
 
 from collections import Counter
 from fractions import Fraction
+from math import ceil
 from random import Random
 
 import pytest
@@ -90,6 +91,17 @@ def test_many_topics_of_one_size_do_not_favour_the_same_leaders(count):
     for _ in range(520 // count):
         cluster.create(count)
     assert is_within_a_tenth(cluster.of_brokers(cluster.load.preferred))
+
+
+@pytest.mark.parametrize("count", [2, 3, 6, 8, 12])
+def test_every_host_leads_its_share_of_a_small_topic(count):
+    cluster = PlacedCluster(shaped([8, 8, 8]))
+    for _ in range(720 // count):
+        hosts = Counter(replicas[0] % 1000 for replicas in cluster.create(count))
+        assert max(hosts.values()) == ceil(count / 3)
+    assert is_within_a_tenth(cluster.of_brokers(cluster.load.replicas))
+    assert is_within_a_tenth(cluster.of_brokers(cluster.load.preferred))
+    assert {len(some) for some in followers(cluster.placements).values()} == {2}
 
 
 def test_topics_with_different_numbers_of_replicas_are_even_together():

@@ -1,9 +1,10 @@
 """Chooses the brokers for the replicas of new partitions.
 
 Each partition gets one of the ring's replica lists (`proto/ring`), so that a broker has few followers. The lists are
-chosen so that every broker holds and leads the same number of a topic's partitions, as far as the racks allow. Ties go
-to the brokers with less load in the whole cluster, so that many small topics spread too. Where that is not enough, as
-after a broker was added, balance wins: a follower with too much load is replaced by the nearest broker with less.
+chosen so that every broker holds and leads the same number of a topic's partitions, as far as the racks allow, and so
+that hosts take turns to lead. Ties go to the brokers with less load in the whole cluster, so that many small topics
+spread too. Where that is not enough, as after a broker was added, balance wins: a follower with too much load is
+replaced by the nearest broker with less.
 
 Replicas are in as many racks as possible. Two replicas of a partition are on processes of one host only if no other
 host has a broker. A broker that is fenced or shutting down leaves the ring's order as it is, and others stand in for
@@ -18,7 +19,7 @@ Source: the goals of Kafka's StripedReplicaPlacer (KIP-36, KIP-631).
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from math import gcd
 from typing import Final, TypeVar
@@ -131,6 +132,9 @@ class _ReplicaPlacer:
         self._places = {broker: place for place, broker in enumerate(self._ring.order)}
         self._lists = list(self._ring.shares)
         self._leaders = [leader] if leader in active else list(active)
+        self._processes = Counter(self._members[broker].host for broker in self._leaders)
+        self._can_adjoin = self._ring.is_regular and max(self._processes.values()) == 1
+        """Whether a topic's lists can be laid end to end. Not if hosts of several processes take turns to lead."""
         self._topic = BrokerLoad(topic.replicas, topic.preferred)
         self._cluster = BrokerLoad(cluster.replicas, cluster.preferred)
         self._turns = defaultdict(int, cluster.preferred)
@@ -154,11 +158,12 @@ class _ReplicaPlacer:
 
     def _choose(self, remaining: int) -> Replicas:
         """Return the ring's least loaded list for the first of `remaining` partitions."""
-        leaders = self._due_leaders(remaining)
+        due = self._due_leaders(remaining)
+        leaders = self._on_hosts_with_room(due, remaining) or due
         choices = [replicas for replicas in self._lists if replicas[0] in leaders]
         held = self._topic.replicas
         lightest = _least(choices, lambda one: sum([held[broker] for broker in one]))
-        if self._ring.is_regular and self._factor > 1:
+        if self._can_adjoin and self._factor > 1:
             # A list begins where another ends. A gap between them could be too short for a later list.
             adjoining = _least(lightest, lambda one: -self._held_before(self._topic, one))
             chosen = self._lightest_run(adjoining, remaining)
@@ -178,6 +183,18 @@ class _ReplicaPlacer:
         if len(lagging) < remaining:
             return set(fewest)
         return {broker for broker in fewest if led[broker] <= lagging[remaining - 1]}
+
+    def _on_hosts_with_room(self, brokers: set[int], remaining: int) -> set[int]:
+        """Return the brokers whose host leads less than its share of the topic. Otherwise one of three hosts would lead
+        all of a small topic, as lists of three that adjoin begin on the same host."""
+        led: Counter[int] = Counter()
+        for broker in self._leaders:
+            led[self._members[broker].host] += self._topic.preferred[broker]
+        share = (led.total() + remaining) / len(self._leaders)
+        if share >= 1:
+            return brokers  # every broker will lead
+        with_room = {host for host, count in self._processes.items() if led[host] < share * count}
+        return {broker for broker in brokers if self._members[broker].host in with_room}
 
     def _weigh(self, replicas: Replicas) -> int:
         """Add up the cluster's replicas on these brokers, and the leaderships of the first. Those weigh more, as they
@@ -238,8 +255,8 @@ class _ReplicaPlacer:
         in_topic = self._topic.replicas[follower] - self._topic.replicas[broker]
         if in_topic <= 0:
             return False
-        # The lists of an irregular ring overlap in ways that cannot always be evened out to one.
-        if in_topic > (1 if self._ring.is_regular else 2):
+        # Lists that do not adjoin overlap in ways that cannot always be evened out to one.
+        if in_topic > (1 if self._can_adjoin else 2):
             return True
         held = self._cluster.replicas
         return held[follower] - held[broker] > max(_TOLERATED_REPLICAS, held[follower] * _TOLERATED_PART)
