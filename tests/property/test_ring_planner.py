@@ -115,6 +115,21 @@ def test_an_added_broker_gets_the_least_copies_that_keep_the_ring():
     assert 36 < copies(plan) <= 36 + 2 * 12
 
 
+def test_a_small_gain_is_not_worth_a_large_copy_unless_the_topics_are_named():
+    members = shaped(4, 4, 4)
+    cluster = PlacedCluster(members)
+    random = Random(1)
+    partitions = as_partitions(cluster.create(360), 12, lambda: random.randrange(10**9))
+    brokers = [*states(members), BrokerState(13, "rack2", 13)]
+    balanced = plan_rebalance(brokers, partitions)
+    assert rebalance(brokers, partitions) == balanced
+    assert rebalance(brokers, applied(partitions, balanced)) == {}
+    named = rebalance(brokers, partitions, {one.topic for one in partitions})
+    assert count_followers(lists(applied(partitions, named))) < count_followers(
+        lists(applied(partitions, balanced))
+    )
+
+
 def test_one_partition_outside_the_ring_moves_alone():
     members = shaped(13)
     partitions = as_partitions(PlacedCluster(members).create(13 * 3 + 2), 1)
@@ -127,7 +142,7 @@ def test_one_partition_outside_the_ring_moves_alone():
 
 def test_partitions_without_followers_even_out_the_rest():
     members = shaped(6)
-    crowded = [Placement("single", number, (1,), (1,), 10**13) for number in range(12)]
+    crowded = [Placement("single", number, (1,), (1,), 10**12) for number in range(12)]
     partitions = scattered(members, 60, Random(1)) + crowded
     assert count_followers(lists(applied(partitions, rebalance(states(members), partitions)))) == 2
 

@@ -224,7 +224,7 @@ async def agree(options: argparse.Namespace, admin: Admin, task: ClusterTask) ->
     sys.stdout.flush()
     for warning in (*task.warnings, *_fewer_racks(task)):
         complain(warning)
-    await _check_space(options, admin, task, alive)
+    await _check_space(options, admin, task)
     if has_news and not options.dry_run:
         if not is_shown(options):
             raise exits.usage("nothing was changed: without a terminal, confirm with --yes")
@@ -234,13 +234,18 @@ async def agree(options: argparse.Namespace, admin: Admin, task: ClusterTask) ->
     return not options.dry_run
 
 
-async def _check_space(options: argparse.Namespace, admin: Admin, task: ClusterTask, alive: set[int]) -> None:
-    """Raise CommandError if new moves would fill a disk. The moves of other commands need room too."""
+async def find_shortages(admin: Admin, task: ClusterTask, part: float = 1) -> str:
+    """Describe the disks on which the moves need more than this `part` of the room, with those of other commands."""
     receivers = {node for one, new in task.moves.items() for node in _added(one, new)}
     hosts = {one.host for one in task.survey.brokers if one.node_id in receivers}
-    asked = {one.node_id for one in task.survey.brokers if one.host in hosts} & alive
+    asked = {one.node_id for one in task.survey.brokers if one.host in hosts and one.is_alive}
     moves = {one: one.replicas for one in task.survey.partitions if is_moving(one)} | task.plan
-    if short := "; ".join(shortages(moves, task.survey.brokers, await _log_dirs(admin, asked))):
+    return "; ".join(shortages(moves, task.survey.brokers, await _log_dirs(admin, asked), part))
+
+
+async def _check_space(options: argparse.Namespace, admin: Admin, task: ClusterTask) -> None:
+    """Raise CommandError if new moves would fill a disk."""
+    if short := await find_shortages(admin, task):
         if task.plan and not options.ignore_space:
             raise exits.CommandError(
                 f"{short}. Nothing was changed: free some space, keep new replicas off such a node with"

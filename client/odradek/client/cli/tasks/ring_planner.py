@@ -25,6 +25,8 @@ _LEAVING_BYTES: Final = 1 << 60
 _OUTSIDE_PART_MAX: Final = 0.8
 """Which part of the followers outside the ring a plan may leave there. A smaller gain may be chance, and would come
 again whenever the partitions' sizes have changed."""
+_FOLLOWERS_FOR_FULL_COPY: Final = 5
+"""How many followers the average broker must lose for a copy of all data to be worth it. A smaller copy needs less."""
 
 Pair = tuple[int, int]
 """A preferred leader and one of its followers."""
@@ -43,7 +45,7 @@ def plan_ring(
 ) -> Plan:
     """Return a plan that is as even as `balanced`, the result of `plan_rebalance`, and has `topics` or all in the ring.
 
-    It is `balanced` itself if that gains nothing, or while a broker is down, which keeps its place in the ring."""
+    It is `balanced` itself if that gains too little, or while a broker is down, which keeps its place in the ring."""
     if any(not one.is_alive and not one.is_cordoned for one in brokers):
         return balanced
     scope = [one for one in partitions if not topics or one.topic in topics]
@@ -56,7 +58,7 @@ def plan_ring(
     while outside := _pairs(best) - in_ring:
         found = _place(brokers, start, rings)
         # Topics are moved one after the other, and the followers may become fewer only with the last.
-        has_gain = bool(topics) or len(_pairs(found)) < len(_pairs(best))
+        has_gain = bool(topics) or _is_worth_copying(start, found, best)
         if has_gain and len(_pairs(found) - in_ring) <= len(outside) * _OUTSIDE_PART_MAX:
             best = found
         elif [one.replicas for one in start] == best:
@@ -69,6 +71,20 @@ def count_followers(placements: Iterable[Replicas]) -> float:
     """Return how many brokers follow a preferred leader, on average."""
     pairs = _pairs(placements)
     return len(pairs) / max(len({leader for leader, _ in pairs}), 1)
+
+
+def _is_worth_copying(
+    partitions: Sequence[Placement], found: Sequence[Replicas], best: Sequence[Replicas]
+) -> bool:
+    """Whether `found` spares the brokers enough followers for the bytes that it copies beyond those of `best`."""
+    further_bytes = _copied_bytes(partitions, found) - _copied_bytes(partitions, best)
+    all_bytes = sum(one.size_bytes * len(one.replicas) for one in partitions)
+    further_part = max(further_bytes, 0) / max(all_bytes, 1)
+    return count_followers(best) - count_followers(found) > further_part * _FOLLOWERS_FOR_FULL_COPY
+
+
+def _copied_bytes(partitions: Sequence[Placement], targets: Sequence[Replicas]) -> int:
+    return sum(one.size_bytes * len(set(new) - set(one.replicas)) for one, new in zip(partitions, targets))
 
 
 def _rings(brokers: Sequence[BrokerState], partitions: Sequence[Placement]) -> dict[int, Ring]:

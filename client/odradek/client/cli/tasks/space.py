@@ -22,10 +22,11 @@ def replica_sizes(directories: Sequence[LogDir]) -> Sizes:
 
 
 def shortages(
-    moves: Plan, brokers: Sequence[BrokerState], log_dirs: Mapping[int, Sequence[LogDir]]
+    moves: Plan, brokers: Sequence[BrokerState], log_dirs: Mapping[int, Sequence[LogDir]], part: float = 1
 ) -> list[str]:
     """Describe the disks that lack room for their new replicas. Replicas that leave a disk free nothing, because they
-    may be the last to go. A broker that is not in `log_dirs` is not checked."""
+    may be the last to go. A broker that is not in `log_dirs` is not checked. The replicas may take this `part` of
+    the room."""
     host = {one.node_id: one.host for one in brokers}
     needed: Counter[tuple[int, int]] = Counter()
     disks: dict[tuple[int, int], LogDir] = {}
@@ -41,7 +42,7 @@ def shortages(
         f"node {disk[0]} would get {format_size(needed[disk])}, and has room for {format_size(_room(one))}"
         f" on the disk of {one.path}"
         for disk, one in disks.items()
-        if needed[disk] > _room(one)
+        if needed[disk] > _room(one) * part
     ]
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from collections import Counter
 from functools import partial
+from typing import Final
 
 from odradek.client.admin import Admin
 from odradek.client.cli import exits
@@ -15,6 +16,7 @@ from odradek.client.cli.tasks.moves import (
     agree,
     carry_out,
     elect_preferred,
+    find_shortages,
     is_moving,
     look_at,
     patiently,
@@ -26,6 +28,9 @@ from odradek.client.doctor.placement import min_in_sync_of
 from odradek.client.text.quantities import format_size
 from odradek.client.text.wording import counted, few
 
+_RING_PART_OF_ROOM: Final = 0.5
+"""How much of a disk's room the moves into the ring may take. They can last long, and producers need room meanwhile."""
+
 
 async def rebalance(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
@@ -33,12 +38,11 @@ async def rebalance(options: argparse.Namespace) -> int:
         for topic in options.topics:
             await admin.get_topic(topic)
         survey = await look_at(admin)
-        plan = balanced = plan_rebalance(survey.brokers, survey.partitions, options.topics)
-        if not options.balance_only:
-            plan = plan_ring(survey.brokers, survey.partitions, options.topics, balanced)
+        balanced = plan_rebalance(survey.brokers, survey.partitions, options.topics)
+        plan, warnings = await _with_ring(options, admin, survey, balanced)
         scope = [one for one in survey.partitions if not options.topics or one.topic in options.topics]
         alive = {one.node_id for one in survey.brokers if one.is_alive}
-        warnings = _unusable_nodes(survey)
+        warnings += _unusable_nodes(survey)
         warnings += [] if options.topics else _uneven_bytes(survey, plan)
         needs_election = plan or any(
             one.replicas[0] in alive and survey.leaders[one] != one.replicas[0] for one in scope
@@ -62,6 +66,23 @@ def _unusable_nodes(survey: Survey) -> list[str]:
         for one in survey.brokers
         if one.is_cordoned or not one.is_alive
     ]
+
+
+async def _with_ring(
+    options: argparse.Namespace, admin: Admin, survey: Survey, balanced: Plan
+) -> tuple[Plan, list[str]]:
+    """Return the plan that also puts replicas into the ring, or `balanced` and a warning if the disks are too full."""
+    if options.balance_only:
+        return balanced, []
+    plan = plan_ring(survey.brokers, survey.partitions, options.topics, balanced)
+    if plan == balanced or options.ignore_space:
+        return plan, []
+    if short := await find_shortages(admin, ClusterTask(survey, plan, []), _RING_PART_OF_ROOM):
+        return balanced, [
+            f"nothing moves for the ring, which would take over half of a disk's room: {short}."
+            " Name a few topics at a time, or give --ignore-space"
+        ]
+    return plan, []
 
 
 def _ring_steps(survey: Survey, plan: Plan, balanced: Plan) -> list[str]:
