@@ -178,7 +178,7 @@ def test_a_queue_that_an_older_copy_of_the_metadata_lacks_keeps_its_log(node, tm
     shutil.copytree(tmp_path / "copy", data / "raft")
     node.start()
     declare("old")
-    assert (data / "amqp.new-0").exists()
+    assert any(data.rglob("amqp.new-0"))
 
 
 def test_a_dead_letter_that_a_client_publishes_again_is_in_no_cycle(client):

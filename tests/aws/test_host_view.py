@@ -76,7 +76,9 @@ class WatchedHost:
         """Return a new key's id, and clients that connect with their first request."""
         key, secret = self.admin.create_access_key(user)
         url = f"http://{HOST}:{self._aws}"
-        clients = [aws_client("sqs", url, key=key.key_id, secret=secret) for _ in range(PROCESSES)]
+        clients = [
+            aws_client("sqs", url, key=key.key_id, secret=secret, reconnects=False) for _ in range(PROCESSES)
+        ]
         return key.key_id, [self._stack.enter_context(closing(one)) for one in clients]
 
     def samples(self):
