@@ -121,17 +121,17 @@ def _heartbeat(cluster):
 
 def _commit(cluster, count=1):
     yield from cluster.create_topic(1)
-    connections = []
-    for _ in range(count):
+    members = []
+    for number in range(count):
         connection = yield from cluster.connect(cluster.coordinator)
-        connections.append(connection)
-    member = yield from _join(connections[0], NAME)
-    member["generation_id_or_member_epoch"] = member.pop("generation_id")
+        member = yield from _join(connection, NAME + str(number or ""))
+        member["generation_id_or_member_epoch"] = member.pop("generation_id")
+        members.append((connection, member))
     topics = [{"name": NAME, "partitions": [{"partition_index": 0, "committed_offset": 1}]}]
 
     def one_round():
         responses = []
-        for connection in connections:
+        for connection, member in members:
             connection.send(ApiKey.OFFSET_COMMIT, 9, responses.append, topics=topics, **member)
         yield from until(lambda: len(responses) == count)
         assert not any(one.topics[0].partitions[0].error_code for one in responses), responses
