@@ -188,9 +188,7 @@ class Shard:
     def on_leadership(self, is_leader: bool, term: int) -> None:
         self._runtime.on_leadership_change()
         if not is_leader:
-            if self.is_leading:
-                self._reads_until_ms = self._runtime.monotonic_ms() + _READS_AFTER_RESIGNING_MS
-            self._drop()
+            self._resign()
         elif self.log is not None and not self._runtime.is_stopped:  # else `attach` starts leading
             self._lead()
 
@@ -408,7 +406,9 @@ class Shard:
 
     def _on_refused(self, changes: list[_Change], error: BaseException) -> None:
         assert self.log is not None
-        if not (self.log.is_leader and self._undo_refused(changes, error)):
+        if not self.log.is_leader:
+            self._resign()  # the log has not reported the loss yet
+        elif not self._undo_refused(changes, error):
             self._reload_after(error)
 
     def _reload_after(self, error: BaseException) -> None:
@@ -504,6 +504,11 @@ class Shard:
         self.is_leading = True
         for machine, result in results:
             self._execute(machine, result)
+
+    def _resign(self) -> None:
+        if self.is_leading:
+            self._reads_until_ms = self._runtime.monotonic_ms() + _READS_AFTER_RESIGNING_MS
+        self._drop()
 
     def _drop(self) -> None:
         self._load_epoch += 1

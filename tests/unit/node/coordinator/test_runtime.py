@@ -581,6 +581,17 @@ async def test_a_former_leader_reads_as_a_follower_for_a_second(start):
     assert await runtime.shard("g").confirm() is ErrorCode.NOT_COORDINATOR
 
 
+async def test_a_leader_that_is_replaced_before_its_entry_is_written_still_reads(start, caplog):
+    runtime, log = start()
+    answer = write(runtime, GroupShard.commit, commit())
+    log.is_leader, log.leader_id, log.refusal = False, 2, NotLeaderError(2)
+    log.write()  # Raft asks for the entry before it reports the loss
+    log.lose_leadership()
+    assert answer.value is ErrorCode.NOT_COORDINATOR
+    assert await runtime.shard("g").confirm() is ErrorCode.NONE
+    assert not caplog.records
+
+
 def pause_after_each_step():
     asyncio.get_running_loop().slice_clock = count().__next__
 
