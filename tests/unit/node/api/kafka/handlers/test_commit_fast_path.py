@@ -11,6 +11,7 @@ from tests.support.in_process.handlers import CONTEXT
 from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
 from tests.unit.node.api.kafka.handlers.responses import UNKNOWN_ID
 
+from odradek.common import slices
 from odradek.common.durations import SUM, new_durations
 from odradek.node.api.kafka.session import KafkaSession
 from odradek.node.groups.shard import GroupShard
@@ -35,6 +36,7 @@ class Side:
 
     def __init__(self, kafka, name):
         self.kafka, self.name = kafka, name
+        self.mutes = 0
         self.members = {}
         self.handled = 0
         self.durations = new_durations()
@@ -51,10 +53,13 @@ class Side:
         fast_path = route.fast_path if self.name == "fast" else None
         routes = {KEY: route._replace(call=call, fast_path=fast_path, durations=self.durations)}
         self.context = replace(CONTEXT, principal="User:alice", liveness=ClientLiveness())
-        self.session = KafkaSession(self, routes, lambda *_: self.context)
+        self.session = KafkaSession(self, routes, lambda *_: self.context, self.kafka.node.quotas)
 
     def write(self, buffers):
         self.written.put_nowait(b"".join(buffers))
+
+    def mute(self):
+        self.mutes += 1
 
     async def join(self, user):
         self.members["simple"] = "", -1, None
@@ -232,3 +237,39 @@ async def test_a_members_usual_commit_takes_the_fast_path_in_each_version(start)
             await side.commit(version, kind, {}, fields)
             assert [one[0] for one in side.offsets(kind).values()] == [version] * 3
     assert not side.handled
+
+
+async def test_the_fast_path_is_charged_to_the_request_quota_and_left_when_that_is_exceeded(
+    start, monkeypatch
+):
+    kafka = await start(SETTINGS)
+    await kafka.create("t", [1])
+    entity = [{"entity_type": "user", "entity_name": "alice"}]
+    quota = {"entity": entity, "ops": [{"key": "request_percentage", "value": 1.0}]}
+    await kafka.ask("ALTER_CLIENT_QUOTAS", entries=[quota])
+    worked_s = 0.0
+    commit = GroupShard.commit
+
+    def slow_commit(*arguments):
+        nonlocal worked_s
+        worked_s += 0.008
+        return commit(*arguments)
+
+    monkeypatch.setattr(GroupShard, "commit", slow_commit)
+    monkeypatch.setattr(slices, "clock_of", lambda _: lambda: worked_s)
+    now_ms = kafka.node.quotas.now_ms()
+    monkeypatch.setattr(kafka.node.quotas, "now_ms", lambda: now_ms)
+    side = Side(kafka, "fast")
+    side.members["simple"] = "", -1, None
+    throttle_times = []
+    for offset in range(3):
+        topics = [{"name": "t", "partitions": [{"committed_offset": offset}]}]
+        frame = (await side.commit(8, "simple", {}, {"topics": topics}))[4:]
+        _, body_at = decode_response_header(frame, KEY, 8)
+        throttle_times.append(decode_exactly(OffsetCommitResponse, 8, frame, body_at).throttle_time_ms)
+    side.session.closed()
+
+    # A second allows 10 ms of work, and two commits took 16.
+    assert throttle_times == [0, 0, pytest.approx(600, abs=1)]
+    assert side.handled == 1 and side.mutes
+    assert side.offsets("simple")["t", 0][0] == 2
