@@ -112,6 +112,7 @@ def replay_entry(
         raise LaterReleaseError(f"layout {data[0]} of the groups' records")
     position = step_start = 1
     end = len(data)
+    last_number = last_version = None
     while position < end:
         if position - step_start >= _STEP_BYTES:
             step_start = position
@@ -120,15 +121,19 @@ def replay_entry(
         if start > end:
             raise CorruptEntryError(f"entry of {end} bytes ends inside a record header at {position}")
         number, version, size = _HEADER.unpack_from(data, position)
-        cls = types.get(number)
-        if cls is None or not cls.INFO.versions.first <= version <= cls.INFO.versions.last:
-            raise LaterReleaseError(f"records of groups of type {number}, version {version}")
+        if number != last_number or version != last_version:  # most records are like the one before
+            cls = types.get(number)
+            if cls is None or not cls.INFO.versions.first <= version <= cls.INFO.versions.last:
+                raise LaterReleaseError(f"records of groups of type {number}, version {version}")
+            decode_record = decoder_of(cls, version)
+            last_number = number
+            last_version = version
         position = start + size
         if size < 0 or position > end:
             raise CorruptEntryError(f"record of {size} bytes at {start} does not fit {end} bytes")
         if size < _STEP_BYTES:
-            record, _ = decoder_of(cls, version)(data[start:position], 0)
+            record, _ = decode_record(data[start:position], 0)
         else:
-            record = yield from decode_steps(cls, version, memoryview(data)[start:position])
+            record = yield from decode_steps(types[number], version, memoryview(data)[start:position])
         if (steps := apply(record)) is not None:
             yield from steps

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import Generic, NamedTuple, TypeVar
+from typing import Final, Generic, NamedTuple, TypeVar
 
 from odradek.node.metadata.image import MetadataImage
 from odradek.proto.kafka.schema import Message
@@ -60,3 +60,7 @@ class Result(Generic[R_co]):
 
     def reply(self, token: Token, value: object) -> None:
         self.replies.append(tuple.__new__(TokenReply, (token, value)))  # twice as fast as the constructor
+
+
+NOTHING: Final[Result[None]] = Result()
+"""The result without records and responses, for code that runs for each commit. Nobody may add to it."""

@@ -17,7 +17,7 @@ from uuid import UUID
 from odradek.common.slices import Steps
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.machine import Machine
-from odradek.node.coordinator.result import MachineContext, Result, Token
+from odradek.node.coordinator.result import NOTHING, MachineContext, Result, Token
 from odradek.node.groups.classic.group import ClassicGroup
 from odradek.node.groups.classic.protocol import AssignmentStored, ClassicProtocol, StaticMemberStored
 from odradek.node.groups.classic.rebalance import Rebalances
@@ -233,13 +233,14 @@ class GroupShard(Machine):
         return out
 
     def on_committed(self, stored: object, now: MachineContext) -> Result[None]:
+        if isinstance(stored, OffsetsStored):
+            self._offsets.on_stored(stored)
+            # The cleanup missed pending offsets that were in flight when their topic was deleted.
+            if stored.pending and (gone := _deleted_among(stored.pending, now)):
+                return self.on_topics_deleted(gone, now)
+            return NOTHING
         out: Result[None] = Result()
         match stored:
-            case OffsetsStored():
-                self._offsets.on_stored(stored)
-                # The cleanup missed pending offsets that were in flight when their topic was deleted.
-                if stored.pending and (gone := _deleted_among(stored.pending, now)):
-                    return self.on_topics_deleted(gone, now)
             case AssignmentStored():
                 self._protocol.on_assignment_stored(stored, now, out)
             case StaticMemberStored():

@@ -26,6 +26,7 @@ from odradek.node.requests.context import RequestContext, Stamp
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.controller import EnvelopeResponse
+from odradek.proto.kafka.messages.offsets import OffsetCommitRequest
 
 MAY_BE_LATE: Final = ErrorCode.OPERATION_NOT_ATTEMPTED
 """The Envelope error for a forwarded request that a later request of its client may have overtaken."""
@@ -36,7 +37,7 @@ _PRECEDENCE_S_MAX: Final = 1.0
 _FIRST_TXN_OFFSET_COMMIT_OF_V2: Final = 5
 _NOBODY: Final = -1
 _OF_GROUPS: Final = frozenset(
-    (ApiKey.OFFSET_COMMIT, ApiKey.OFFSET_DELETE, ApiKey.JOIN_GROUP, ApiKey.LEAVE_GROUP, ApiKey.DELETE_GROUPS)
+    (ApiKey.OFFSET_DELETE, ApiKey.JOIN_GROUP, ApiKey.LEAVE_GROUP, ApiKey.DELETE_GROUPS)
 ) | {ApiKey.ALTER_SHARE_GROUP_OFFSETS, ApiKey.DELETE_SHARE_GROUP_OFFSETS}
 _OF_TRANSACTIONS: Final = frozenset(
     (ApiKey.INIT_PRODUCER_ID, ApiKey.ADD_OFFSETS_TO_TXN, ApiKey.TXN_OFFSET_COMMIT, ApiKey.END_TXN)
@@ -45,6 +46,8 @@ _OF_TRANSACTIONS: Final = frozenset(
 
 def subjects_of(api: Api, context: RequestContext, request: Any, version: int) -> tuple[Hashable, ...]:
     """Return keys for what the request changes, such as a group member. Empty if a late arrival does no harm."""
+    if type(request) is OffsetCommitRequest:
+        return subjects_of_commit(request)
     key = api.key
     if key in _OF_GROUPS:
         group_id = next(iter(request.groups_names), "") if key == ApiKey.DELETE_GROUPS else request.group_id
@@ -63,6 +66,10 @@ def subjects_of(api: Api, context: RequestContext, request: Any, version: int) -
     if api.owner is Owner.CONTROLLER and api.is_change:
         return ((Owner.CONTROLLER.value, context.principal, context.client_host),)
     return ()
+
+
+def subjects_of_commit(request: OffsetCommitRequest) -> tuple[Hashable, ...]:
+    return ((request.group_id, request.group_instance_id or request.member_id),)
 
 
 @dataclass(slots=True)
@@ -92,7 +99,8 @@ class RequestOrder:
 
     def now_us(self) -> int:
         """Return the event loop's time in microseconds, adjusted so that no two calls get the same value."""
-        self._now_us = max(self._now_us + 1, int(self._loop.time() * 1_000_000))
+        now_us = int(self._loop.time() * 1_000_000)
+        self._now_us = now_us if now_us > self._now_us else self._now_us + 1
         return self._now_us
 
     # -- the node that passes requests on

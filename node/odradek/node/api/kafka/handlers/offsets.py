@@ -31,6 +31,7 @@ from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.node import Node
 from odradek.node.requests.api import Answer, Operation, Resource
 from odradek.node.requests.context import RequestContext
+from odradek.node.requests.request_order import subjects_of_commit
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.transactions.states import ProducerIdAndEpoch
 from odradek.node.transactions.verification import RETRY, verify
@@ -239,12 +240,15 @@ class CommitFastPath:
     The group's state machine checks them like any other. The handler gets every request with an unknown partition, a
     denial or an audited decision, and those of a restore or a migration."""
 
-    __slots__ = ("_decode", "_node", "_route", "_success", "_success_for")
+    __slots__ = ("_decode", "_group_id", "_node", "_route", "_shard", "_success", "_success_for")
 
     def __init__(self, node: Node, route: SessionRoute) -> None:
         self._node = node
         self._route = route
         self._decode = decoder_of(OffsetCommitRequest, route.version)
+        self._group_id = ""
+        self._shard: Shard | None = None
+        """The shard of `_group_id`, the group of the last request."""
         self._success = b""
         """The last response without errors. A consumer commits the same partitions again and again."""
         self._success_for: list[object] = []
@@ -258,12 +262,17 @@ class CommitFastPath:
         image = node.image
         if request.is_start or node.coordinators.node_id not in image.brokers:
             return None
-        shard = node.coordinators.shard(request.group_id)
+        shard = self._shard
+        if shard is None or not shard.is_leading or request.group_id != self._group_id:
+            shard = self._shard = node.coordinators.shard(request.group_id)
+            self._group_id = request.group_id
         if not shard.is_leading or (found := self._resolve(request, image)) is None:
             return None
-        # So few offsets reach the group without a pause, in which a later request could overtake them.
         offsets, layout = found
-        if not 0 < len(offsets) <= STEP_ITEMS or not node.router.admit(route.context, request, route.version):
+        if not 0 < len(offsets) <= STEP_ITEMS:
+            return None
+        # One check of the order is enough: so few offsets reach the group without a yield to the event loop.
+        if not node.router.order.admit(route.context, subjects_of_commit(request)):
             return None
         command = CommitOffsets(
             request.group_id,
@@ -275,10 +284,12 @@ class CommitFastPath:
             has_member_epoch=route.version >= _FIRST_WITH_MEMBER_EPOCH,
         )
         answer = shard.write(GroupShard, GroupShard.commit, command)
+        if layout != self._success_for:
+            self._success = _success_body(request, len(offsets), route.version)
+            self._success_for = layout
         reply = _CommitReply(route, correlation_id)
-        reply.path = self
         reply.request = request
-        reply.layout = layout
+        reply.success = self._success
         reply.count = len(offsets)
         if answer.done:
             reply.answer = answer.value
@@ -315,25 +326,17 @@ class CommitFastPath:
                 layout.append(at.partition_index)
         return offsets, layout
 
-    def success(self, reply: _CommitReply) -> bytes:
-        """Return the response that reports no error."""
-        if reply.layout != self._success_for:
-            response = _response_to(reply.request, (ErrorCode.NONE,) * reply.count)
-            frame = finish(response_frame_steps(0, ApiKey.OFFSET_COMMIT, self._route.version, response))
-            self._success = b"".join(frame)[_FRAME_PREFIX.size :]
-            self._success_for = reply.layout
-        return _FRAME_PREFIX.pack(4 + len(self._success), reply.correlation_id) + self._success
-
 
 class _CommitReply(Reply):
     """The response to an OffsetCommit on the fast path."""
 
-    __slots__ = ("answer", "count", "layout", "path", "request")
+    __slots__ = ("answer", "count", "request", "success")
 
-    path: CommitFastPath
     request: OffsetCommitRequest
-    layout: list[object]
     count: int
+    """The number of offsets in the request."""
+    success: bytes
+    """The response without errors, after its correlation id."""
     answer: CommitResult | ErrorCode
 
     def on_answer(self, answer: CommitResult | ErrorCode) -> None:
@@ -341,11 +344,18 @@ class _CommitReply(Reply):
         self.route.complete(self)
 
     def encode(self) -> Sequence[Buffer] | None:
-        errors = _errors_of(self.answer, self.count)
-        if not any(errors):
-            return (self.path.success(self),)
-        self.outcome = _response_to(self.request, errors)
+        answer = self.answer
+        if type(answer) is CommitResult and not any(answer.errors):
+            return (_FRAME_PREFIX.pack(4 + len(self.success), self.correlation_id) + self.success,)
+        self.outcome = _response_to(self.request, _errors_of(answer, self.count))
         return super().encode()
+
+
+def _success_body(request: OffsetCommitRequest, count: int, version: int) -> bytes:
+    """Encode the response without errors to a request with `count` offsets, after its correlation id."""
+    response = _response_to(request, (ErrorCode.NONE,) * count)
+    frame = finish(response_frame_steps(0, ApiKey.OFFSET_COMMIT, version, response))
+    return b"".join(frame)[_FRAME_PREFIX.size :]
 
 
 def _response_to(request: OffsetCommitRequest, errors: Sequence[ErrorCode]) -> OffsetCommitResponse:
