@@ -28,7 +28,8 @@ _AMQP, _AWS = "odradek.amqp.listener", "odradek.aws.listener"
 
 def _pids(cluster: Cluster) -> list[int]:
     """The processes of the running nodes, with the supervisors."""
-    nodes = [server.pid for server in cluster.nodes.values() if server.process]
+    servers = cluster.nodes.values()
+    nodes = [server.pid for server in servers if server.process and server.process.poll() is None]
     children = [Path(f"/proc/{pid}/task/{pid}/children").read_text().split() for pid in nodes]
     return nodes + [int(pid) for own in children for pid in own]
 
