@@ -14,6 +14,7 @@ from typing import Final
 from odradek.common import slices
 from odradek.node.amqp import arguments
 from odradek.node.amqp.errors import AmqpError, ReplyCode, named, not_found, precondition_failed, translated
+from odradek.node.amqp.host_clients import REPEATS_MAX
 from odradek.node.amqp.json_forms import as_from_json
 from odradek.node.amqp.permissions import checks_each_queue, declarer_of
 from odradek.node.amqp.routing import find_exchange, routing_type
@@ -40,6 +41,7 @@ from odradek.proto.kafka.messages.between_nodes import TopologyChange
 
 _RESERVED: Final = "amq."
 _DECLARATIONS_MAX: Final = 3
+_REDECLARED_QUEUES_MAX: Final = 1000
 _QUEUE_FLAGS: Final = {"durable": "is_durable", "auto_delete": "is_auto_delete"}
 _EXCHANGE_FLAGS: Final = {"type": "kind", **_QUEUE_FLAGS, "internal": "is_internal"}
 
@@ -67,6 +69,8 @@ class ClientTopology:
         """The keys of its exclusive queues, each with whether the outcome of its creation is known."""
         self._owned_max = 0
         """Above this size, `_owned` is cleared of the queues that are gone."""
+        self._redeclarations: dict[str, int] = {}
+        """By key, how often it has declared a queue that existed."""
 
     # -- finding
 
@@ -179,21 +183,34 @@ class ClientTopology:
         asked.is_durable, asked.is_auto_delete = durable and not exclusive, auto_delete
         asked.owner = self.owner if exclusive else ""
         current = self._ports.image().declared_queues.get(asked.key)
+        is_routine = current is not None and self._count_redeclaration(asked.key) > REPEATS_MAX
         if current and (current.is_auto_delete or current.owner):
             # A client that connects again expects the queues of its last connection to be gone.
-            await self.service.host_clients.cleaned_up()
+            if is_routine or (current.owner and current.owner == self.owner):
+                await self.service.host_clients.own_cleaned_up()
+            else:
+                await self.service.host_clients.cleaned_up()
         for _ in range(_DECLARATIONS_MAX):
             queue, is_new = await self._declare_queue(asked, table)
             # Counting is a use, so that the time which the declaration took does not shorten `x-expires`.
             needs_count = not is_new or queue_options(queue.arguments).expires_ms is not None
             try:
-                ready, _, consumers = await self.counts(queue) if needs_count else (0, 0, 0)
+                ready, _, consumers = (
+                    await self.counts(queue, is_routine=is_routine) if needs_count else (0, 0, 0)
+                )
             except QueueError as failure:
                 if failure.kind is not ErrorKind.NOT_FOUND or queue.target_topic:
                     raise
             else:
                 return queue, ready, consumers
         raise not_found("queue", name, self.vhost)
+
+    def _count_redeclaration(self, key: str) -> int:
+        """Note that the connection declares an existing queue, and return how often it has done so."""
+        if len(self._redeclarations) > _REDECLARED_QUEUES_MAX:
+            self._redeclarations.clear()
+        self._redeclarations[key] = self._redeclarations.get(key, 0) + 1
+        return self._redeclarations[key]
 
     async def _declare_queue(
         self, asked: DeclaredQueueRecord, table: Table
@@ -281,15 +298,22 @@ class ClientTopology:
             raise AmqpError(ReplyCode.NOT_FOUND, f"no topic '{target}' for {what}")
         alias.target_topic = target
 
-    async def counts(self, queue: DeclaredQueueRecord) -> tuple[int, int, int]:
-        """Return the numbers of ready messages, of other waiting ones and of consumers. That counts as a use."""
+    async def counts(self, queue: DeclaredQueueRecord, *, is_routine: bool = False) -> tuple[int, int, int]:
+        """Return the numbers of ready messages, of other waiting ones and of consumers. That counts as a use.
+
+        If it `is_routine`, it may lack messages that are still on their way from other processes."""
         if queue.target_group:
             self.require("queue.declare", Operation.DESCRIBE, queue.group, Resource.GROUP)
-        ready, waiting = await self._message_counts(queue)
+        ready, waiting = await self._message_counts(queue, is_routine=is_routine)
         return ready, waiting, len(await self._catalog.consumers(queue))
 
-    async def _message_counts(self, queue: DeclaredQueueRecord) -> tuple[int, int]:
-        await self.service.host_clients.caught_up(queue)
+    async def _message_counts(
+        self, queue: DeclaredQueueRecord, *, is_routine: bool = False
+    ) -> tuple[int, int]:
+        if is_routine:
+            await self.service.queues.caught_up(queue)
+        else:
+            await self.service.host_clients.caught_up(queue)
         counts = await self._catalog.count(queue, is_use=True)
         stuck_dead_letters = counts.archiving if counts.problem else 0
         return counts.ready, counts.delayed + stuck_dead_letters

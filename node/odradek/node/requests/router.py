@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Container, Iterable
 from functools import partial
 from types import GeneratorType
 from typing import Final, cast
@@ -412,12 +412,26 @@ class Router:
         A client that has changed an ACL or a setting may go on at once, over a connection to any of them."""
         await self.ask_siblings(AwaitMetadataRequest(index=self._controller.image.applied_index), CATCH_UP_S)
 
-    async def ask_siblings(self, request: Request[ResponseT], wait_s: float) -> list[ResponseT]:
-        """Send a request to each of the `siblings` that is live, and return their responses or errors."""
+    async def ask_siblings(
+        self, request: Request[ResponseT], wait_s: float, skipped: Container[int] = ()
+    ) -> dict[int, ResponseT | None]:
+        """Ask each of the `siblings` that is live. Returns its response, or None if it gave none within `wait_s`."""
         brokers = self._controller.image.brokers
         live = [one for one in self.siblings if one in brokers and not brokers[one].fenced]
+        asked = [one for one in live if one not in skipped]
         deadline = after(wait_s)
-        return await asyncio.gather(*(self.send(self.own, request, deadline, to=one) for one in live))
+        responses = await asyncio.gather(*(self._ask_sibling(one, request, deadline) for one in asked))
+        return dict(zip(asked, responses, strict=True))
+
+    async def _ask_sibling(
+        self, node_id: int, request: Request[ResponseT], deadline: float
+    ) -> ResponseT | None:
+        try:
+            # A request's own deadline does not cover the ping or the connect before it.
+            async with asyncio.timeout_at(deadline):
+                return await self.attempt(self.own, request, deadline, to=node_id)
+        except (NoAnswerError, TimeoutError):
+            return None
 
     def _needs_client(self, api: Api, context: RequestContext, request: Message, version: int) -> bool:
         """Whether a request to another broker needs an Envelope, so that the broker sees the original client's

@@ -26,4 +26,5 @@ async def host_alarm(node: Node) -> str:
     if alarm := own_alarm(node):
         return alarm
     answers = await node.router.ask_siblings(FindQuorumRequest(), _WAIT_S)
-    return next((one.condition.alarm for one in answers if one.condition and one.condition.alarm), "")
+    conditions = [one.condition for one in answers.values() if one is not None]
+    return next((one.alarm for one in conditions if one and one.alarm), "")
