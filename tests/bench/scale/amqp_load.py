@@ -1,4 +1,4 @@
-"""AMQP clients in closed loops: each acknowledges every message that it gets, and publishes a new one for it.
+"""AMQP clients that acknowledge every message. In `flow` they publish a new one for it, and in `drain` they don't.
 
 The queues are durable quorum queues, and the messages are persistent and confirmed. The load fails unless each message
 is confirmed and delivered once, and the queues end up empty. It reads frames itself, because a client library would
@@ -6,6 +6,7 @@ take more time than the nodes.
 """
 
 import asyncio
+import math
 import struct
 from typing import Any
 
@@ -18,6 +19,8 @@ from tests.support.clients.amqp_wire import content_frames, method_frame
 
 _OPERATIONS = {1: (1_500, 7_000), 100: (40_000, 150_000)}
 """By prefetch: the messages of the warm-up, and those that are measured."""
+_BACKLOG_FACTOR = 1.5
+"""`drain` fills the queues with so many times the messages that it counts, because some queues empty before others."""
 _SETTLE_S = 1
 """An acknowledgement has no reply, and RabbitMQ drops those that it still holds when their channel closes."""
 _CHANNEL = 1
@@ -38,6 +41,7 @@ class _Client(asyncio.Protocol):
 
     def __init__(self, queue: str, ledger: Ledger, meter: Meter) -> None:
         self.unconfirmed: set[int] = set()
+        self.replaces_messages = False
         self._queue = queue
         self._ledger = ledger
         self._meter = meter
@@ -60,6 +64,8 @@ class _Client(asyncio.Protocol):
         arguments = {"x-queue-type": "quorum"}
         await self._call(_CHANNEL, "Queue.Declare", queue=self._queue, durable=True, arguments=arguments)
         await self._call(_CHANNEL, "Basic.Qos", prefetch_count=prefetch)
+
+    async def consume(self) -> None:
         await self._call(_CHANNEL, "Basic.Consume", queue=self._queue, consumer_tag=_CONSUMER_TAG)
 
     def publish(self, count: int) -> None:
@@ -112,7 +118,9 @@ class _Client(asyncio.Protocol):
         self._ledger.arrive(body)
         self._meter.add()
         acknowledgement = _ACK_START + self._delivery_tag + _ACK_END
-        return acknowledgement if self._meter.is_over else acknowledgement + self._new_message()
+        if self.replaces_messages and not self._meter.is_over:
+            return acknowledgement + self._new_message()
+        return acknowledgement
 
     def _on_method(self, payload: bytes, whole_frame: bytes) -> None:
         if payload.startswith(_DELIVER):
@@ -133,20 +141,53 @@ class _Client(asyncio.Protocol):
 async def flow(rig: Rig, queues: int, prefetch: int) -> Span:
     """Each client puts as many messages into circulation as it may prefetch."""
     ledger, meter = Ledger(), Meter(rig, *_OPERATIONS[prefetch])
+    clients = await _open_clients(rig, queues, prefetch, ledger, meter)
+    for client in clients:
+        client.replaces_messages = True
+        await client.consume()
+
+    for client in clients:
+        client.publish(prefetch)
+    await _finish(clients, queues, ledger)
+    return meter.span
+
+
+async def drain(rig: Rig, queues: int, prefetch: int) -> Span:
+    """The clients fill the queues, and begin to consume when all messages are confirmed."""
+    ledger, meter = Ledger(), Meter(rig, *_OPERATIONS[prefetch])
+    clients = await _open_clients(rig, queues, prefetch, ledger, meter)
+    backlog = _BACKLOG_FACTOR * rig.scale * sum(_OPERATIONS[prefetch])
+    for client in clients:
+        client.publish(math.ceil(backlog / len(clients)))
+    await _wait_for_confirms(clients)
+
+    await asyncio.gather(*(client.consume() for client in clients))
+    await _finish(clients, queues, ledger)
+    return meter.span
+
+
+async def _open_clients(rig: Rig, queues: int, prefetch: int, ledger: Ledger, meter: Meter) -> list[_Client]:
     clients = []
     for address, queue in assign_clients(rig.amqp_addresses, new_queue_names(queues), rig.seed):
         client = await attach(_Client(queue, ledger, meter), address)
         await client.open(prefetch)
         clients.append(client)
+    return clients
 
-    for client in clients:
-        client.publish(prefetch)
-    while ledger.missing or any(client.unconfirmed for client in clients):  # noqa: ASYNC110
+
+async def _wait_for_confirms(clients: list[_Client]) -> None:
+    while any(client.unconfirmed for client in clients):  # noqa: ASYNC110
         await asyncio.sleep(0.02)
+
+
+async def _finish(clients: list[_Client], queues: int, ledger: Ledger) -> None:
+    """Waits for all messages, and deletes the queues, which must be empty."""
+    while ledger.missing:  # noqa: ASYNC110
+        await asyncio.sleep(0.02)
+    await _wait_for_confirms(clients)
     await asyncio.sleep(_SETTLE_S)
 
     await asyncio.gather(*(client.close_channel() for client in clients))
     await asyncio.gather(*(client.delete_queue() for client in clients[:queues]))
     for client in clients:
         client.close()
-    return meter.span

@@ -18,6 +18,7 @@ from tests.bench.scale.write_load import small_writes
 _THREE_HOSTS = Shape(hosts=3, processes=8)
 _TWELVE_BROKERS = Shape(hosts=12, has_separate_controllers=True)
 _THIRTY_BROKERS = Shape(hosts=30, has_separate_controllers=True)
+_DRAIN = partial(amqp_load.drain, queues=24, prefetch=100)
 _Figure = tuple[Line, Callable[[Any], float]]
 """A line, and the function that takes its value from the result of a turn."""
 
@@ -75,6 +76,7 @@ def _model_racks(name: str, words: str, racks: int, followers: int | None = None
 
 _MODEL_QUEUES = [
     _model_rate("queues-prefetch100", "AMQP, 24 queues, prefetch 100", _amqp(24, 100), times=5),
+    _model_rate("queues-drain", "AMQP, 24 filled queues, prefetch 100, only consumers", _DRAIN, times=5),
     _model_rate("queues-prefetch1", "AMQP, 24 queues, prefetch 1", _amqp(24, 1), times=3.5),
     _model_rate("queues-sqs", "SQS, 24 queues", _sqs(24), times=3),
     _model_rate("one-prefetch100", "AMQP, one queue, prefetch 100", _amqp(1, 100)),
@@ -110,6 +112,7 @@ _MODEL_RING = [
 ]
 _REAL_CPU = [
     _real_cpu("queues-prefetch100", "AMQP, 24 queues, prefetch 100", _amqp(24, 100), times=3.5),
+    _real_cpu("queues-drain", "AMQP, 24 filled queues, prefetch 100, only consumers", _DRAIN, times=3.5),
     _real_cpu("queues-prefetch1", "AMQP, 24 queues, prefetch 1", _amqp(24, 1), times=1.2),
     _real_cpu("queues-sqs", "SQS, 24 queues", _sqs(24), times=2),
     _load(

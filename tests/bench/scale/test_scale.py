@@ -21,6 +21,7 @@ LOADS = [load for scenario in tables.SCENARIOS for load in scenario.loads]
     "work",
     [
         pytest.param(partial(amqp_load.flow, queues=3, prefetch=1), id="amqp"),
+        pytest.param(partial(amqp_load.drain, queues=3, prefetch=1), id="amqp-drain"),
         pytest.param(partial(sqs_load.flow, queues=3), id="sqs"),
         coordinator_loads.commits,
         coordinator_loads.transactions,
