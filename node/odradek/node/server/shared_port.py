@@ -265,6 +265,8 @@ class SharedPort:
     def _read_answers(self, taker: _Taker) -> None:
         for answer in received_handoffs(taker.ours):
             match answer.kind:
+                case HandoffKind.TAKEN | HandoffKind.DECLINED if answer.number not in taker.offers:
+                    pass  # the offer counted as lost, and an error here would end the whole host
                 case HandoffKind.TAKEN:
                     taker.offers.pop(answer.number).connection.close()
                 case HandoffKind.DECLINED:
@@ -305,7 +307,8 @@ class SharedPort:
         for unread in received_handoffs(taker.theirs):
             if unread.connection is not None:
                 unread.connection.close()
-            if unread.kind in (HandoffKind.OFFER, HandoffKind.LAST_OFFER):
+            is_offer = unread.kind in (HandoffKind.OFFER, HandoffKind.LAST_OFFER)
+            if is_offer and unread.number in taker.offers:
                 self._waiting.append(taker.offers.pop(unread.number))
 
     def _probe(self, taker: _Taker) -> None:

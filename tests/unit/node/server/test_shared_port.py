@@ -185,6 +185,25 @@ def test_an_offer_that_was_lost_on_the_way_is_made_again(host):
     assert takers(clients) == "2"
 
 
+@pytest.mark.parametrize("answer", [Kind.TAKEN, Kind.DECLINED, None])
+def test_an_offer_that_turns_up_after_it_was_given_up_does_not_end_the_supervisor(host, answer):
+    host.running.remove(1)
+    clients = host.connect()
+    (offer,) = received_handoffs(host.ends[1])
+    host.wait(ANSWER_S)
+    host.running.add(1)
+    host.settle()
+    with offer.connection:
+        if answer is None:
+            assert send_handoff(host.port._takers[1].ours, offer)
+            host.port.on_exit(1)
+        else:
+            host.say(1, answer, offer.number)
+    host.settle()
+    assert takers(clients) == "2"
+    assert takers(host.connect()) == "3"
+
+
 def test_a_stopping_process_gets_no_connections_and_without_any_they_are_closed(host):
     for node_id, expected in (1, "2323"), (2, "3333"), (3, "xxxx"):
         host.running.remove(node_id)
