@@ -75,6 +75,8 @@ def _facts(options: argparse.Namespace) -> dict[str, str]:
     except (JarsMissing, FileNotFoundError, ToolMissing) as error:
         sys.exit(f"A rival cannot run: {error}. --only model,real measures without them.")
     facts.pop("librdkafka", None)
+    # Until the next release, a checkout has the number of the release that it is compared with.
+    facts[ODRADEK] = f"the code after release {RELEASE}, on {machine.PYTHON}, {machine.CORE}"
     return facts
 
 
