@@ -327,7 +327,7 @@ def test_separate_roles_replace_a_controller_and_a_host_of_two_processes(tmp_pat
             wait_until(lambda: 1003 in operator.nodes(alive=True), 60, cluster.log_tails)
             operator.run("cluster rebalance --yes")
             assert operator.nodes()[1003]["replicas"]
-            operator.run("cluster decommission 1003 --yes", exits.FAILED)
+            assert "name that alone" in operator.run("cluster decommission 3 1003 --yes", exits.FAILED)
             operator.run("cluster decommission 3 --yes")
             operator.await_exit(3)
             operator.check([1, 2], {"orders": 2})

@@ -139,7 +139,8 @@ def test_a_folder_goes_from_one_process_to_two_and_back(tmp_path):
         values = write_through(lambda: kill(server, 1001), server, 4)
         values += write_through(lambda: kill(server, 1), server, 4)
         server.kill()
-        assert "start it with --processes 2" in refusal(server)
+        advice = refusal(server)
+        assert "start it with --processes 2" in advice and "`odradek cluster decommission 1001`" in advice
 
         shutil.move(tmp_path / "data" / "node1001", tmp_path / "away")
         assert "has the only replica of t-" in refusal(server, "--processes", "2")
@@ -148,7 +149,10 @@ def test_a_folder_goes_from_one_process_to_two_and_back(tmp_path):
 
         start(server, "--processes", "2")
         assert read(server, len(values)) == sorted(values, key=int)
-        odradek(grpc, "cluster", "reassign", "--wait", *(f"t/{partition}:1" for partition in range(4)))
+        assert "restart node 1 with --processes 1" in odradek(
+            grpc, "cluster", "decommission", "1001", "--yes"
+        )
+        odradek(grpc, "topic", "create", "late", "-p", "2")
         assert server.stop() == 0
         start(server)
         assert odradek(grpc, "consume", "old", "-e") == "kept\n"

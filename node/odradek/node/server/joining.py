@@ -175,8 +175,8 @@ async def drop_former_processes(node: Node) -> None:
     if used:
         raise ConfigError(
             f"this node ran with {len(ids) + 1} processes, and those that would be left out have partitions (node"
-            f" {', '.join(map(str, used))}): start it with --processes {len(ids) + 1}. To run fewer, then move these"
-            " partitions with `odradek cluster reassign`, and restart"
+            f" {', '.join(map(str, used))}): start it with --processes {len(ids) + 1}. To run fewer, then run"
+            f" `odradek cluster decommission {' '.join(map(str, former))}`, and restart"
         )
     for broker_id in former:
         while broker_id in node.image.brokers:

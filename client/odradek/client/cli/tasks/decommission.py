@@ -1,5 +1,8 @@
 """`odradek cluster decommission`: cordons nodes, moves their replicas away, removes them from the voters, stops and
-unregisters them. Each step is skipped if the cluster shows that it is done."""
+unregisters them. Each step is skipped if the cluster shows that it is done.
+
+Further processes of a host that stays are only cordoned and emptied. Their supervisor would start them again, so the
+operator restarts the host with fewer processes, which unregisters them."""
 
 from __future__ import annotations
 
@@ -53,6 +56,9 @@ async def decommission(options: argparse.Namespace) -> int:
         asked = (await admin.get_cluster()).answered_by
         await admin.discover_nodes()
         survey = await look_at(admin)
+        further = {one.node_id for one in survey.brokers if one.host != one.node_id}
+        if further.issuperset(options.nodes):
+            return await _empty_processes(options, admin, survey)
         leaving = _leaving(survey, set(options.nodes))
         task = _moves(survey, leaving)
         voters = voters_of(survey.nodes)
@@ -63,15 +69,7 @@ async def decommission(options: argparse.Namespace) -> int:
         task = task._replace(steps=_steps(survey, leaving), warnings=warnings)
         if not await agree(options, admin, task):
             return exits.OK
-        for node in sorted(leaving.intersection(one.node_id for one in survey.brokers)):
-            cordon = [ConfigChange("cordoned.log.dirs", "*")]
-            await patiently(partial(admin.update_configs, ConfigResource.node(node), cordon))
-        await carry_out(options, admin, task)
-        if moved := {one.topic for one in task.moves}:
-            await elect_preferred(admin, moved)
-        # Topics may have been created between the plan and the cordon.
-        while (task := _moves(await patiently(partial(look_at, admin)), leaving)).moves:
-            await carry_out(options, admin, task)
+        task = await _move_away(options, admin, task, leaving)
         if removed := voters_of(task.survey.nodes) & leaving:
             check_voters(
                 task.survey.nodes, voters_of(task.survey.nodes) - leaving
@@ -97,6 +95,50 @@ async def decommission(options: argparse.Namespace) -> int:
     return exits.OK
 
 
+async def _empty_processes(options: argparse.Namespace, admin: Admin, survey: Survey) -> int:
+    """Move all replicas off the named further processes, so that their hosts can restart without them."""
+    leaving = set(options.nodes)
+    restarts = _restarts(survey, leaving)
+    steps = [f"keep new partitions off node {listed(leaving)}"]
+    task = _moves(survey, leaving)._replace(steps=steps, warnings=await _too_few(admin, survey, leaving))
+    if await agree(options, admin, task):
+        await _move_away(options, admin, task, leaving)
+        next_step = f"restart {', and '.join(restarts)}"
+        tell(options, f"no replicas are left on node {listed(leaving)}: now {next_step}")
+    return exits.OK
+
+
+def _restarts(survey: Survey, leaving: set[int]) -> list[str]:
+    """Say how each host starts without these processes. Raises CommandError unless they are its last ones."""
+    restarts = []
+    for host in sorted({one.host for one in survey.brokers if one.node_id in leaving}):
+        processes = {one.node_id for one in survey.brokers if one.host == host}
+        staying = processes - leaving
+        lowest = min(processes & leaving)
+        if higher := {node for node in staying if node > lowest}:
+            raise exits.CommandError(
+                f"node {host} can only drop its processes with the highest ids: also name node {listed(higher)}"
+            )
+        restarts.append(f"node {host} with --processes {len(staying)}")
+    return restarts
+
+
+async def _move_away(
+    options: argparse.Namespace, admin: Admin, task: ClusterTask, leaving: set[int]
+) -> ClusterTask:
+    """Cordon the brokers and move their replicas. Returns a task without moves, which has the latest survey."""
+    for node in sorted(leaving.intersection(one.node_id for one in task.survey.brokers)):
+        cordon = [ConfigChange("cordoned.log.dirs", "*")]
+        await patiently(partial(admin.update_configs, ConfigResource.node(node), cordon))
+    await carry_out(options, admin, task)
+    if moved := {one.topic for one in task.moves}:
+        await elect_preferred(admin, moved)
+    # Topics may have been created between the plan and the cordon.
+    while (task := _moves(await patiently(partial(look_at, admin)), leaving)).moves:
+        await carry_out(options, admin, task)
+    return task
+
+
 def _leaving(survey: Survey, named: set[int]) -> set[int]:
     """Return the nodes that are named, and the other processes of their hosts."""
     holders = {node for one in survey.partitions for node in one.holders}
@@ -104,7 +146,8 @@ def _leaving(survey: Survey, named: set[int]) -> set[int]:
     for one in survey.brokers:
         if one.node_id in named and one.host != one.node_id:
             raise exits.CommandError(
-                f"node {one.node_id} is a process of node {one.host}: decommission that, with all its processes"
+                f"node {one.node_id} is a process of node {one.host}: name that alone to remove it with all its"
+                " processes, or name only processes to run fewer of them"
             )
     return named | {one.node_id for one in survey.brokers if one.host in named}
 

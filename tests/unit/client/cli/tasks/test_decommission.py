@@ -1,0 +1,21 @@
+"""Which further processes `odradek cluster decommission` can remove from hosts that stay."""
+
+import pytest
+
+from odradek.client.cli.exits import CommandError
+from odradek.client.cli.tasks import decommission
+from odradek.client.cli.tasks.moves import Survey
+from odradek.client.cli.tasks.planner import BrokerState
+
+BROKERS = [BrokerState(host + step, "", host) for host in (1, 2) for step in (0, 1000, 2000)]
+SURVEY = Survey(nodes={}, brokers=BROKERS, partitions=[], leaders={}, topic_ids={})
+
+
+def test_each_host_restarts_with_the_processes_that_it_keeps():
+    restarts = decommission._restarts(SURVEY, {1001, 2001, 2002})
+    assert restarts == ["node 1 with --processes 1", "node 2 with --processes 2"]
+
+
+def test_a_process_cannot_leave_before_a_higher_one():
+    with pytest.raises(CommandError, match="also name node 2002"):
+        decommission._restarts(SURVEY, {2001, 1002})
