@@ -90,6 +90,11 @@ def _roles(address: str, is_broker: bool, is_controller: bool) -> dict[str, str]
     return settings | {"process.roles": ",".join(listeners), "listeners": ",".join(listeners.values())}
 
 
+def _gets_aws_clients(config: NodeConfig) -> bool:
+    """The supervisor's rule. Release 0.5.0 spares no process, and lacks the property."""
+    return bool(config.aws_listener) and not getattr(config, "is_left_to_coordinators", False)
+
+
 def _remove_faults() -> None:
     """Use the limits of production, and a disk that keeps no second copy for power cuts."""
     sim_cluster.RAFT_LIMITS = {}
@@ -119,7 +124,7 @@ class Model:
             one.node_id: (one.client_listeners[0].host, one.client_listeners[0].port) for one in configs
         }
         self.amqp_addresses = [one.amqp_listener for one in configs if one.amqp_listener]
-        self.aws_addresses = [one.aws_listener for one in configs if one.aws_listener]
+        self.aws_addresses = [one.aws_listener for one in configs if _gets_aws_clients(one)]
 
         _remove_faults()
         self._charge_turns()

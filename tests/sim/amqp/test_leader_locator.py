@@ -5,6 +5,7 @@ from collections import Counter
 import pytest
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.amqp.topology import BALANCED
+from tests.sim.cluster import CLIENT_PORT, RAFT_PORT
 from tests.sim.settings.stage import Stage
 
 from odradek.node.config.node_config import ProcessOfHost
@@ -46,9 +47,20 @@ def test_a_node_far_above_its_share_gets_only_exclusive_queues_and_a_cordoned_on
     assert leaders_of(stage, "ij") == {2: 1, 3: 1}
 
 
-def host_of_three_and_another():
-    """Return a stage on which nodes 1 to 3 are the processes of one host, and node 4 is a host of its own."""
-    stage = listening(Stage({"default.replication.factor": 2}, 4))
+def host_of_three_and_another(*, is_controller=False):
+    """Return a stage on which nodes 1 to 3 are the processes of one host, and node 4 is a host of its own.
+
+    The controller is node 1 if that host `is_controller`, and otherwise a further node."""
+    stage = listening(Stage({"default.replication.factor": 2}, 4, has_controller=not is_controller))
+    if is_controller:
+        first, *others = stage.cluster.nodes
+        stage.cluster.voters = [first]
+        for node in stage.cluster.nodes:
+            own = stage.cluster.settings_of[node.node_id]
+            own["controller.quorum.voters"] = f"1@{first.machine.address}:{RAFT_PORT}"
+            if node in others:
+                own["process.roles"] = "broker"
+                own["listeners"] = f"PLAINTEXT://{node.machine.address}:{CLIENT_PORT}"
     config_of = stage.cluster.config
 
     def as_process(node):
@@ -79,9 +91,15 @@ def test_the_processes_of_the_declaring_host_share_its_queues():
 
 def test_the_first_process_of_a_large_host_leads_a_queue_only_if_no_other_can(monkeypatch):
     monkeypatch.setattr(amqp_topology, "LARGE_HOST_PROCESSES", 3)
-    with host_of_three_and_another() as stage:
+    with host_of_three_and_another(is_controller=True) as stage:
         assert leaders_of(stage, "abcd") == {2: 2, 3: 2}
         assert leaders_of(stage, "efghi", BALANCED) == {2: 1, 3: 1, 4: 3}
         for node in stage.cluster.brokers[1:3]:
             stage.stop(node)
         assert leaders_of(stage, "j") == {1: 1}
+
+
+def test_all_processes_of_a_large_host_without_a_controller_lead_queues(monkeypatch):
+    monkeypatch.setattr(amqp_topology, "LARGE_HOST_PROCESSES", 3)
+    with host_of_three_and_another() as stage:
+        assert leaders_of(stage, "abc") == {1: 1, 2: 1, 3: 1}

@@ -80,6 +80,9 @@ SHARDS: Final = "odradek.coordinator.shards"
 OFFSETS_PARTITIONS: Final = "offsets.topic.num.partitions"
 SHARDS_DEFAULT: Final = 8
 _SHARDS_MAX: Final = 1024
+LARGE_HOST_PROCESSES: Final = 6
+"""From this many processes on, a host's controller is left to the coordinator shards, which store the progress of all
+queues. With fewer, the queues would miss its core."""
 
 
 class ConfigSource(IntEnum):
@@ -345,6 +348,12 @@ class NodeConfig:
     @property
     def is_controller(self) -> bool:
         return "controller" in self.roles
+
+    @property
+    def is_left_to_coordinators(self) -> bool:
+        """Whether this is the controller of a large host, whose other processes can do the work of queues."""
+        is_large_host = len(self.process_ids) >= LARGE_HOST_PROCESSES
+        return self.is_controller and is_large_host and self.spreads_connections
 
     @property
     def client_listeners(self) -> tuple[ListenerConfig, ...]:

@@ -5,6 +5,9 @@ are the process's job. A process that is not in service declines. If all do, one
 tells the client why it cannot serve. A process that does not answer in time loses its offers, and gets no more until it
 has answered a probe.
 
+Each receive and delete of SQS waits for a coordinator shard. So the controller of a large host gets a connection of
+that port only if no other process can take it. AMQP needs the shards less often, and gains more from that core.
+
 Processes that accept from one inherited socket get very unequal shares. With `SO_REUSEPORT` a frozen process would keep
 its share, and a second node could bind the port unnoticed.
 """
@@ -92,7 +95,9 @@ class SharedPort:
 
     No method blocks. The caller waits for `readers` until `due_s`, and then calls `advance`. Raises ConfigError."""
 
-    def __init__(self, name: str, node_ids: Sequence[int], backlog: int, *, is_required: bool) -> None:
+    def __init__(
+        self, name: str, node_ids: Sequence[int], backlog: int, *, is_required: bool, spares_first: bool
+    ) -> None:
         self.name = name
         self.host = ""
         self.port = 0
@@ -100,6 +105,7 @@ class SharedPort:
         self._is_required = is_required
         self._setting = f"odradek.{name.lower()}.listener"
         self._first_id = node_ids[0]
+        self._spares_first = spares_first
         self._takers = {node_id: _Taker(node_id, *handoff_pair()) for node_id in node_ids}
         self._turns = deque(self._takers.values())
         self._sockets: list[socket.socket] = []
@@ -246,6 +252,8 @@ class SharedPort:
             arrival.connection.close()  # a start may take long, and the client may know another host
             return True
         ready = [taker for taker in self._turns if taker.state is _TakerState.READY]
+        if self._spares_first:
+            ready.sort(key=lambda taker: taker.node_id == self._first_id)
         untried = [taker for taker in ready if taker.node_id not in arrival.declined_by]
         taker = next((one for one in untried or ready if len(one.offers) < OFFERS_MAX), None)
         if taker is None:
@@ -328,7 +336,10 @@ def open_shared_ports(config: NodeConfig) -> list[SharedPort]:
         (AWS_LISTENER, config.aws_listener, config.aws_required),
     ):
         if address is not None:
-            port = SharedPort(name, config.process_ids, backlog, is_required=is_required)
+            spares_first = name == AWS_LISTENER and config.is_left_to_coordinators
+            port = SharedPort(
+                name, config.process_ids, backlog, is_required=is_required, spares_first=spares_first
+            )
             if port.open(*address):
                 ports.append(port)
     return ports

@@ -8,6 +8,7 @@ from contextlib import ExitStack
 import pytest
 
 from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.config.listeners import AWS_LISTENER
 from odradek.node.config.node_config import ProcessOfHost
 from odradek.node.net.handoff import OFFERS_MAX, HandoffMessage, received_handoffs, send_handoff
 from odradek.node.net.handoff import HandoffKind as Kind
@@ -21,9 +22,9 @@ HOST = "127.0.0.1"
 class Host:
     """A port with the processes 1, 2 and 3. A process that takes a connection sends its id to the client."""
 
-    def __init__(self, stack, *, is_required=True):
+    def __init__(self, stack, *, is_required=True, spares_first=False):
         self.stack = stack
-        self.port = SharedPort("AMQP", [1, 2, 3], 128, is_required=is_required)
+        self.port = SharedPort("AMQP", [1, 2, 3], 128, is_required=is_required, spares_first=spares_first)
         self.ends = {}
         for node_id, taker in self.port._takers.items():
             stack.enter_context(taker.ours)
@@ -113,6 +114,31 @@ def test_the_processes_take_turns_and_the_supervisor_keeps_no_connection(host):
     clients = host.connect(6)
     assert takers(clients) == "123123"
     assert takers(clients) == "xxxxxx"
+
+
+def test_a_spared_first_process_gets_only_what_no_other_takes(stack):
+    host = Host(stack, spares_first=True)
+    assert host.port.open(HOST, 0)
+    host.start(1)
+    assert takers(host.connect()) == "1"
+    host.start(2, 3)
+    assert takers(host.connect(4)) == "2323"
+    host.fenced = {2, 3}
+    assert takers(host.connect(2)) == "11"
+
+
+@pytest.mark.parametrize(("processes", "spared"), [(5, []), (6, [AWS_LISTENER])])
+def test_only_the_port_of_sqs_spares_the_controller_of_a_large_host(stack, processes, spared):
+    settings = {"odradek.amqp.listener": f"{HOST}:0", "odradek.aws.listener": f"{HOST}:0"}
+    process = ProcessOfHost(tuple(range(1, processes + 1)), {}, {})
+    ports = shared_port.open_shared_ports(NodeConfig(settings, process=process))
+    for port in ports:
+        for taker in port._takers.values():
+            stack.enter_context(taker.ours)
+            stack.enter_context(taker.theirs)
+        stack.callback(port.close)
+    assert len(ports) == 2
+    assert [port.name for port in ports if port._spares_first] == spared
 
 
 def test_a_connection_arrives_with_keepalive_and_without_delay(host):

@@ -7,11 +7,12 @@ Each change may be repeated. One that finds a row in its way changes nothing, an
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from copy import copy
 from typing import Final
 
 from odradek.common.slices import Steps
+from odradek.node.config.node_config import LARGE_HOST_PROCESSES
 from odradek.node.controller.item_error import ItemError
 from odradek.node.controller.topics.topics import NewTopic, TopicOutcome, load_of
 from odradek.node.metadata.amqp_tables import (
@@ -37,9 +38,6 @@ CreateTopics = Callable[[Sequence[NewTopic]], Steps[ControllerResult[list[TopicO
 
 EXTRA_LEADERSHIPS_MAX: Final = 100
 """A broker that leads so many partitions more than the average has no claim to the queues that are declared at it."""
-LARGE_HOST_PROCESSES: Final = 6
-"""From this many processes on, a host's first process is left to the coordinator shards, which store the progress of
-all queues. With fewer, the queues would miss its core."""
 
 
 def create_queue(
@@ -72,17 +70,22 @@ def create_queue(
 
 
 def choose_leader(
-    image: MetadataImage, queue: DeclaredQueueRecord, declarer_id: int, *, on_host: bool
+    image: MetadataImage,
+    queue: DeclaredQueueRecord,
+    declarer_id: int,
+    voters: Collection[int],
+    *,
+    on_host: bool,
 ) -> int | None:
     """Return the broker that should lead a new queue, or None to place it like any topic.
 
     That is the broker at which it is declared, or with `on_host` the process of that host that leads the fewest
     partitions. Otherwise all queues that one connection declares would share a core. Without a declarer, any broker
-    will do. With `on_host`, the first process of a large host is spared in both cases."""
+    will do. With `on_host`, the voter of a large host is spared in both cases."""
     if queue.owner:
         return node_of(queue.owner)  # only that node consumes an exclusive queue
     declarer = image.brokers.get(declarer_id)
-    spared = _first_processes_of_large_hosts(image) if on_host else set()
+    spared = _voters_of_large_hosts(image, voters) if on_host else set()
     if declarer is None:
         near = [*image.brokers.values()] if spared else []
     elif on_host:
@@ -99,9 +102,9 @@ def choose_leader(
     return chosen if led[chosen] < average + EXTRA_LEADERSHIPS_MAX else None
 
 
-def _first_processes_of_large_hosts(image: MetadataImage) -> set[int]:
+def _voters_of_large_hosts(image: MetadataImage, voters: Collection[int]) -> set[int]:
     processes = Counter(one.host_id for one in image.brokers.values())
-    return {host_id for host_id, count in processes.items() if count >= LARGE_HOST_PROCESSES}
+    return {voter for voter in voters if processes[voter] >= LARGE_HOST_PROCESSES}
 
 
 def _is_temporary(queue: DeclaredQueueRecord) -> bool:

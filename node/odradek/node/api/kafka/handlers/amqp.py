@@ -111,7 +111,9 @@ def _queue_records(
 
         queue = yield from with_policy(image, queue)
     declarer_id = -1 if options_of(queue).is_balanced else request.leader_id
-    leader = amqp_topology.choose_leader(image, queue, declarer_id, on_host=request.spreads_connections)
+    leader = amqp_topology.choose_leader(
+        image, queue, declarer_id, node.quorum.voters, on_host=request.spreads_connections
+    )
     create_topics = partial(node.controller.topic_records, image)
     return (yield from amqp_topology.create_queue(image, queue, of_topic, of_group, create_topics, leader))
 
