@@ -302,7 +302,7 @@ def the_certificate_of_a_kafka_listener_has_expired(stage):
 
         def load(days):
             settings = config.written() | ca.node_properties(ca.issue(days=days))
-            loading = type(certificates)(lambda: type(config)(settings))
+            loading = type(certificates)(lambda listener: type(config)(settings))
             certificates.loaded["SSL"] = loading.of("PLAINTEXT")
             certificates.failed_handshakes["SSL"] = 0
             loading.stop()

@@ -44,16 +44,12 @@ def test_an_offline_staging_topic_is_not_waited_for(monkeypatch):
         follower.result()
         sites.source.write("a", b"second")
         backup_id = sites.run(sites.serve_once()).result().backup_id
-        for node in sites.standby.cluster.nodes[1:]:
-            sites.standby.stop(node)
-            sites.source.wait(20)
-            offline = sites.run(sites._calls(sites.standby).snapshot()).result().offline_topics
-            if [one.name for one in offline] == [STAGING_TOPIC]:
-                break
-            sites.standby.start(node)
-            sites.source.wait(10)
-        else:
-            pytest.fail("no node has only the staging topic")
+        sites.standby.admin("alter_reassignments", {("a", 0): [2], (STAGING_TOPIC, 0): [3]})
+        sites.source.wait(10)
+        sites.standby.stop(sites.standby.cluster.nodes[2])
+        sites.source.wait(20)
+        offline = sites.run(sites._calls(sites.standby).snapshot()).result().offline_topics
+        assert [one.name for one in offline] == [STAGING_TOPIC]
         began_ms = sites.source.now_ms()
         assert sites.run(sites.promote()).result() == backup_id
         assert sites.source.now_ms() - began_ms < 30_000
