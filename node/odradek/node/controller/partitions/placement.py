@@ -2,8 +2,8 @@
 
 Each partition gets one of the ring's replica lists (`proto/ring`), so that a broker has few followers. The lists are
 chosen so that every broker holds and leads the same number of a topic's partitions, as far as the racks allow, and so
-that hosts take turns to lead. Ties go to the brokers with less load in the whole cluster, so that many small topics
-spread too. Where that is not enough, as after a broker was added, balance wins: a follower with too much load is
+that racks and hosts take turns to lead. Ties go to the brokers with less load in the whole cluster, so that many small
+topics spread too. Where that is not enough, as after a broker was added, balance wins: a follower with too much load is
 replaced by the nearest broker with less.
 
 Replicas are in as many racks as possible. Two replicas of a partition are on processes of one host only if no other
@@ -20,7 +20,7 @@ Source: the goals of Kafka's StripedReplicaPlacer (KIP-36, KIP-631).
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from math import gcd
 from typing import Final, TypeVar
 
@@ -29,6 +29,8 @@ from odradek.node.metadata.image import BrokerImage
 from odradek.proto.ring import Replicas, Ring, RingMember, ring_of
 
 T = TypeVar("T")
+_Domains = Mapping[int, Hashable]
+"""The failure domain of each broker: its rack, or its host."""
 
 
 class PlacementError(Exception):
@@ -113,6 +115,11 @@ def shared_host(brokers: Mapping[int, BrokerImage], replicas: Iterable[int]) -> 
     return None
 
 
+def _must_take_turns(domains: _Domains) -> bool:
+    """Whether there are several racks or hosts, and one of them has several brokers."""
+    return 1 < len(set(domains.values())) < len(domains)
+
+
 class _ReplicaPlacer:
     """Places the partitions of one topic, and counts the load that they add."""
 
@@ -132,9 +139,11 @@ class _ReplicaPlacer:
         self._places = {broker: place for place, broker in enumerate(self._ring.order)}
         self._lists = list(self._ring.shares)
         self._leaders = [leader] if leader in active else list(active)
-        self._processes = Counter(self._members[broker].host for broker in self._leaders)
-        self._can_adjoin = self._ring.is_regular and max(self._processes.values()) == 1
-        """Whether a topic's lists can be laid end to end. Not if hosts of several processes take turns to lead."""
+        self._racks = {broker: self._members[broker].rack for broker in self._leaders}
+        self._hosts = {broker: self._members[broker].host for broker in self._leaders}
+        takes_turns = _must_take_turns(self._racks) or _must_take_turns(self._hosts)
+        self._can_adjoin = self._ring.is_regular and not takes_turns
+        """Whether a topic's lists can be laid end to end. Not if racks or hosts must take turns to lead."""
         self._topic = BrokerLoad(topic.replicas, topic.preferred)
         self._cluster = BrokerLoad(cluster.replicas, cluster.preferred)
         self._turns = defaultdict(int, cluster.preferred)
@@ -158,8 +167,9 @@ class _ReplicaPlacer:
 
     def _choose(self, remaining: int) -> Replicas:
         """Return the ring's least loaded list for the first of `remaining` partitions."""
-        due = self._due_leaders(remaining)
-        leaders = self._on_hosts_with_room(due, remaining) or due
+        leaders = self._due_leaders(remaining)
+        for domains in self._racks, self._hosts:
+            leaders = self._in_domains_with_room(leaders, domains, remaining) or leaders
         choices = [replicas for replicas in self._lists if replicas[0] in leaders]
         held = self._topic.replicas
         lightest = _least(choices, lambda one: sum([held[broker] for broker in one]))
@@ -184,17 +194,17 @@ class _ReplicaPlacer:
             return set(fewest)
         return {broker for broker in fewest if led[broker] <= lagging[remaining - 1]}
 
-    def _on_hosts_with_room(self, brokers: set[int], remaining: int) -> set[int]:
-        """Return the brokers whose host leads less than its share of the topic. Otherwise one of three hosts would lead
-        all of a small topic, as lists of three that adjoin begin on the same host."""
-        led: Counter[int] = Counter()
-        for broker in self._leaders:
-            led[self._members[broker].host] += self._topic.preferred[broker]
-        share = (led.total() + remaining) / len(self._leaders)
+    def _in_domains_with_room(self, brokers: set[int], domains: _Domains, remaining: int) -> set[int]:
+        """Return the brokers whose rack or host leads less than its share of the topic. Otherwise one of three would
+        lead all of a small topic, as lists of three that adjoin begin in the same one."""
+        led: Counter[Hashable] = Counter()
+        for broker, domain in domains.items():
+            led[domain] += self._topic.preferred[broker]
+        share = (led.total() + remaining) / len(domains)
         if share >= 1:
             return brokers  # every broker will lead
-        with_room = {host for host, count in self._processes.items() if led[host] < share * count}
-        return {broker for broker in brokers if self._members[broker].host in with_room}
+        sizes = Counter(domains.values())
+        return {broker for broker in brokers if led[domains[broker]] < share * sizes[domains[broker]]}
 
     def _weigh(self, replicas: Replicas) -> int:
         """Add up the cluster's replicas on these brokers, and the leaderships of the first. Those weigh more, as they
