@@ -126,6 +126,12 @@ def test_a_client_that_polls_asks_the_others_again_only_after_a_message(
     assert after_publishes(stage, second, queue, first, "Basic.Get").body == b"a"
 
 
+def test_polling_one_queue_leaves_a_get_of_another_exact(stage, first, second, queue):
+    polled = first.declare(next(_NAMES)).queue
+    assert not any(first.get(polled) for _ in range(12))
+    assert after_publishes(stage, second, queue, first, "Basic.Get").body == b"a"
+
+
 @pytest.mark.parametrize(
     ("flags", "rounds"), [({}, 10), ({"auto_delete": True}, 20), ({"exclusive": True}, 10)], ids=str
 )

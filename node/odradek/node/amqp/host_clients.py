@@ -19,8 +19,9 @@ from odradek.node.requests.router import after
 from odradek.proto.kafka.messages.amqp_clients import AwaitClientsRequest
 
 REPEATS_MAX: Final = 10
-"""After so many empty gets in a row, or redeclarations of one queue, a client no longer waits for other processes."""
+"""After so many empty gets in a row, or redeclarations, of one queue, a client no longer waits for other processes."""
 
+_COUNTED_QUEUES_MAX: Final = 1000
 _CLOSING_S: Final = 1.0
 _ANSWER_S: Final = 1.5
 """A process answers after this time even if a queue still lacks messages, so that it does not count as hanging."""
@@ -28,6 +29,14 @@ _OTHER_PROCESS_S: Final = 2.0
 """A client goes on without a process that takes longer."""
 _SKIPPED_S: Final = 5.0
 """For so long nobody asks a process that hangs. Else it would hold up every client until it is fenced."""
+
+
+def count_repeat(repeats: dict[str, int], queue_key: str) -> int:
+    """Count a client's request for a queue, and return the new count. With too many queues, all counts begin anew."""
+    if len(repeats) > _COUNTED_QUEUES_MAX:
+        repeats.clear()
+    repeats[queue_key] = repeats.get(queue_key, 0) + 1
+    return repeats[queue_key]
 
 
 class HostClients:

@@ -14,7 +14,7 @@ from typing import Final
 from odradek.common import slices
 from odradek.node.amqp import arguments
 from odradek.node.amqp.errors import AmqpError, ReplyCode, named, not_found, precondition_failed, translated
-from odradek.node.amqp.host_clients import REPEATS_MAX
+from odradek.node.amqp.host_clients import REPEATS_MAX, count_repeat
 from odradek.node.amqp.json_forms import as_from_json
 from odradek.node.amqp.permissions import checks_each_queue, declarer_of
 from odradek.node.amqp.routing import find_exchange, routing_type
@@ -41,7 +41,6 @@ from odradek.proto.kafka.messages.between_nodes import TopologyChange
 
 _RESERVED: Final = "amq."
 _DECLARATIONS_MAX: Final = 3
-_REDECLARED_QUEUES_MAX: Final = 1000
 _QUEUE_FLAGS: Final = {"durable": "is_durable", "auto_delete": "is_auto_delete"}
 _EXCHANGE_FLAGS: Final = {"type": "kind", **_QUEUE_FLAGS, "internal": "is_internal"}
 
@@ -183,7 +182,7 @@ class ClientTopology:
         asked.is_durable, asked.is_auto_delete = durable and not exclusive, auto_delete
         asked.owner = self.owner if exclusive else ""
         current = self._ports.image().declared_queues.get(asked.key)
-        is_routine = current is not None and self._count_redeclaration(asked.key) > REPEATS_MAX
+        is_routine = current is not None and count_repeat(self._redeclarations, asked.key) > REPEATS_MAX
         if current and (current.is_auto_delete or current.owner):
             # A client that connects again expects the queues of its last connection to be gone.
             if is_routine or (current.owner and current.owner == self.owner):
@@ -204,13 +203,6 @@ class ClientTopology:
             else:
                 return queue, ready, consumers
         raise not_found("queue", name, self.vhost)
-
-    def _count_redeclaration(self, key: str) -> int:
-        """Note that the connection declares an existing queue, and return how often it has done so."""
-        if len(self._redeclarations) > _REDECLARED_QUEUES_MAX:
-            self._redeclarations.clear()
-        self._redeclarations[key] = self._redeclarations.get(key, 0) + 1
-        return self._redeclarations[key]
 
     async def _declare_queue(
         self, asked: DeclaredQueueRecord, table: Table

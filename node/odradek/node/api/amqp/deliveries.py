@@ -14,7 +14,7 @@ from pamqp import commands
 
 from odradek.node.amqp import arguments
 from odradek.node.amqp.errors import AmqpError, ReplyCode, named, precondition_failed
-from odradek.node.amqp.host_clients import REPEATS_MAX
+from odradek.node.amqp.host_clients import REPEATS_MAX, count_repeat
 from odradek.node.amqp.messages import AmqpMessage, changed, message_of
 from odradek.node.amqp.replies.addresses import REPLY_TO
 from odradek.node.api.amqp import frames
@@ -114,8 +114,8 @@ class Deliveries:
         self._last_tag = 0
         self._backlog_key = ""
         """The queue in which the last `basic.get` has left messages, if any."""
-        self._empty_gets = 0
-        """How many `basic.get` in a row have found no message."""
+        self._empty_gets: dict[str, int] = {}
+        """By queue key, how many `basic.get` in a row have found no message."""
         self._prefetch = 0
         self._shared = Credit()
         self._is_stopped = False
@@ -363,7 +363,7 @@ class Deliveries:
             exchange, routing_key, content, body = _message(subscription, record, count)
             self._last_tag += 1
             self._backlog_key = queue.key if left else ""
-            self._empty_gets = 0
+            self._empty_gets.pop(queue.key, None)
             fields = self._last_tag, is_redelivered, exchange, routing_key, min(left, _COUNT_MAX)
             parts = frames.content_frames(self._number, content.encoded, body, self._link.frame_bytes_max)
             self._link.service.counts["delivered"] += 1
@@ -392,10 +392,10 @@ class Deliveries:
         if has_backlog and await get_one(service.queues, queue, topics, deliver):
             return
         # One that polls gets a message that is still on its way the next time.
-        if self._empty_gets < REPEATS_MAX:
+        if self._empty_gets.get(queue.key, 0) < REPEATS_MAX:
             await service.host_clients.others_caught_up(queue)
         if not await get_one(service.queues, queue, topics, deliver):
-            self._empty_gets += 1
+            count_repeat(self._empty_gets, queue.key)
             self._reply(Basic.GetEmpty, "")
 
     # -- consumer timeouts
