@@ -104,12 +104,12 @@ def test_every_host_leads_its_share_of_a_small_topic(count):
     assert {len(some) for some in followers(cluster.placements).values()} == {2}
 
 
-@pytest.mark.parametrize("racks", [[4, 4, 4], [[2, 2]] * 3], ids=str)
-@pytest.mark.parametrize("count", [2, 3, 4, 6])
+@pytest.mark.parametrize("racks", [[4, 4, 4], [10, 10, 10], [[2, 2]] * 3], ids=str)
+@pytest.mark.parametrize("count", [2, 3, 6, 12])
 def test_every_rack_leads_its_share_of_a_small_topic(racks, count):
     cluster = PlacedCluster(shaped(*racks))
     rack_of = {one.broker_id: one.rack for one in cluster.members}
-    for _ in range(360 // count):
+    for _ in range(720 // count):
         led = Counter(rack_of[replicas[0]] for replicas in cluster.create(count))
         assert max(led.values()) == ceil(count / 3)
     assert is_within_a_tenth(cluster.of_brokers(cluster.load.replicas))

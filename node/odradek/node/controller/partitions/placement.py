@@ -43,6 +43,7 @@ _PATTERN_LEADERS_MIN: Final = 12
 repeat them, which multiplies their unevenness."""
 _TOLERATED_PART: Final = 0.05
 _TOLERATED_REPLICAS: Final = 3
+_TOLERATED_REPLICAS_IF_OVERLAPPING: Final = 5
 _TOLERATED_LEADERS: Final = 2
 """How much more load in the cluster a broker may have than one that could relieve it, before a partition leaves the
 ring: this part of its load, or this number if that is more."""
@@ -269,7 +270,8 @@ class _ReplicaPlacer:
         if in_topic > (1 if self._can_adjoin else 2):
             return True
         held = self._cluster.replicas
-        return held[follower] - held[broker] > max(_TOLERATED_REPLICAS, held[follower] * _TOLERATED_PART)
+        tolerated = _TOLERATED_REPLICAS if self._can_adjoin else _TOLERATED_REPLICAS_IF_OVERLAPPING
+        return held[follower] - held[broker] > max(tolerated, held[follower] * _TOLERATED_PART)
 
     def _nearest_of_lightest(self, brokers: Sequence[int], leader: int) -> int:
         lightest = _least(brokers, self._topic.replicas.__getitem__)
