@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter, defaultdict
 from functools import partial
-from typing import Protocol
+from typing import Final, Protocol
 
 from odradek.common import slices
 from odradek.common.slices import Steps
@@ -27,6 +27,8 @@ from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.queues.dead_letters.dead_messages import NO_EXCHANGE, DeadLetterRound, DeadMessage
 from odradek.node.queues.service import QueueService
 from odradek.node.quotas.buckets import Quotas
+
+SHUTTING_DOWN: Final = "this node is shutting down"
 
 
 class ServedClient(Protocol):
@@ -65,6 +67,8 @@ class AmqpService:
         self.counts: Counter[str] = Counter()
         """Messages since the start: published, unroutable, failed and delivered."""
         self.random = shares.ports.random
+        self.is_closing = False
+        """Whether the node has begun to shut down, and so opens no further connection."""
         self._is_stopped = False
 
     async def publish_dead(
@@ -111,8 +115,9 @@ class AmqpService:
 
     async def close_clients(self) -> None:
         """Close all connections, and give their last writes and the return of their messages some time."""
+        self.is_closing = True
         for client in list(self.clients):
-            client.force_close("this node is shutting down")
+            client.force_close(SHUTTING_DOWN)
         await self.queues.drain()
 
     def stop(self) -> None:

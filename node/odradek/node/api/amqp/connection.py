@@ -15,6 +15,7 @@ from odradek.common.addresses import format_address
 from odradek.common.slices import run_if_long
 from odradek.common.version import VERSION
 from odradek.node.amqp.errors import AmqpError, ReplyCode, unavailable
+from odradek.node.amqp.service import SHUTTING_DOWN
 from odradek.node.amqp.topology import ClientTopology
 from odradek.node.api.amqp import frames
 from odradek.node.api.amqp.channel import AmqpChannel
@@ -229,6 +230,8 @@ class AmqpConnection(ClientLink):
             is_token_login=self._login.is_token,
         )
         await run_if_long(check_vhost(self.node, context, vhost))
+        if self.service.is_closing:  # else its consumers would be cancelled, as if their queues were deleted
+            raise unavailable(SHUTTING_DOWN)
         self.id = connection_id
         self.user = self._login.user
         self.topology, self.is_open = ClientTopology(self.service, context, vhost, self.id), True
