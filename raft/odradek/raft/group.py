@@ -183,7 +183,8 @@ class RaftGroup:
             asyncio.get_running_loop().call_soon(self._call_before_write)
 
     def _call_before_write(self) -> None:
-        propose, self._before_write = self._before_write, None
+        propose = self._before_write
+        self._before_write = None
         if propose is not None:
             propose()
 

@@ -97,7 +97,8 @@ class _Client(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         data = self._received + data
-        start, output = 0, []
+        start = 0
+        output = []
         while start + _FRAME_HEADER.size <= len(data):
             kind, _, size = _FRAME_HEADER.unpack_from(data, start)
             end = start + _FRAME_HEADER.size + size + len(_FRAME_END)

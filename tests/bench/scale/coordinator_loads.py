@@ -31,7 +31,7 @@ async def commits(rig: Rig) -> Span:
 
 
 async def commits_at_one_leader(rig: Rig) -> Span:
-    """The same with groups that all have one coordinator, so that the busiest process leads each commit."""
+    """Commits of groups that all have one coordinator, so that the busiest process leads each commit."""
     return await _run(rig, partial(_commit, leader=1), Meter(rig, warm_up=5_000, measured=50_000))
 
 

@@ -28,7 +28,7 @@ _ANSWER_S: Final = 1.5
 _OTHER_PROCESS_S: Final = 2.0
 """A client goes on without a process that takes longer."""
 _SKIPPED_S: Final = 5.0
-"""For so long nobody asks a process that hangs. Else it would hold up every client until it is fenced."""
+"""How long this process leaves out one that hangs, which would else hold up every client until it is fenced."""
 
 
 def count_repeat(repeats: dict[str, int], queue_key: str) -> int:
@@ -56,7 +56,7 @@ class HostClients:
         await self._queues.caught_up(queue)
 
     async def others_caught_up(self, queue: DeclaredQueueRecord) -> None:
-        """The same, but only for the clients of the other processes."""
+        """Wait until a queue has what the clients of the other processes have published and requeued so far."""
         if self._router.siblings:
             await self._ask_others(AwaitClientsRequest(queue_key=queue.key))
 
@@ -69,7 +69,7 @@ class HostClients:
             await self.own_cleaned_up()
 
     async def own_cleaned_up(self) -> None:
-        """The same, but only for the connections of this process."""
+        """Wait until this process's connections that have ended have no exclusive queues and no consumers."""
         if self.closing:
             await asyncio.wait(self.closing, timeout=_CLOSING_S)
 

@@ -63,4 +63,4 @@ class Result(Generic[R_co]):
 
 
 NOTHING: Final[Result[None]] = Result()
-"""The result without records and responses, for code that runs for each commit. Nobody may add to it."""
+"""The result without records and responses, for code that runs for each commit. Callers must not add to it."""

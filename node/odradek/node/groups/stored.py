@@ -252,7 +252,8 @@ def _put(
 ) -> None:
     """Store the offsets of some partitions of a commit's topic."""
     of_topic = group.to_change(topic.topic)
-    committed_ms, expires_ms = record.commit_timestamp_ms, record.expire_timestamp_ms
+    committed_ms = record.commit_timestamp_ms
+    expires_ms = record.expire_timestamp_ms
     for p in partitions:
         values = p.offset, p.leader_epoch, p.metadata, committed_ms, expires_ms, topic.topic_id
         # Twice as fast as the constructor.

@@ -44,7 +44,7 @@ _FEW: Final = 16
 _CHANCES: Final = 32
 """The most recently used files that one eviction skips. After a large write there are thousands."""
 _WATCH_S: Final = 0.25
-"""How often a disk with more than its assured files checks for a crowded process: gRPC tells nobody of a new socket."""
+"""How often a disk with more than its assured files checks for a crowded process: gRPC reports no new socket."""
 _MAX_VECTOR: Final = 1024
 """Buffers in one pwritev: IOV_MAX of Linux."""
 

@@ -67,7 +67,8 @@ class MemoryLog:
 
     def write(self):
         """End Raft's turn."""
-        propose, self._before_write = self._before_write, None
+        propose = self._before_write
+        self._before_write = None
         if propose:
             propose()
 

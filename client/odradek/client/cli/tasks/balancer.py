@@ -104,7 +104,8 @@ class _ExchangeGraph:
 
     def _offer(self, index: int) -> list[tuple[int, int]]:
         costs, pairs = self._choices[index].costs, list(self._exchanges(index))
-        version, scale = self._versions[index], len(self._locations)
+        version = self._versions[index]
+        scale = len(self._locations)
         for pair in pairs:
             old, new = pair
             # The 1 counts the edges of a path, and never outweighs a difference in cost.

@@ -139,7 +139,8 @@ class HostMetrics:
         return HostSums(self._node, self._others, self._silent_count)
 
     async def _ask(self) -> None:
-        node, router = self._node, self._node.router
+        node = self._node
+        router = node.router
         absent = absent_processes(node.config, node.image)
         asked = [one for one in self._other_ids if one not in absent]
         request = ReportTrafficRequest(wants_counts=True)

@@ -255,7 +255,8 @@ class CommitFastPath:
         """The topics and partitions in that response."""
 
     def __call__(self, frame: memoryview, correlation_id: int) -> Reply | None:
-        node, route = self._node, self._route
+        node = self._node
+        route = self._route
         if len(frame) > _FAST_BYTES_MAX:
             return None
         request: OffsetCommitRequest = self._decode(frame.tobytes(), route.body_at)[0]
@@ -302,7 +303,8 @@ class CommitFastPath:
         self, request: OffsetCommitRequest, image: MetadataImage
     ) -> tuple[list[OffsetToCommit], list[object]] | None:
         """Return the request's offsets, and its topics and partitions in order. None if it needs the handler."""
-        access, route = self._node.access, self._route
+        access = self._node.access
+        route = self._route
         if access.is_enabled and not access.fast_path_allows(route.api, route.context, request.group_id):
             return None
         offsets: list[OffsetToCommit] = []
@@ -360,7 +362,8 @@ def _success_body(request: OffsetCommitRequest, count: int, version: int) -> byt
 
 def _response_to(request: OffsetCommitRequest, errors: Sequence[ErrorCode]) -> OffsetCommitResponse:
     """Build the response to a request, given an error code for each of its partitions."""
-    response, error_codes = OffsetCommitResponse(), iter(errors)
+    response = OffsetCommitResponse()
+    error_codes = iter(errors)
     for asked in request.topics:
         topic = response.OffsetCommitResponseTopic(name=asked.name, topic_id=asked.topic_id)
         for at in asked.partitions:

@@ -35,7 +35,8 @@ class Side:
     """A connection with or without the fast path, and a group of each kind that only it commits to."""
 
     def __init__(self, kafka, name):
-        self.kafka, self.name = kafka, name
+        self.kafka = kafka
+        self.name = name
         self.mutes = 0
         self.members = {}
         self.handled = 0
