@@ -613,7 +613,9 @@ async def test_a_backlog_is_read_ahead_but_not_into_an_open_transaction(any_topi
     await publish(kafka, {})
     monkeypatch.setattr(PartitionLog, "read", lambda *given: reads.append(given) or read(*given))
     member = ShareMember(kafka)
-    assert [await member.offsets(1) for _ in range(20)] == [[offset] for offset in range(20)]
+    assert await member.offsets(1) == [0]
+    await asyncio.sleep(0.002)  # the leader judges only once a millisecond whether its reader is busy
+    assert [await member.offsets(1) for _ in range(19)] == [[offset] for offset in range(1, 20)]
     assert len(reads) < 10
     await kafka.ask("END_TXN", committed=False, **ids)
     assert await member.offsets() == [21]
