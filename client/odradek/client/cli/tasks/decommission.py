@@ -22,6 +22,7 @@ from odradek.client.cli.tasks.moves import (
     agree,
     carry_out,
     current_partitions,
+    decommission_arguments,
     elect_preferred,
     is_moving,
     look_at,
@@ -168,22 +169,13 @@ def _moves(survey: Survey, leaving: set[int]) -> ClusterTask:
         nodes = set().union(*blocked.values())
         raise exits.CommandError(
             f"{few(list(blocked))} cannot move while node {listed(nodes)} is down: start it, or if it is lost, run"
-            f" `odradek cluster decommission {' '.join(map(str, _with_lost(survey, leaving, nodes)))}`"
+            f" `odradek cluster decommission {decommission_arguments(survey, nodes, leaving)}`"
         )
     return ClusterTask(
         survey,
         plan,
         [one for one in survey.partitions if not leaving.isdisjoint(one.holders) and is_moving(one)],
     )
-
-
-def _with_lost(survey: Survey, leaving: set[int], lost: set[int]) -> list[int]:
-    """Return the nodes to name in a run that gets rid of lost ones. A run takes either hosts or further processes."""
-    further = {one.node_id: one.host for one in survey.brokers if one.host != one.node_id}
-    alive = {one.node_id for one in survey.brokers if one.is_alive}
-    if lost_hosts := {further.get(node, node) for node in lost} - alive:
-        return sorted(lost_hosts | leaving.difference(further))
-    return sorted(lost | leaving.intersection(further))
 
 
 def _steps(survey: Survey, leaving: set[int]) -> list[str]:

@@ -207,10 +207,11 @@ async def agree(options: argparse.Namespace, admin: Admin, task: ClusterTask) ->
         for one, new in task.plan.items()
         if set(new) != set(one.holders) and (down := set(new) - alive)
     }:
-        nodes = " ".join(map(str, sorted(set().union(*stuck.values()))))
+        lost = set().union(*stuck.values())
+        nodes = " ".join(map(str, sorted(lost)))
         raise exits.CommandError(
             f"{few(list(stuck))} cannot move while node {nodes} is down: start it, or if it is lost, run"
-            f" `odradek cluster decommission {nodes}` first"
+            f" `odradek cluster decommission {decommission_arguments(task.survey, lost, set())}` first"
         )
     if options.throttle is None:
         options.throttle = await usual_rate(admin, alive)
@@ -232,6 +233,18 @@ async def agree(options: argparse.Namespace, admin: Admin, task: ClusterTask) ->
             confirm(options, steps, "Go ahead?")
             await patiently(partial(_still_valid, admin, task.survey, task.moves))
     return not options.dry_run
+
+
+def decommission_arguments(survey: Survey, lost: set[int], leaving: set[int]) -> str:
+    """Return the ids with which `cluster decommission` gets rid of lost nodes, and if it can of those `leaving`. One
+    run takes either hosts or further processes."""
+    further = {one.node_id: one.host for one in survey.brokers if one.host != one.node_id}
+    alive = {one.node_id for one in survey.brokers if one.is_alive}
+    if lost_hosts := {further.get(node, node) for node in lost} - alive:
+        named = lost_hosts | leaving.difference(further)
+    else:
+        named = lost | leaving.intersection(further)
+    return " ".join(map(str, sorted(named)))
 
 
 async def find_shortages(admin: Admin, task: ClusterTask, part: float = 1) -> str:

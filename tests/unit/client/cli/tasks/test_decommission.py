@@ -4,8 +4,8 @@ import pytest
 
 from odradek.client.cli.exits import CommandError
 from odradek.client.cli.tasks import decommission
-from odradek.client.cli.tasks.moves import Survey
-from odradek.client.cli.tasks.planner import BrokerState, Placement
+from odradek.client.cli.tasks.moves import ClusterTask, Survey, agree
+from odradek.client.cli.tasks.planner import BrokerState, Placement, plan_replica_count
 
 BROKERS = [BrokerState(host + step, "", host) for host in (1, 2) for step in (0, 1000, 2000)]
 SURVEY = Survey(nodes={}, brokers=BROKERS, partitions=[], leaders={}, topic_ids={})
@@ -36,3 +36,14 @@ def test_the_advice_for_a_lost_node_names_either_hosts_or_processes(leaving, dow
     survey = SURVEY._replace(brokers=brokers, partitions=[partition])
     with pytest.raises(CommandError, match=f"`odradek cluster decommission {advice}`"):
         decommission._moves(survey, leaving)
+
+
+@pytest.mark.parametrize("followers", [[2, 1002], [2002]], ids=str)
+async def test_another_task_that_a_lost_host_blocks_advises_to_remove_that_host(followers):
+    brokers = [one._replace(is_alive=one.host != 2) for one in BROKERS]
+    brokers += [BrokerState(3, "", 3)]
+    partitions = [Placement("t", number, (1, node), (1, node), 0) for number, node in enumerate(followers)]
+    survey = SURVEY._replace(brokers=brokers, partitions=partitions, leaders=dict.fromkeys(partitions, 1))
+    task = ClusterTask(survey, plan_replica_count(brokers, partitions, "t", 3), [])
+    with pytest.raises(CommandError, match="`odradek cluster decommission 2` first"):
+        await agree(None, None, task)
