@@ -46,7 +46,7 @@ _TOLERATED_REPLICAS: Final = 3
 _TOLERATED_REPLICAS_IF_OVERLAPPING: Final = 5
 _TOLERATED_LEADERS: Final = 2
 """How much more load in the cluster a broker may have than one that could relieve it, before a partition leaves the
-ring: this part of its load, or this number if that is more."""
+ring: this part of its load, or this number if that is more. Loads differ more where a topic's lists overlap."""
 _ONE_ON_EACH_HOST: Final = "a host holds at most one replica of a partition while there are other hosts"
 
 
