@@ -6,6 +6,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from tests.support.in_process.cluster import Cluster
 from tests.support.processes.servers import HOST, free_port
 
+from odradek.node.api.kafka.handlers import metadata
 from odradek.node.cluster.lifecycle import BrokerLifecycle
 
 
@@ -26,3 +27,18 @@ async def test_an_admin_client_that_connects_to_the_first_broker_as_it_starts_is
         await starting
         await asyncio.to_thread(created.result, 10)
         assert cluster.members[1].node.image.topic("t")
+
+
+async def test_a_broker_lists_itself_while_every_broker_stays_fenced(monkeypatch):
+    accepts = asyncio.Event()
+    address = f"{HOST}:{free_port()}"
+    monkeypatch.setattr(BrokerLifecycle, "begin", lambda _: accepts.set())
+    monkeypatch.setattr(metadata, "_UNFENCING_S", 0.05)
+    async with Cluster("controller", "broker") as cluster:
+        await cluster.start([1], {})
+        cluster.launch(2, {"listeners": f"PLAINTEXT://{address}"})
+        await accepts.wait()
+        admin = AdminClient({"bootstrap.servers": address, "log_level": 0})
+        described = await asyncio.to_thread(admin.list_topics, "t", 10)
+        assert not cluster.members[1].node.image.live_brokers
+        assert list(described.brokers) == [2]

@@ -73,13 +73,7 @@ def _describe(
 ) -> Steps[MetadataResponse]:
     """Build the whole response from the present metadata image."""
     image = node.image
-    # Admin clients ask for no topics or for all, and then send requests to every broker in the list.
-    lost = node.lost_brokers.still_listed(context) if request.topics else ()
-    brokers = [
-        _Broker(node_id=one.broker_id, host=one.host, port=one.port, rack=one.rack)
-        for one in node.cluster.brokers(context, include_fenced=True)
-        if not one.fenced or one.broker_id in lost
-    ]
+    brokers = _list_brokers(node, context, request)
     controller_id = node.cluster.controller_id(avoids_own_host=node.service_state.may_be_replaced())
     topics = yield from _TopicDescriber(node, context, request, version).describe_asked()
     asks_operations = request.include_cluster_authorized_operations
@@ -90,6 +84,21 @@ def _describe(
         topics=topics,
         cluster_authorized_operations=Resource.CLUSTER.authorized_operations(asks_operations),
     )
+
+
+def _list_brokers(node: Node, context: RequestContext, request: MetadataRequest) -> list[_Broker]:
+    """List the unfenced brokers and those just lost. If there are none, a Kafka client is told this node.
+
+    On an empty list, librdkafka closes all its connections, and at times never opens one again
+    (https://github.com/confluentinc/librdkafka/issues/5301)."""
+    registered = node.cluster.brokers(context, include_fenced=True)
+    # Admin clients ask for no topics or for all, and then send requests to every broker in the list.
+    lost = node.lost_brokers.still_listed(context) if request.topics else ()
+    listed = [one for one in registered if not one.fenced or one.broker_id in lost]
+    is_kafka_client = context.connected_ms is not None
+    if is_kafka_client and not listed:
+        listed = [one for one in registered if one.broker_id == node.config.node_id]
+    return [_Broker(node_id=one.broker_id, host=one.host, port=one.port, rack=one.rack) for one in listed]
 
 
 class _TopicDescriber:
