@@ -40,6 +40,8 @@ def slowdown() -> float:
 class CoreSpeed:
     """Follows the speed of this machine."""
 
+    slice_clock = staticmethod(time.perf_counter)
+
     def __init__(self) -> None:
         self._samples = deque((_time_reference() for _ in range(3 * _SAMPLES)), _SAMPLES)
         self._factor = _REFERENCE_S / median(self._samples)
@@ -53,3 +55,19 @@ class CoreSpeed:
             self._samples.append(_time_reference())
             self._factor = _REFERENCE_S / median(self._samples)
         return cpu_s * self._factor
+
+
+class EvenSpeed:
+    """Gives every turn the same time, for tests.
+
+    With measured times, a pause of the machine would be a pause of a node, which can end its clients' connections."""
+
+    @staticmethod
+    def slice_clock() -> float:
+        return 0.0
+
+    def convert(self, cpu_s: float) -> float:
+        return _REFERENCE_S
+
+
+Speed = CoreSpeed | EvenSpeed

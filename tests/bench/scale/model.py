@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Coroutine, Mapping
 from typing import Any, TypeVar
 
-from tests.bench.scale.core_speed import CoreSpeed
+from tests.bench.scale.core_speed import Speed
 from tests.bench.scale.rig import SETTINGS, Reading, Shape, Work, wait_until_settled
 from tests.sim import cluster as sim_cluster
 from tests.sim.cluster import CLIENT_PORT, RAFT_PORT, Cluster, Node
@@ -99,7 +99,6 @@ def _remove_faults() -> None:
     """Use the limits of production, and a disk that keeps no second copy for power cuts."""
     sim_cluster.RAFT_LIMITS = {}
     sim_cluster.STORAGE_LIMITS = StorageLimits()
-    HostLoop.slice_clock = staticmethod(time.perf_counter)
     SimDisk.count = SimDisk.sync_node = SimDisk.sync_dir = lambda *_: None
     SimDisk._apply = lambda disk, _, change: change(disk._names)
     SimDisk.space = lambda *_: (1 << 40, 1 << 39)
@@ -108,7 +107,9 @@ def _remove_faults() -> None:
 class Model:
     """A `Rig` whose nodes start at the first call of `run`."""
 
-    def __init__(self, shape: Shape, settings: Mapping[str, str], scale: float, seed: int) -> None:
+    def __init__(
+        self, shape: Shape, settings: Mapping[str, str], scale: float, seed: int, speed: Speed
+    ) -> None:
         self.scale = scale
         self.seed = seed
         self._cpu_s: Counter[int] = Counter()
@@ -127,7 +128,7 @@ class Model:
         self.aws_addresses = [one.aws_listener for one in configs if _gets_aws_clients(one)]
 
         _remove_faults()
-        self._charge_turns()
+        self._charge_turns(speed)
         self._count_node_messages()
         for node in self._hosts.nodes:
             node.disk.health.sync_min_us = 300
@@ -153,9 +154,10 @@ class Model:
     def _on_node_failure(self, node: Node, reason: BaseException) -> None:
         self._world.scheduler.problems.append(f"{node} has ended: {reason!r}")
 
-    def _charge_turns(self) -> None:
+    def _charge_turns(self, speed: Speed) -> None:
         """After each turn of a node, freeze it for the time that the turn took."""
-        scheduler, speed = self._world.scheduler, CoreSpeed()
+        HostLoop.slice_clock = staticmethod(speed.slice_clock)
+        scheduler = self._world.scheduler
         take_turn = scheduler._turn
 
         def take_charged_turn(loop: HostLoop) -> None:
@@ -182,7 +184,9 @@ class Model:
         Pipe.write = count_and_write
 
 
-def run_load(shape: Shape, settings: Mapping[str, str], work: Work[T], scale: float, seed: int) -> T:
-    model = Model(shape, settings, scale, seed)
+def run_load(
+    shape: Shape, settings: Mapping[str, str], work: Work[T], scale: float, seed: int, speed: type[Speed]
+) -> T:
+    model = Model(shape, settings, scale, seed, speed())
     model.run(wait_until_settled(model))
     return model.run(work(model))

@@ -12,7 +12,7 @@ from tests.bench.scale.versions import Version
 from tests.bench.scale.write_load import small_writes
 from tests.support.places import ROOT
 
-SHORT_TURN = turns.Turn(Version(ROOT), settings={}, scale=0.02, seed=1)
+SHORT_TURN = turns.Turn(Version(ROOT), settings={}, scale=0.02, seed=1, speed=core_speed.EvenSpeed)
 LOADS = [load for scenario in tables.SCENARIOS for load in scenario.loads]
 
 

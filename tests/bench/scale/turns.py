@@ -8,6 +8,7 @@ from typing import NamedTuple, TypeVar
 
 from tests.bench import scenarios
 from tests.bench.scale import metadata_entry, model
+from tests.bench.scale.core_speed import CoreSpeed, Speed
 from tests.bench.scale.real import FOLDER, Real, new_cluster, running
 from tests.bench.scale.rig import Shape, Work, wait_until_settled
 from tests.bench.scale.topics import REPLICAS, Placement, create_topics, read_placement
@@ -28,10 +29,13 @@ class Turn(NamedTuple):
     settings: Mapping[str, str]
     scale: float
     seed: int
+    speed: type[Speed] = CoreSpeed
+    """What gives the turns of the model's nodes their time."""
 
 
 def in_model(shape: Shape, work: Work[T], turn: Turn) -> T:
-    return turn.version.call(partial(model.run_load, shape, turn.settings, work, turn.scale, turn.seed))
+    load = partial(model.run_load, shape, turn.settings, work, turn.scale, turn.seed, turn.speed)
+    return turn.version.call(load)
 
 
 def on_processes(shape: Shape, work: Work[T], turn: Turn) -> T:

@@ -47,10 +47,14 @@ class Version(OdradekFromFile):
             command,
             cwd=self._root,
             input=pickle.dumps(function),
-            stdout=subprocess.PIPE,
+            capture_output=True,
             timeout=_PATIENCE_S,
-            check=True,
         )
+        errors = done.stderr.decode(errors="replace")
+        sys.stderr.write(errors)
+        if done.returncode:
+            last_line = errors.rstrip().rpartition("\n")[2]
+            raise RuntimeError(f"the load has ended with status {done.returncode}: {last_line}")
         return pickle.loads(done.stdout)
 
 
