@@ -87,6 +87,13 @@ def error_of(code: int, what: str) -> TryAgainError | SourceRefusalError:
     return SourceRefusalError(text, exits.DENIED if "AUTHORIZATION" in name else exits.FAILED)
 
 
+def _has_live_broker(metadata: MetadataResponse) -> bool:
+    """Whether a listed broker is unfenced. While none is, an Odradek lists only itself, and names no controller."""
+    if len(metadata.brokers) == 1:
+        return metadata.controller_id >= 0
+    return bool(metadata.brokers)
+
+
 class KafkaSource:
     """The connections to the source, and its metadata as of the last `refresh`. Its methods raise CommandError."""
 
@@ -128,7 +135,7 @@ class KafkaSource:
                 found = await self._ask_at(
                     address, MetadataRequest(topics=None, allow_auto_topic_creation=False)
                 )
-                check(0 if found.brokers else ErrorCode.LEADER_NOT_AVAILABLE, "its metadata")
+                check(0 if _has_live_broker(found) else ErrorCode.LEADER_NOT_AVAILABLE, "its metadata")
                 break
             except TryAgainError as error:
                 failures.append(error)
