@@ -37,6 +37,8 @@ BEFORE_QUEUES = [
     pytest.param("f31506b", id="0.2.0", marks=pytest.mark.ci),
     pytest.param("a8be4a4b", id="format-8", marks=pytest.mark.long),
 ]
+#: Each node leads four partitions, and both others follow it. In the ring it would have one follower.
+SCATTERED = [[1, 2], [2, 3], [3, 1], [1, 3], [2, 1], [3, 2]] * 2
 
 
 @pytest.fixture
@@ -54,10 +56,9 @@ def cluster(commit, tmp_path):
 def upgrade(cluster, before_each):
     """Upgrade the nodes while a producer writes, and check that each of its records is there once, and that no
     partition has moved."""
-    cluster.create_topic("scattered", 12, 2)
+    create_scattered_topic(cluster, "scattered")
     topic = replicated_topic(cluster, PARTITIONS, {"min.insync.replicas": "2"})
     load = Load(cluster, topic, per_s=100, enable_idempotence=True)
-    before = replicas_of(cluster, "scattered")
     try:
         for node, server in cluster.nodes.items():
             before_each(node)
@@ -71,8 +72,15 @@ def upgrade(cluster, before_each):
     finally:
         load.abandon()
     assert_exactly_once_in_order(cluster, topic, load)
-    assert len({tuple(replicas) for replicas in before}) > 3, "a ring of three has three lists"
-    assert replicas_of(cluster, "scattered") == before
+    assert replicas_of(cluster, "scattered") == SCATTERED
+
+
+def create_scattered_topic(cluster, topic):
+    """Earlier releases place replicas at random, and sometimes in a ring by chance. So this names the replicas."""
+    admin = confluent.admin(cluster)
+    wanted = confluent.api.NewTopic(topic, len(SCATTERED), replica_assignment=SCATTERED)
+    admin.create_topics([wanted])[topic].result(60)
+    cluster.await_in_sync({topic: len(SCATTERED)}, 2)
 
 
 def replicas_of(cluster, topic):
@@ -172,11 +180,10 @@ def test_a_group_a_queue_and_open_transactions_continue_through_an_upgrade(capsy
 @pytest.mark.ci
 @pytest.mark.parametrize("commit", [RELEASES["0.5.0"]])
 def test_a_rebalance_puts_the_replicas_of_earlier_nodes_into_the_ring(capsys, cluster):
-    cluster.create_topic("orders", 12, 2)
+    create_scattered_topic(cluster, "orders")
     rebalance = ["cluster", "rebalance", "--yes", "-s", grpc_address(cluster)]
-    before = replicas_of(cluster, "orders")
     assert main([*rebalance, "--balance-only"]) == 0
-    assert replicas_of(cluster, "orders") == before
+    assert replicas_of(cluster, "orders") == SCATTERED
     assert "ring" not in capsys.readouterr().out
 
     assert main(rebalance) == 0
