@@ -57,9 +57,12 @@ async def test_a_broker_lists_itself_while_every_broker_stays_fenced(monkeypatch
         assert list(described.brokers) == [2]
 
 
-async def test_the_groups_of_a_fenced_broker_do_not_pass_for_all_groups(monkeypatch):
+@pytest.mark.parametrize("knows_the_broker", [False, True])
+async def test_the_groups_of_a_fenced_broker_do_not_pass_for_all_groups(monkeypatch, knows_the_broker):
     async with only_a_fenced_broker(monkeypatch) as address:
         admin = AdminClient({"bootstrap.servers": address, "log_level": 0})
+        if knows_the_broker:
+            await asyncio.to_thread(admin.list_topics, None, 10)
         listing = admin.list_consumer_groups(request_timeout=1)
         listed = await asyncio.to_thread(listing.result, 10)
         assert listed.errors

@@ -362,6 +362,9 @@ def list_groups(
     node: Node, context: RequestContext, request: ListGroupsRequest, version: int
 ) -> Steps[ListGroupsResponse]:
     """List the groups of the shards that this node leads. Filters ignore case."""
+    if not request.include_shards and not node.image.live_brokers:
+        # Metadata lists only this node now, so the client would take its groups for all groups.
+        return ListGroupsResponse(error_code=ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
     states = {state.strip().lower() for state in request.states_filter}
     kinds = {kind.strip().lower() for kind in request.types_filter}
     response = ListGroupsResponse()

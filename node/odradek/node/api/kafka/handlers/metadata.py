@@ -87,8 +87,8 @@ def _describe(
 
 
 def _list_brokers(node: Node, context: RequestContext, request: MetadataRequest) -> list[_Broker]:
-    """List the unfenced brokers and those just lost. If there are none, a Kafka client that asks for topics is told
-    this node.
+    """List the unfenced brokers and those just lost. If none is unfenced, a Kafka client that asks for topics is
+    told this node too.
 
     On topics without brokers, librdkafka closes all its connections, and at times never opens one again
     (https://github.com/confluentinc/librdkafka/issues/5301). It ignores a response that has neither. An admin client
@@ -96,11 +96,12 @@ def _list_brokers(node: Node, context: RequestContext, request: MetadataRequest)
     registered = node.cluster.brokers(context, include_fenced=True)
     # Admin clients ask for no topics or for all, and then send requests to every broker in the list.
     lost = node.lost_brokers.still_listed(context) if request.topics else ()
-    listed = [one for one in registered if not one.fenced or one.broker_id in lost]
+    listed_although_fenced = set(lost)
     is_kafka_client = context.connected_ms is not None
     asks_for_topics = request.topics is None or bool(request.topics)
-    if is_kafka_client and asks_for_topics and not listed:
-        listed = [one for one in registered if one.broker_id == node.config.node_id]
+    if is_kafka_client and asks_for_topics and all(one.fenced for one in registered):
+        listed_although_fenced.add(node.config.node_id)
+    listed = [one for one in registered if not one.fenced or one.broker_id in listed_although_fenced]
     return [_Broker(node_id=one.broker_id, host=one.host, port=one.port, rack=one.rack) for one in listed]
 
 

@@ -285,6 +285,9 @@ def list_transactions(
     node: Node, context: RequestContext, request: ListTransactionsRequest, version: int
 ) -> Steps[ListTransactionsResponse]:
     """List the transactional ids of the shards that this node leads."""
+    if not request.include_shards and not node.image.live_brokers:
+        # Metadata lists only this node now, so the client would take its transactions for all transactions.
+        return ListTransactionsResponse(error_code=ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
     text = request.transactional_id_pattern
     try:
         pattern = compile_pattern(text) if text else None

@@ -1,6 +1,8 @@
 import pytest
 from tests.unit.node.api.kafka.handlers.responses import NO_ID, NOT_ASKED, UNKNOWN_ID, error, pick
 
+from odradek.node.api.kafka.handlers import metadata
+
 
 def named(*names):
     return [{"name": name} for name in names]
@@ -103,6 +105,23 @@ async def test_replicas_are_offline_with_their_broker_their_listener_or_their_di
         [2],
         [],
     )
+
+
+async def test_a_node_lists_itself_beside_a_lost_broker_while_both_are_fenced(kafka, monkeypatch):
+    monkeypatch.setattr(metadata, "_UNFENCING_S", 0)
+    monkeypatch.setattr(kafka.node.lost_brokers, "still_listed", lambda _: [2])
+    for broker_id in (2, 1):
+        await kafka.register(broker_id, fenced=True)
+    response = await kafka.ask("METADATA", 13, {"connected_ms": 0}, topics=named("__consumer_offsets"))
+    assert pick(response.brokers, "node_id") == [1, 2]
+
+
+@pytest.mark.parametrize("api", ["LIST_GROUPS", "LIST_TRANSACTIONS"])
+async def test_a_node_that_passes_for_the_only_broker_gives_no_part_of_a_listing(kafka, api):
+    assert error(await kafka.ask(api)) == "NONE"
+    await kafka.register(1, fenced=True)
+    assert error(await kafka.ask(api)) == "COORDINATOR_LOAD_IN_PROGRESS"
+    assert error(await kafka.ask(api, include_shards=True)) == "NONE"
 
 
 async def test_cached_partitions_follow_their_topic_and_go_with_it(kafka):
