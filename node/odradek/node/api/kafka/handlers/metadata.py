@@ -31,6 +31,7 @@ from odradek.proto.kafka.messages.metadata import (
 from odradek.proto.kafka.schema import ZERO_UUID
 
 _UNFENCING_S: Final = 3.0
+_RECHECK_S: Final = 0.25
 _Broker = MetadataResponse.MetadataResponseBroker
 _Topic = MetadataResponse.MetadataResponseTopic
 
@@ -59,12 +60,17 @@ def metadata(
 async def _when_unfenced(
     node: Node, context: RequestContext, request: MetadataRequest, version: int
 ) -> MetadataResponse:
-    """Hold the response of a cluster's first broker. Told of no broker, librdkafka's admin client never asks again."""
+    """Hold the response for a moment while every broker is fenced. A Kafka client that would be told no broker waits
+    until one is unfenced, because librdkafka's admin client would not ask again for minutes."""
     assert node.lifecycle is not None
     with suppress(TimeoutError):
         async with asyncio.timeout(_UNFENCING_S):
             await node.lifecycle.serving()
             await node.current()
+    if context.is_of_kafka_client and not _list_brokers(node, context, request):
+        # This polls, because no event reports a close while the connection does not read.
+        while context.is_waiting() and not node.image.live_brokers:  # noqa: ASYNC110
+            await asyncio.sleep(_RECHECK_S)
     return await run(_describe(node, context, request, version))
 
 
@@ -91,8 +97,8 @@ def _list_brokers(node: Node, context: RequestContext, request: MetadataRequest)
     told this node too.
 
     On topics without brokers, librdkafka closes all its connections, and at times never opens one again
-    (https://github.com/confluentinc/librdkafka/issues/5301). It ignores a response that has neither. An admin client
-    that asks only for the brokers would take this node's groups for all groups."""
+    (https://github.com/confluentinc/librdkafka/issues/5301). An admin client that asks only for the brokers would
+    keep the list of one node after the recovery, and take that node's groups for all groups."""
     registered = node.cluster.brokers(context, include_fenced=True)
     # Admin clients ask for no topics or for all, and then send requests to every broker in the list.
     lost = node.lost_brokers.still_listed(context) if request.topics else ()
