@@ -341,10 +341,14 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
     # Asks for `LeaderRunId` and `CompactionId`, which `PartitionSnapshot` in backup_service.proto explains.
     "ListOffsetsRequest": [
         {"name": "IncludeIds", "type": "bool", "versions": "6+", "taggedVersions": "6+", "tag": 10_000},
+        # A follower asks for `Producers`, with the local start offset.
+        {"name": "IncludeProducers", "type": "bool", "versions": "6+", "taggedVersions": "6+", "tag": 10_001},
     ],
     "ListOffsetsResponse.ListOffsetsPartitionResponse": [
         {"name": "LeaderRunId", "type": "int64", "versions": "6+", "taggedVersions": "6+", "tag": 10_000},
         {"name": "CompactionId", "type": "int64", "versions": "6+", "taggedVersions": "6+", "tag": 10_001},
+        # For a topic with tiered storage: a producer snapshot as of the offset.
+        {"name": "Producers", "type": "bytes", "versions": "6+", "taggedVersions": "6+", "tag": 10_002},
     ],
     "FetchRequest": [
         # Asks for `AbortedTransactions` at any isolation level, and for `OpenTransactions`.

@@ -51,6 +51,7 @@ class Place:
     eligible_leader_replicas: tuple[int, ...] = ()
     directories: tuple[bytes, ...] = ()
     adding_replicas: tuple[int, ...] = ()
+    opening_epoch: int = 0
 
     needed_in_sync = PartitionImage.needed_in_sync
 

@@ -126,6 +126,8 @@ ROWS = [
     Row("FETCH", READ_T, FETCH),
     Row("FETCH", NODE, FETCH | {"replica_id": 2, "replica_state": {"replica_id": 2}}, error="TOPIC"),
     Row("LIST_OFFSETS", "DESCRIBE TOPIC t", {"replica_id": -1, "topics": topics(timestamp=-1)}),
+    Row("LIST_OFFSETS", NODE, {"replica_id": 2, "include_producers": True, "topics": topics(timestamp=-4)},
+        range(8, 99)),
     Row("OFFSET_FOR_LEADER_EPOCH", "DESCRIBE TOPIC t", {"topics": topics(name="topic", index="partition")}),
     Row("DELETE_RECORDS", "DELETE TOPIC t", {"topics": topics()}),
     Row("SHARE_FETCH", f"{READ_G}, {READ_T}", SHARED | {"max_records": 1}),

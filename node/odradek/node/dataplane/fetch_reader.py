@@ -220,6 +220,8 @@ class FetchReader:
                 return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE)
             if epoch < last_epoch or end_offset < offset:
                 return PartitionRead(asked, _NONE, _offsets(partition), diverging=(epoch, end_offset))
+            if not is_consumer and partition.may_diverge_before_start(fetch.replica_id, offset, last_epoch):
+                return PartitionRead(asked, _NONE, _offsets(partition), diverging=(epoch, offset))
         if log.log_end_offset >= offset >= log.offsets.log_start:
             return None
         if offset > log.log_end_offset and is_consumer and not self._replicas.is_lease_held:

@@ -113,6 +113,18 @@ class LocalPartition:
                 return None
         return point.sent_by(replica.node_id)
 
+    def may_diverge_before_start(self, follower_id: int, fetch_offset: int, last_epoch: int) -> bool:
+        """Whether a follower's log ends where this tiered log begins, and may have other records before that.
+
+        No epoch before the start is known here. An electable follower has all committed records, so it agrees."""
+        log = self.log
+        if not log.config.remote_storage_enable or not 0 < fetch_offset == log.offsets.log_start:
+            return False
+        image = self.image
+        if image is not None and follower_id in (*image.isr, *image.eligible_leader_replicas):
+            return False
+        return last_epoch != log.epoch_at(fetch_offset) and not self.replica.is_maximal_member(follower_id)
+
     def end_of_epoch(self, epoch: int) -> tuple[int, int]:
         """(epoch, end offset) of the largest leader epoch that is not above `epoch`; (-1, -1) when unknown.
 

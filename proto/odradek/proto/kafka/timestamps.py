@@ -6,3 +6,4 @@ from typing import Final
 
 LATEST: Final = -1
 EARLIEST: Final = -2
+EARLIEST_LOCAL: Final = -4

@@ -18,10 +18,15 @@ from odradek.proto.kafka.record_batch import (
 )
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.directory.log_dir import LogDirectory
-from odradek.storage.disk.port import MissingFileError
+from odradek.storage.disk.port import Disk, MissingFileError
 from odradek.storage.limits import StorageLimits
 from odradek.storage.producers.producer_batches import ProducerBatches, producer_id_of
-from odradek.storage.producers.producer_entry import NO_COORDINATOR_EPOCH, decode_trailer
+from odradek.storage.producers.producer_entry import (
+    NO_COORDINATOR_EPOCH,
+    CorruptSnapshot,
+    decode_snapshot,
+    decode_trailer,
+)
 from odradek.storage.producers.producer_state import ProducerState
 from odradek.storage.producers.txn_index import TxnIndex
 from odradek.storage.segment.segment import Segment, segment_name
@@ -72,6 +77,15 @@ def load_producers(
         yield from _apply(scanned, producers, aborts)
     producers.advance_log_start_offset(log_start_offset)
     return producers, aborts
+
+
+def has_good_snapshot(disk: Disk, path: str, offset: int) -> bool:
+    """Whether the log in the folder `path` has an intact producer snapshot at `offset`. Raises DiskError."""
+    try:
+        data = disk.read(f"{path}/{segment_name(offset)}.snapshot")
+    except MissingFileError:
+        return False
+    return not isinstance(decode_snapshot(data), CorruptSnapshot)
 
 
 def _replay(

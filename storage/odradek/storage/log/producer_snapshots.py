@@ -1,7 +1,8 @@
 """Writes a loaded log's producer snapshots and transaction index, and restores both after truncation or loss.
 
 Invariant: every closed segment has a snapshot as of its end, named by the next segment's base offset, and at most one
-more lies inside the active segment. Compaction removes all snapshots before the end of what it has cleaned.
+more lies inside the active segment. Compaction removes all snapshots before the end of what it has cleaned. The
+snapshot at the first segment's base offset is the only trace of the producers whose batches have left the disk.
 
 Source: Kafka's ProducerStateManager.
 """
@@ -15,7 +16,9 @@ from typing import Final
 from odradek.common.slices import Steps
 from odradek.proto.kafka.record_batch import BatchHeader
 from odradek.proto.kafka.schema import Buffer
-from odradek.storage.disk.port import DiskError, DiskFullError
+from odradek.storage.directory.checkpoints import PARTITION_METADATA
+from odradek.storage.disk.flusher import PathSync
+from odradek.storage.disk.port import DiskError, DiskFullError, write_file
 from odradek.storage.log.damage import end_of_whole_batches
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.producer_replay import Replayed, load_producers, parse_marker
@@ -135,12 +138,15 @@ class StoredProducers:
         """Whether enough was appended since the last snapshot to write another."""
         return self.unsaved_bytes >= SNAPSHOT_BYTES
 
-    def save(self) -> None:
-        """Write a snapshot as of the log end. Raises DiskError."""
+    def save(self, *, all_batches: bool = False) -> None:
+        """Write a snapshot as of the log end, with `all_batches` for tiered storage. Raises DiskError."""
         local = self._local
         end = local.end_offset
         old = self.offset
-        local.write_file(f"{segment_name(end)}.snapshot", self.state.snapshot(self.aborts.summary()))
+        if old == end == local.segments[0].base_offset:
+            return  # a power cut can tear a replaced file, and no batches could rebuild this one
+        snapshot = self.state.snapshot(self.aborts.summary(), all_batches=all_batches)
+        local.write_file(f"{segment_name(end)}.snapshot", snapshot)
         if self.aborts.runs and self.aborts.runs[-1].last_marker >= old:
             local.sync_file(f"{segment_name(local.active.base_offset)}{SUFFIX}")  # spares a rebuild
         self.unsaved_bytes = 0
@@ -166,6 +172,49 @@ class StoredProducers:
         segments = local.segments.all()[: local.segments.number_of(offset) + 1]
         start = local.offsets.log_start
         return (yield from load_producers(local.log_dir, local.path, segments, snapshots, start, offset))
+
+    def snapshot_at(self, offset: int) -> Steps[bytes]:
+        """Return a snapshot of the state before the batch that holds `offset`. Raises DiskError.
+
+        It has the transactions that were open there, and no index of the aborted ones."""
+        segments = self._local.segments
+        segments.use(segments[segments.number_of(offset)])
+        replayed = yield from self.replay_to(offset)
+        state = self.state if replayed is None else replayed[0]
+        return state.snapshot(all_batches=True)
+
+    def store_ahead(self, offset: int, snapshot: bytes) -> Steps[None]:
+        """Durably store the snapshot with which the log is about to start over at `offset`. Raises DiskError.
+
+        A load uses it only if the log has got there, so a crash leaves either the old log or the new one with it."""
+        local = self._local
+        disk = local.log_dir.disk
+        path = f"{local.path}/{segment_name(offset)}.snapshot"
+        local.create_directory()
+        write_file(disk, f"{path}.tmp", snapshot)
+        yield from local.log_dir.syncs.sync(
+            PathSync(disk, f"{path}.tmp"), PathSync(disk, f"{local.path}/{PARTITION_METADATA}")
+        )
+        disk.rename(f"{path}.tmp", path)
+        yield from local.log_dir.sync_folder(local.path)
+
+    def discard_ahead(self, offset: int) -> Steps[None]:
+        """Remove the file of `store_ahead` if the log has not started over with it. Raises DiskError."""
+        local = self._local
+        if offset not in self._snapshots and local.has_directory:
+            local.remove_snapshots([offset])
+            yield from local.log_dir.sync_folder(local.path)
+
+    def on_started_over(self, snapshot: bytes) -> None:
+        """After the log was emptied, adopt the snapshot of `store_ahead`, and remove all others. Raises DiskError."""
+        end = self._local.end_offset
+        if end in self._snapshots:
+            self._snapshots.remove(end)
+        self.on_truncated(None, fully=True)
+        damage = self.state.load_snapshot(snapshot)
+        assert damage is None, f"{self._local.path} starts over with a bad snapshot: {damage}"
+        self.state.advance_log_start_offset(end)
+        self._snapshots.append(end)
 
     def on_truncated(self, replayed: Replayed | None, *, fully: bool) -> None:
         """After a truncation, remove later snapshots and adopt the result of `replay_to`. Raises DiskError.

@@ -21,7 +21,7 @@ from __future__ import annotations
 import logging
 import re
 import sys
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from contextlib import suppress
@@ -50,8 +50,9 @@ from odradek.storage.log.cleaner_checkpoint import (
 )
 from odradek.storage.log.damage import find_bit_rot, find_gaps, scan_checked
 from odradek.storage.log.leader_epoch_cache import CorruptCheckpoint, LeaderEpochCache, decode
-from odradek.storage.log.producer_replay import load_producers
+from odradek.storage.log.producer_replay import has_good_snapshot, load_producers
 from odradek.storage.log.purge_point import PURGE_POINT, PurgePoint, read_purge_point
+from odradek.storage.log_config import LogConfig
 from odradek.storage.producers.producer_batches import ProducerBatches
 from odradek.storage.producers.producer_state import ProducerState
 from odradek.storage.producers.txn_index import TxnIndex
@@ -111,7 +112,7 @@ def load_log(
     log_dir: LogDirectory,
     name: str,
     topic_id: bytes,
-    interval: int,
+    config: LogConfig,
     now_ms: int,
     *,
     is_repairing: bool = False,
@@ -120,41 +121,61 @@ def load_log(
 
     With `is_repairing` the log is truncated at its first corrupt batch, where the caller has put the recovery point.
     """
-    path = f"{log_dir.path}/{name}"
     is_missing = name in log_dir.lost_names
     listing = yield from _list(log_dir, name, topic_id)
-    start = log_dir.log_start_offsets.get(name, 0)
     if listing is None or not listing.bases:
-        log_dir.last_stop.clean_names.discard(name)
-        log_dir.last_stop.synced_names.discard(name)
-        end = start if listing is None else max(start, log_dir.recovery_points.get(name, 0))
-        is_damaged = name in log_dir.lost_names or end > start
-        if is_missing or end > start:
-            log.error(
-                "%s: the files from offset %d on are missing; the log continues at offset %d",
-                path,
-                start,
-                end,
-            )
-        for offset in listing.snapshots if listing else ():
-            log_dir.disk.remove(f"{path}/{segment_name(offset)}.snapshot")
-        if listing is not None and after_cut(log_dir.disk, path, listing.cleaned, 0) != listing.cleaned:
-            yield from log_dir.sync_folder(path)
-        segment = Segment.create(log_dir.disk, path, end, now_ms)
-        segments = Segments(log_dir.disk, path, [segment])
-        epochs, producers, damaged_offset = LeaderEpochCache(), ProducerState(), start if is_damaged else -1
-        aborts, is_new = TxnIndex(log_dir.disk, path), listing is None
-        return LoadedLog(
-            segments, epochs, producers, aborts, start, True, [], is_new, 0, damaged_offset=damaged_offset
-        )
-    loader = _Loader(log_dir, name, listing, interval, now_ms, is_repairing=is_repairing)
+        return (yield from _without_segments(log_dir, name, listing, config, now_ms, is_missing=is_missing))
+    loader = _Loader(log_dir, name, listing, config, now_ms, is_repairing=is_repairing)
     if name in log_dir.last_stop.clean_names:  # a stop during the load must not count as a loss of records
         log_dir.last_stop.clean_names.remove(name)
         log_dir.last_stop.synced_names.add(name)
-    loaded = yield from loader.load(start)
+    loaded = yield from loader.load(log_dir.log_start_offsets.get(name, 0))
     log_dir.last_stop.synced_names.discard(name)
     log_dir.last_stop.suspects.discard(name)
     return loaded
+
+
+def _without_segments(
+    log_dir: LogDirectory,
+    name: str,
+    listing: _Listing | None,
+    config: LogConfig,
+    now_ms: int,
+    *,
+    is_missing: bool,
+) -> Steps[LoadedLog]:
+    """Return the empty log that continues where the checkpoints say. `is_missing`: its folder was lost before."""
+    path = f"{log_dir.path}/{name}"
+    start = log_dir.log_start_offsets.get(name, 0)
+    log_dir.last_stop.clean_names.discard(name)
+    log_dir.last_stop.synced_names.discard(name)
+    end = start if listing is None else max(start, log_dir.recovery_points.get(name, 0))
+    is_damaged = name in log_dir.lost_names or end > start
+    if is_missing or end > start:
+        log.error(
+            "%s: the files from offset %d on are missing; the log continues at offset %d",
+            path,
+            start,
+            end,
+        )
+    snapshots = []
+    if config.remote_storage_enable and end == start > 0:  # it was starting over, and needs its producers
+        if has_good_snapshot(log_dir.disk, path, start):
+            snapshots.append(start)
+        else:
+            is_damaged = True
+    for offset in listing.snapshots if listing else ():
+        if offset not in snapshots:
+            log_dir.disk.remove(f"{path}/{segment_name(offset)}.snapshot")
+    if listing is not None and after_cut(log_dir.disk, path, listing.cleaned, 0) != listing.cleaned:
+        yield from log_dir.sync_folder(path)
+    segment = Segment.create(log_dir.disk, path, end, now_ms)
+    segments = Segments(log_dir.disk, path, [segment])
+    producers, aborts = yield from load_producers(log_dir, path, [segment], snapshots, start)
+    epochs, damaged_offset, is_new = LeaderEpochCache(), start if is_damaged else -1, listing is None
+    return LoadedLog(
+        segments, epochs, producers, aborts, start, True, snapshots, is_new, 0, damaged_offset=damaged_offset
+    )
 
 
 def _list(log_dir: LogDirectory, name: str, topic_id: bytes) -> Steps[_Listing | None]:
@@ -246,7 +267,7 @@ class _Loader:
         log_dir: LogDirectory,
         name: str,
         listing: _Listing,
-        interval: int,
+        config: LogConfig,
         now_ms: int,
         *,
         is_repairing: bool,
@@ -255,7 +276,8 @@ class _Loader:
         self._disk: Disk = log_dir.disk
         self._path = f"{log_dir.path}/{name}"
         self._listing = listing
-        self._interval = interval
+        self._interval = config.index_interval_bytes
+        self._is_tiered = config.remote_storage_enable
         self._now_ms = now_ms
         self._clean = name in log_dir.last_stop.clean_names
         self._is_suspect = name in log_dir.last_stop.suspects
@@ -290,9 +312,13 @@ class _Loader:
         end = self._segments[-1].next_offset
         start = min(log_start_offset, end)
         self._epochs.truncate_from_end(end)
+        if self._is_tiered and bases[0] == end:  # the file may be from before the log started over
+            self._epochs.clear()
         if not (yield from self._are_epochs_right(file, start, end)):
             yield from self._rebuild_epochs(file)
         snapshots = self._usable_snapshots(end)
+        if self._is_tiered and not self._clean:
+            yield from self._restore_snapshots(snapshots)
         scanned = None if self._damages else self._producer_batches
         producers, aborts = yield from load_producers(
             self._log_dir, self._path, self._segments, snapshots, start, scanned=scanned
@@ -580,6 +606,26 @@ class _Loader:
             start = max([first.base_offset, *self._listing.snapshots[-1:]])
             batches = self._producer_batches = ProducerBatches(segment, start)
         batches.add(chunk)
+
+    def _restore_snapshots(self, snapshots: list[int]) -> Steps[None]:
+        """Write again the snapshots between segments that a crash has torn or lost, and add them to `snapshots`.
+
+        Each is the only trace of the earlier producers once the segments before it have left the disk."""
+        for number, segment in enumerate(self._segments[1:], 1):
+            base = segment.base_offset
+            if base < self._recovery_point or has_good_snapshot(self._disk, self._path, base):
+                continue
+            earlier = snapshots[: bisect_left(snapshots, base)]
+            producers, aborts = yield from load_producers(
+                self._log_dir, self._path, self._segments[:number], earlier, self._segments[0].base_offset
+            )
+            file = f"{self._path}/{segment_name(base)}.snapshot"
+            snapshot = producers.snapshot(aborts.summary(), all_batches=True)
+            with suppress(DiskFullError):  # the log must load, or retention could free no space
+                replace_file(self._disk, file, snapshot, sync=False)
+                snapshots[:] = sorted({*snapshots, base})
+                yield from self._sync(file)
+                yield from self._sync(self._path)
 
     def _usable_snapshots(self, end: int) -> list[int]:
         snapshots = list(self._listing.snapshots)

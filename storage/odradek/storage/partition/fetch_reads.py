@@ -1,9 +1,10 @@
-"""Helpers for Fetch: reads for consumers, the list of aborted transactions, and a check for corrupt batches."""
+"""Helpers for Fetch: reads for consumers, aborted transactions, a check for corrupt batches, and a copy's producers."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
+from odradek.common.slices import Steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.port import DiskError
@@ -63,3 +64,18 @@ def check_refused(log: PartitionLog, offset: int) -> None:
             if known >= 0 and (epoch > known or (is_first and epoch < known)):
                 local.note_loss(header.base_offset)
                 return
+
+
+def producers_at_start(log: PartitionLog) -> Steps[bytes | ErrorCode]:
+    """Return a producer snapshot as of the log start offset, for a follower that begins its copy there.
+
+    The offset is the one at the first step. If segments are dropped meanwhile, the result is OFFSET_NOT_AVAILABLE."""
+    local = log.load()
+    if local is None:
+        return ErrorCode.KAFKA_STORAGE_ERROR
+    start = log.offsets.log_start
+    try:
+        snapshot = yield from local.unless_changed(log.producers.snapshot_at(start), None)
+    except DiskError as error:
+        return local.on_unreadable(start, error)
+    return ErrorCode.OFFSET_NOT_AVAILABLE if snapshot is None else snapshot

@@ -290,10 +290,9 @@ class PartitionLog:
 
     def _load(self, now_ms: int, *, is_repairing: bool = False) -> Steps[None]:
         log_dir = self.log_dir
-        interval = self.config.index_interval_bytes
         try:
             found = yield from load_log(
-                log_dir, self.name, self.topic_id, interval, now_ms, is_repairing=is_repairing
+                log_dir, self.name, self.topic_id, self.config, now_ms, is_repairing=is_repairing
             )
             local = LocalLog(log_dir, found, self.topic_id, self.offsets, self.config.is_compacted)
             is_saved = found.epochs_are_saved
@@ -693,7 +692,7 @@ class PartitionLog:
         if local.active.size:
             local.finish_active()
             finish(local.meet_prerequisites())
-            self.producers.save()
+            self.producers.save(all_batches=self.config.remote_storage_enable)
             local.begin_segment(now_ms, bulk)
         local.is_sealed = False
 

@@ -31,7 +31,7 @@ def checkpoint(log: PartitionLog, *, with_snapshot: bool = False) -> None:
         log.epochs.save(local)
         local.active.write_indexes()
         if with_snapshot or log.producers.is_due:
-            log.producers.save()
+            log.producers.save(all_batches=log.config.remote_storage_enable)
 
 
 def record_offsets(log: PartitionLog, recovery_point: int) -> None:
@@ -57,7 +57,7 @@ def close(log: PartitionLog, *, submit: bool = True, clean: bool = True) -> None
     try:
         if clean and is_changed(log):
             local.finish_active()
-            log.producers.save()
+            log.producers.save(all_batches=log.config.remote_storage_enable)
             log.epochs.save(local, durable=True)
     finally:
         local.close(submit=submit)

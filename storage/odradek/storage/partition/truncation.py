@@ -7,6 +7,9 @@
 
 So the log is consistent at each `yield`, and the caller may close the generator there, as when its replica becomes the
 leader. It must do so before the next append. Whole segments go first, a few with each cut.
+
+A log with tiered storage must know the producers of the records before its start. So it starts over either with a
+producer snapshot from the leader, or at offset 0 (`restart_offset`), from where a follower asks for one.
 """
 
 from __future__ import annotations
@@ -35,9 +38,20 @@ def truncate(log: PartitionLog, offset: int, on_cut: OnCut = lambda: None) -> St
     return _run(log, on_cut, lambda work: work.truncate(offset))
 
 
-def start_over(log: PartitionLog, offset: int, on_cut: OnCut = lambda: None) -> Steps[ErrorCode]:
-    """Drop all records and continue at `offset`, as a follower does whose log ends before the leader's starts."""
-    return _run(log, on_cut, lambda work: work.start_over(offset))
+def start_over(
+    log: PartitionLog, offset: int, on_cut: OnCut = lambda: None, producers: bytes = b""
+) -> Steps[ErrorCode]:
+    """Drop all records and continue at `offset`, as a follower does whose log ends before the leader's starts.
+
+    `producers` is a producer snapshot as of that offset. Without one, all producers are forgotten."""
+    if not producers:
+        return _run(log, on_cut, lambda work: work.start_over(offset))
+    return _run(log, on_cut, lambda work: work.start_over_with(offset, producers))
+
+
+def restart_offset(log: PartitionLog, offset: int) -> int:
+    """Return where a follower's log goes on that must be emptied at `offset`, and has no producer snapshot for it."""
+    return 0 if log.config.remote_storage_enable else offset
 
 
 def repair(log: PartitionLog, on_cut: OnCut = lambda: None) -> Steps[bool]:
@@ -46,8 +60,9 @@ def repair(log: PartitionLog, on_cut: OnCut = lambda: None) -> Steps[bool]:
     if log.is_blank or (local := (yield from log.load_steps())) is None or local.damaged_offset < 0:
         return False
     end = local.damaged_offset
-    if end < local.segments[0].base_offset:
-        return not (yield from start_over(log, end, on_cut))
+    first = local.segments[0].base_offset
+    if end < first or (end == first and log.config.remote_storage_enable):  # its snapshot may be lost too
+        return not (yield from start_over(log, restart_offset(log, end), on_cut))
     if (yield from _run(log, on_cut, lambda work: work.prepare(end, end))):
         return False
     log.log_dir.last_stop.is_synced &= not local.needs_flush
@@ -98,18 +113,31 @@ class _Truncation:
         segments = self._local.segments
         if offset >= local.end_offset:
             return
+        is_tiered = self._log.config.remote_storage_enable
+        if is_tiered and offset < max(local.offsets.log_start, segments[0].base_offset):
+            yield from self.start_over(0)
+            return
         yield from self.prepare(offset, segments.base_of(offset))
         kept = segments.number_of(max(offset, local.offsets.log_start)) + 1
         # If a power cut brought later segments back behind a shortened one, the log would count as damaged.
         while len(segments) > kept and local.damaged_offset < 0:
             end = segments[max(kept, len(segments) - _SEGMENTS_PER_CUT)].base_offset
             yield from self._shorten(end, local.drop_segments_from)
-        if offset <= local.offsets.log_start:
+        if offset <= local.offsets.log_start and not is_tiered:
             yield from self._empty(offset)
         else:
             yield from self._shorten(offset, local.truncate_to)
 
-    def start_over(self, offset: int) -> Steps[None]:
+    def start_over_with(self, offset: int, producers: bytes) -> Steps[None]:
+        stored = self._log.producers
+        try:
+            yield from stored.store_ahead(offset, producers)
+            yield from self.start_over(offset, producers)
+        finally:
+            if self._local.segments[0].base_offset != offset:  # the old log goes on, and may pass that offset
+                self._local.require(partial(stored.discard_ahead, offset))
+
+    def start_over(self, offset: int, producers: bytes = b"") -> Steps[None]:
         log = self._log
         local = self._local
         yield from self.prepare(offset, local.segments.base_of(offset))
@@ -121,14 +149,14 @@ class _Truncation:
                 yield from log.log_dir.log_start_offsets.write()
             while drop_oldest(log, local, start, 0):
                 yield
-        yield from self._empty(offset)
+        yield from self._empty(offset, producers)
 
     def _shorten(self, offset: int, cut: Callable[[int], None]) -> Steps[None]:
         replayed = yield from self._log.producers.replay_to(offset)
         self._cut(partial(cut, offset), replayed)
         yield from self._local.meet_prerequisites()
 
-    def _empty(self, offset: int) -> Steps[None]:
+    def _empty(self, offset: int, producers: bytes = b"") -> Steps[None]:
         local = self._local
         starts = self._local.log_dir.log_start_offsets
         had_directory = local.has_directory
@@ -139,14 +167,21 @@ class _Truncation:
                 starts[local.name] = offset
                 with suppress(DiskFullError):  # the truncation will free space
                     yield from starts.write()
-            self._cut(partial(local.truncate_fully_to, offset), None, fully=True)
+            self._cut(partial(local.truncate_fully_to, offset), None, fully=True, producers=producers)
         finally:
             if not self._log.is_offline:
                 local.require_true_start()
         with suppress(DiskFullError):
             yield from local.meet_prerequisites()
 
-    def _cut(self, cut: Callable[[], None], replayed: Replayed | None, *, fully: bool = False) -> None:
+    def _cut(
+        self,
+        cut: Callable[[], None],
+        replayed: Replayed | None,
+        *,
+        fully: bool = False,
+        producers: bytes = b"",
+    ) -> None:
         log = self._log
         local = self._local
         try:
@@ -157,7 +192,10 @@ class _Truncation:
             if fully or local.offsets.log_start > end:
                 log.set_start(local, end)
             log.epochs.truncate_from_end(local, end)
-            log.producers.on_truncated(replayed, fully=fully)
+            if producers:
+                log.producers.on_started_over(producers)
+            else:
+                log.producers.on_truncated(replayed, fully=fully)
         except DiskError:
             # A crash can leave a half-done cut too, so let the next use recover from the files, and sync them.
             log.unload()

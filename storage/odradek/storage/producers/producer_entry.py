@@ -4,7 +4,8 @@ Invariant: an entry has the producer's last 5 batches, all of one epoch.
 
 Source: ProducerStateEntry of Kafka 4.3, and its ProducerSnapshot (version 1): int16 version, uint32 CRC-32C of all that
 follows, int32 count, and 46 bytes for each producer with its last batch only. Once a log has a transaction marker, a
-`SnapshotTrailer` follows, which Kafka's reader ignores.
+`SnapshotTrailer` follows, which Kafka's reader ignores. A log with tiered storage may lack the earlier batches, so its
+snapshots have a row for each of a producer's last batches, oldest first. Kafka's reader keeps the last row.
 """
 
 from __future__ import annotations
@@ -152,11 +153,18 @@ class ProducerEntry:
             self.batches.clear()
 
 
-def encode_snapshot(entries: Iterable[ProducerEntry], trailer: SnapshotTrailer | None = None) -> bytes:
-    """Encode the entries as Kafka's ProducerSnapshot, version 1."""
+def encode_snapshot(
+    entries: Iterable[ProducerEntry], trailer: SnapshotTrailer | None = None, *, all_batches: bool = False
+) -> bytes:
+    """Encode the entries as Kafka's ProducerSnapshot, version 1. Without `all_batches`, only the last of each."""
     out = bytearray(_SNAPSHOT_HEAD.size)
     count = 0
     for entry in entries:
+        for batch in entry.batches[:-1] if all_batches else ():
+            out += _SNAPSHOT_ENTRY.pack(
+                entry.producer_id, entry.epoch, *batch, NO_COORDINATOR_EPOCH, NO_OFFSET
+            )
+            count += 1
         last = entry.batches[-1] if entry.batches else RetainedBatch(NO_SEQUENCE, NO_OFFSET, 0, -1)
         out += _SNAPSHOT_ENTRY.pack(
             entry.producer_id,
@@ -200,6 +208,8 @@ def decode_snapshot(data: bytes) -> list[ProducerEntry] | CorruptSnapshot:
         entry.coordinator_epoch = coordinator_epoch
         entry.txn_first_offset = txn if txn >= 0 else NO_OFFSET
         entry.last_offset = last_offset
+        if entries and entries[-1].producer_id == producer_id:
+            entry.batches = entries.pop().batches[1 - BATCHES_RETAINED :]
         if last_offset >= 0:
             entry.batches.append(RetainedBatch(last_sequence, last_offset, offset_delta, timestamp))
         entries.append(entry)

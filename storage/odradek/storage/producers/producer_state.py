@@ -14,8 +14,8 @@ number or a later epoch. An older batch that is not among the last five is refus
 Expiry: Kafka counts from the newest timestamp in the batches, so a producer of old timestamps would expire while it
 writes. Here expiry counts from that timestamp or from the time of the append, whichever is later.
 
-Source: KIP-98, KIP-360, KIP-890; ProducerStateManager, ProducerAppendInfo, ProducerStateEntry of Kafka 4.3. A snapshot
-has the last batch of each producer only; `refill` brings back the other four from the headers in the log.
+Source: KIP-98, KIP-360, KIP-890; ProducerStateManager, ProducerAppendInfo, ProducerStateEntry of Kafka 4.3. Without
+tiered storage a snapshot has each producer's last batch only; `refill` brings back the other four from the log.
 """
 
 from __future__ import annotations
@@ -394,10 +394,13 @@ class ProducerState:
             for entry in filter(None, map(self._entries.get, sorted(self._entries)))
         )
 
-    def snapshot(self, index_summary: bytes = b"") -> bytes:
-        """The state as a Kafka `.snapshot` file."""
+    def snapshot(self, index_summary: bytes = b"", *, all_batches: bool = False) -> bytes:
+        """The state as a Kafka `.snapshot` file. `all_batches` is for a log whose batches may be gone at its load."""
         trailer = SnapshotTrailer(self._last_marker_offset, self._unreplicated, index_summary)
-        return encode_snapshot(self._entries.values(), trailer if self._last_marker_offset >= 0 else None)
+        has_marker = self._last_marker_offset >= 0
+        return encode_snapshot(
+            self._entries.values(), trailer if has_marker else None, all_batches=all_batches
+        )
 
     def load_snapshot(self, data: bytes) -> CorruptSnapshot | None:
         """Replace everything by a snapshot file's content. After CorruptSnapshot the state is empty."""

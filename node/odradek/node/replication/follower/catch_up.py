@@ -3,7 +3,10 @@
 Records are appended unchanged, with the leader's offsets. Where the logs diverge, the follower truncates
 (`truncation`). It empties its log and starts over if the leader's log begins after its own ends, or if the leader has
 compacted away tombstones or markers that the follower lacks (`storage/log/purge_point`). A truncation below the high
-watermark loses acknowledged records. That happens only after an unclean election, and is logged as an error."""
+watermark loses acknowledged records. That happens only after an unclean election, and is logged as an error.
+
+A log with tiered storage starts over with the leader's producer state as of its local start, and so recognises the
+retries of records that it never had. It stores that state before it reports the new position to the leader."""
 
 from __future__ import annotations
 
@@ -27,7 +30,8 @@ from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log.purge_point import PurgePoint
 from odradek.storage.partition import large_batches
 from odradek.storage.partition.append_result import AppendResult
-from odradek.storage.partition.truncation import repair, start_over, truncate
+from odradek.storage.partition.truncation import repair, restart_offset, start_over, truncate
+from odradek.storage.producers.producer_entry import CorruptSnapshot, decode_snapshot
 from odradek.storage.segment.gaps import from_offset
 from odradek.storage.validation.batch_validator import LARGE_BYTES
 
@@ -133,7 +137,10 @@ class CatchUp:
             return ErrorCode.NONE  # the append finds that too
         if not 0 <= first.base_offset < offsets.log_end <= first.last_offset:
             return ErrorCode.NONE
-        return (yield from start_over(partition.log, first.base_offset, partial(self._on_cut, partition)))
+        store = partition.log
+        is_kept = store.config.remote_storage_enable and store.is_loaded
+        producers = store.producers.state.snapshot(all_batches=True) if is_kept else b""
+        return (yield from start_over(store, first.base_offset, partial(self._on_cut, partition), producers))
 
     def _log_refusal(self, partition: LocalPartition, result: AppendResult) -> None:
         text = "%s: the records from the leader could not be appended: %s"
@@ -159,7 +166,8 @@ class CatchUp:
                     "%s: is copied again: it ends at offset %d, and the leader has purged tombstones up to %d"
                 )
                 log.warning(text, partition, end, point.offset)
-            if (yield from start_over(store, log_start_offset, partial(self._on_cut, partition))):
+            start = restart_offset(store, log_start_offset)
+            if (yield from start_over(store, start, partial(self._on_cut, partition))):
                 return self._failure(partition, has_moved=store.log_end_offset != end)
             outcome = ApplyResult.MOVED
         if (yield from store.set_purge_point(point)):
@@ -204,11 +212,26 @@ class CatchUp:
             partition.replica.on_log_start_moved()
             self._replicas.note_change(partition, START_MOVED)
 
-    def truncate(self, partition: LocalPartition, diverging: EpochEndOffset) -> Steps[ApplyResult]:
-        """Truncate the log to where it diverges from the leader's, given the response's diverging epoch."""
-        own = partition.log.end_offset_for_epoch(diverging.epoch)
-        end = partition.log.log_end_offset
-        return self.truncate_to(partition, truncation_offset(diverging, own, end))
+    def truncate(
+        self, partition: LocalPartition, diverging: EpochEndOffset, log_start_offset: int
+    ) -> Steps[ApplyResult]:
+        """Truncate the log to where it diverges from the leader's, given the response's diverging epoch and log start.
+
+        The leader knows no epochs before its log start, so the logs may diverge earlier. The producer state of a tiered
+        log would then be wrong, unless the replica is electable and so has all committed records."""
+        store = partition.log
+        is_in_doubt = 0 < diverging.end_offset <= log_start_offset and not partition.replica.is_electable
+        if is_in_doubt and store.config.remote_storage_enable:
+            return self._start_anew(partition)
+        own = store.end_offset_for_epoch(diverging.epoch)
+        return self.truncate_to(partition, truncation_offset(diverging, own, store.log_end_offset))
+
+    def _start_anew(self, partition: LocalPartition) -> Steps[ApplyResult]:
+        """Empty the log, so that its next Fetch is out of range and leads to `start_at`."""
+        if (yield from start_over(partition.log, 0, partial(self._on_cut, partition))):
+            return self._failure(partition)
+        log.info("%s: is copied again: it may diverge before the leader's local log begins", partition)
+        return ApplyResult.MOVED
 
     def truncate_to(self, partition: LocalPartition, offset: int) -> Steps[ApplyResult]:
         """Truncate the follower's log to `offset`, yielding to the event loop."""
@@ -219,11 +242,17 @@ class CatchUp:
         self._after_truncation(partition, before, high_watermark)
         return ApplyResult.MOVED
 
-    def start_at(self, partition: LocalPartition, offset: int) -> Steps[ApplyResult]:
-        """Empty the log and restart it at `offset`, the leader's log start, which is beyond the local log end."""
-        if (yield from start_over(partition.log, offset, partial(self._on_cut, partition))):
+    def start_at(self, partition: LocalPartition, offset: int, producers: bytes = b"") -> Steps[ApplyResult]:
+        """Empty the log and restart it at `offset`, the leader's log start, which is beyond the local log end.
+
+        `producers` is the leader's producer snapshot as of that offset, which it sends for a tiered log."""
+        if producers and isinstance(damage := decode_snapshot(producers), CorruptSnapshot):
+            text = "%s: the producer state from the leader is damaged: %s"
+            self._refusals.warn("producers", text, partition, damage.reason)
+            return ApplyResult.RETRY
+        if (yield from start_over(partition.log, offset, partial(self._on_cut, partition), producers)):
             return self._failure(partition)
-        is_usual = partition.log.config.is_trimmed_by_queue
+        is_usual = partition.log.config.is_trimmed_by_queue or bool(producers)
         level = logging.DEBUG if is_usual else logging.WARNING
         log.log(level, "%s: restarts at offset %d, where the leader's log begins", partition, offset)
         return ApplyResult.MOVED

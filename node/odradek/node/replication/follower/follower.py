@@ -42,6 +42,7 @@ from odradek.node.replication.follower.replica_fetch import (
     FETCH_VERSION,
     LIST_OFFSETS_VERSION,
     FetchResponse,
+    ListedOffset,
     ListOffsetsResponse,
     fetch_request,
     list_offsets_request,
@@ -54,7 +55,7 @@ from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.codec import DecodeError, decoder_of
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.timestamps import EARLIEST, LATEST
+from odradek.proto.kafka.timestamps import EARLIEST_LOCAL, LATEST
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log.purge_point import PurgePoint
 
@@ -410,7 +411,8 @@ class ReplicaFetcher:
                     diverging = EpochEndOffset(
                         answer.diverging_epoch.epoch, answer.diverging_epoch.end_offset
                     )
-                    self._truncate(partition, followed, self._ports.catch_up.truncate(partition, diverging))
+                    work = self._ports.catch_up.truncate(partition, diverging, answer.log_start_offset)
+                    self._truncate(partition, followed, work)
                 elif is_new_log and new_logs > NEW_LOGS_MAX and self._is_main:
                     followed.kind = FetcherKind.NEW_LOGS  # which fetches these records again
                     self._report_when_durable(partition, followed)
@@ -557,22 +559,23 @@ class ReplicaFetcher:
         if partition is None:
             return
         end = await self._list_offset(partition, LATEST)
-        start = await self._list_offset(partition, EARLIEST)
+        start = await self._list_offset(partition, EARLIEST_LOCAL)
         if self._states.get(partition) is not followed:
             return  # the partition has another leader by now
         own_end = partition.log.log_end_offset
         if isinstance(end, ErrorCode) or isinstance(start, ErrorCode):
             self._go_on_after(partition, followed, ApplyResult.RETRY)
-        elif end < own_end:
+        elif end.offset < own_end:
             text = "%s: the leader's log ends at offset %d, and the log of this replica at %d"
-            log.warning(text, partition, end, own_end)
-            self._truncate(partition, followed, self._ports.catch_up.truncate_to(partition, end))
-        elif start > own_end:
-            self._set_aside(partition, followed, self._ports.catch_up.start_at(partition, start))
+            log.warning(text, partition, end.offset, own_end)
+            self._truncate(partition, followed, self._ports.catch_up.truncate_to(partition, end.offset))
+        elif start.offset > own_end:
+            work = self._ports.catch_up.start_at(partition, start.offset, start.producers)
+            self._set_aside(partition, followed, work)
         else:
             self._set_aside(partition, followed, self._ports.catch_up.repair_epochs(partition))
 
-    async def _list_offset(self, partition: LocalPartition, position: int) -> int | ErrorCode:
+    async def _list_offset(self, partition: LocalPartition, position: int) -> ListedOffset | ErrorCode:
         ports = self._ports
         request = list_offsets_request(partition, ports.node_id, position)
         timeout_ms = ports.config.request_timeout_ms

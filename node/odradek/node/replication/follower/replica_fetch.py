@@ -12,11 +12,14 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from odradek.proto.kafka.primitives import uvarint
+from odradek.proto.kafka.timestamps import EARLIEST_LOCAL
 
 __all__ = ["FetchRequest", "FetchResponse", "ListOffsetsRequest", "ListOffsetsResponse"]
 
 FETCH_VERSION: Final = 17
 LIST_OFFSETS_VERSION: Final = 8
+
+ListedOffset = ListOffsetsResponse.ListOffsetsPartitionResponse
 
 # The parts of a Fetch of FETCH_VERSION. An `x` is a zero: read_uncommitted, or no tagged fields.
 _HEAD: Final = Struct(">iiixii")  # wait, least and most bytes, session id and epoch
@@ -48,20 +51,24 @@ def fetch_request(
 
 
 def list_offsets_request(partition: LocalPartition, node_id: int, position: int) -> ListOffsetsRequest:
-    """Build a request for the leader's log end offset (LATEST) or log start offset (EARLIEST)."""
+    """Build a request for the leader's log end offset (LATEST) or log start offset (EARLIEST_LOCAL).
+
+    With the latter, the leader of a tiered log sends its producer state."""
     asked = ListOffsetsRequest.ListOffsetsPartition(
         partition_index=partition.index,
         current_leader_epoch=partition.replica.leader_epoch,
         timestamp=position,
     )
     topic = ListOffsetsRequest.ListOffsetsTopic(name=partition.topic, partitions=[asked])
-    return ListOffsetsRequest(replica_id=node_id, topics=[topic])
+    return ListOffsetsRequest(
+        replica_id=node_id, topics=[topic], include_producers=position == EARLIEST_LOCAL
+    )
 
 
-def listed_offset(response: ListOffsetsResponse) -> int | ErrorCode:
-    """Return the offset, or the error, of the only partition in the response."""
+def listed_offset(response: ListOffsetsResponse) -> ListedOffset | ErrorCode:
+    """Return the answer, or the error, of the only partition in the response."""
     for topic in response.topics:
         for answered in topic.partitions:
             error = ErrorCode(answered.error_code)
-            return answered.offset if error is ErrorCode.NONE else error
+            return answered if error is ErrorCode.NONE else error
     return ErrorCode.UNKNOWN_SERVER_ERROR

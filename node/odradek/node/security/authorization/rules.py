@@ -539,6 +539,7 @@ _RULES: Final[dict[Key, Rule]] = {
     Key.PRODUCE: (_transactional_batches, each_by_row("topic_data", "responses")),
     Key.FETCH: OPEN,  # `dataplane/fetch` asks at each read, because a session has partitions that no request names
     Key.LIST_OFFSETS: (
+        unless(lambda check: not check.request.include_producers, _NODES),
         unless(lambda check: check.request.replica_id >= 0 and _is_node(check), each(Op.DESCRIBE, TOPIC)),
     ),
     Key.OFFSET_FOR_LEADER_EPOCH: (unless(_is_node, each(Op.DESCRIBE, TOPIC)),),

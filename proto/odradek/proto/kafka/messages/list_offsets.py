@@ -15,6 +15,7 @@ from odradek.proto.kafka.schema import (
     int16,
     int32,
     int64,
+    octets,
     string,
 )
 
@@ -37,6 +38,7 @@ class ListOffsetsResponse(Message, key=2, versions="1-11", flexible="6+"):
         leader_epoch: int = int32("4+", default=-1)
         leader_run_id: int = int64("6+", tag=10000)
         compaction_id: int = int64("6+", tag=10001)
+        producers: bytes = octets("6+", tag=10002)
 
 
 class ListOffsetsRequest(Request[ListOffsetsResponse], key=2, versions="1-11", flexible="6+"):
@@ -45,6 +47,7 @@ class ListOffsetsRequest(Request[ListOffsetsResponse], key=2, versions="1-11", f
     topics: list[ListOffsetsRequest.ListOffsetsTopic] = array("ListOffsetsTopic", "0+")
     timeout_ms: int = int32("10+")
     include_ids: bool = boolean("6+", tag=10000)
+    include_producers: bool = boolean("6+", tag=10001)
 
     class ListOffsetsTopic(Struct):
         name: str = string("0+")

@@ -54,7 +54,7 @@ def test_the_ends_of_the_leaders_log_are_asked_for_as_a_replica():
     assert (request.replica_id, request.topics[0].name, asked.timestamp) == (2, "t", -1)
     answer = ListOffsetsResponse.ListOffsetsPartitionResponse(offset=7)
     topic = ListOffsetsResponse.ListOffsetsTopicResponse(partitions=[answer])
-    assert listed_offset(ListOffsetsResponse(topics=[topic])) == 7
+    assert listed_offset(ListOffsetsResponse(topics=[topic])) is topic.partitions[0]
     answer.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER
     assert listed_offset(ListOffsetsResponse(topics=[topic])) is ErrorCode.NOT_LEADER_OR_FOLLOWER
     assert listed_offset(ListOffsetsResponse()) is ErrorCode.UNKNOWN_SERVER_ERROR

@@ -26,6 +26,7 @@ from odradek.proto.kafka.messages.list_offsets import (
 )
 from odradek.proto.kafka.messages.topics import DeleteRecordsRequest, DeleteRecordsResponse
 from odradek.proto.kafka.messages.transactions import DescribeProducersRequest, DescribeProducersResponse
+from odradek.storage.partition.fetch_reads import producers_at_start
 from odradek.storage.partition.timestamps import (
     Found,
     search_batch,
@@ -110,7 +111,7 @@ def _list_offset(
     if error := (replica.check_epoch if is_debugger else replica.check_leader_epoch)(at.current_leader_epoch):
         return _Listed(error_code=error)
     if request.replica_id != _CONSUMER:
-        return (yield from _look_up(partition, at, partition.log.log_end_offset))
+        return (yield from _look_up_for_replica(partition, request, at))
     end = (
         partition.last_stable_offset if request.isolation_level == _READ_COMMITTED else replica.high_watermark
     )
@@ -131,6 +132,20 @@ def _list_offset(
             progress = b"%d %b" % (local.swaps, local.cleaned.encode())
             found.compaction_id = _digest(node.incarnation_id + progress)
     return found
+
+
+def _look_up_for_replica(
+    partition: LocalPartition, request: ListOffsetsRequest, at: ListOffsetsRequest.ListOffsetsPartition
+) -> Steps[_Listed]:
+    """Find an offset up to the log end. A follower gets a tiered log's local start with the producers as of there."""
+    wants_producers = request.include_producers and at.timestamp == _EARLIEST_LOCAL
+    if not (wants_producers and partition.log.config.remote_storage_enable):
+        return (yield from _look_up(partition, at, partition.log.log_end_offset))
+    start = partition.log.log_start_offset
+    producers = yield from producers_at_start(partition.log)
+    if isinstance(producers, ErrorCode):
+        return _Listed(error_code=producers)
+    return _Listed(offset=start, producers=producers)
 
 
 def _depends_on_end(timestamp: int, found: _Listed) -> bool:
