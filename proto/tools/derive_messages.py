@@ -59,6 +59,8 @@ OWN_APIS = {
     10036: "DescribeMove",
     10037: "ChangeAccessKey",
     10040: "AwaitClients",
+    10041: "ChangeTier",
+    10043: "ProbeStore",
 }
 """Odradek's own requests, whose messages are written by hand."""
 RELEASED_NAMES = {
@@ -75,6 +77,8 @@ OWN_MODULES = {
     10036: "move_tasks",
     10037: "access_keys",
     10040: "amqp_clients",
+    10041: "tiers",
+    10043: "tiers",
 }
 """The modules of those that are not in `messages/between_nodes`."""
 

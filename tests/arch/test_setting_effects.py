@@ -22,7 +22,6 @@ ELSEWHERE = {
 }
 #: Every value but the default is refused.
 ONE_VALUE = {
-    ("topic", "remote.storage.enable"),
     ("group", "streams.assignor.name"),
 }
 TESTED = {

@@ -26,6 +26,7 @@ _READ_BY_NODE_CONFIG = {
     "node.id",
     "broker.id",
     "broker.rack",
+    "odradek.remote.storage.url",
     "controller.quorum.voters",
     "controller.quorum.bootstrap.servers",
     "controller.listener.names",

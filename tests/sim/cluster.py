@@ -14,6 +14,7 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
+from tests.sim.bucket import SimulatedBucket
 from tests.sim.clocks import WallClock
 from tests.sim.disk import SimDisk
 from tests.sim.loop import HostLoop, Scheduler
@@ -255,6 +256,7 @@ class Node:
             raft_limits=HostSettings(**RAFT_LIMITS | self.raft_limits),
             storage_limits=STORAGE_LIMITS._replace(**self.storage_limits),
             elapsed_ms=lambda: int(loop.time() * 1000),
+            open_remote_store=lambda url: cluster.bucket,
         )
 
 
@@ -274,6 +276,7 @@ class Cluster:
         self.network = network
         self.new_random = new_random
         self.lateness_us = lateness_us
+        self.bucket = SimulatedBucket()
         self.on_raft_send: OnSend = lambda sender, to, batch: None
         self.on_node_failure: Callable[[Node, BaseException], None] = lambda node, reason: None
         self.on_process_end: Callable[[Node], None] = lambda node: None

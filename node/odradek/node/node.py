@@ -27,10 +27,11 @@ from odradek.node.cluster.registration import may_link
 from odradek.node.cluster.service_state import ServiceState
 from odradek.node.cluster.slow_disks import SlowDisks
 from odradek.node.cluster.unreachable_peers import UnreachablePeers
-from odradek.node.config import NodeConfig
+from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.controller.configs.effective_configs import EffectiveConfigs
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.settings import ControllerSettings, lease_ms
+from odradek.node.controller.tiers import StoreProbe
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.machine import Machine
 from odradek.node.coordinator.runtime import CoordinatorRuntime
@@ -98,6 +99,7 @@ if TYPE_CHECKING:
     from odradek.node.net.listener import SocketListener
     from odradek.node.schemas.registry import SchemaRegistry
     from odradek.node.schemas.validation.gate import SchemaGate
+    from odradek.node.tiers.service import TierService
 
 _ALTER_PARTITION_TIMEOUT_S = 2
 
@@ -168,6 +170,7 @@ class Node:
         self._make_logins()
         self._make_replication()
         self._make_data_path()
+        self._make_tiers(ports)
         self._make_fault_detection()
         self._make_gateway()
         self._make_queues()
@@ -359,6 +362,39 @@ class Node:
             on_moved=self.replication.directories.on_moved,
         )
 
+    def _make_tiers(self, ports: NodePorts) -> None:
+        """Construct tiered storage, if this is a broker with a store. Raises ConfigError."""
+        self.controller.wall_ms = self.wall_ms
+        self.controller.probe_store = self._probe_store
+        self.tiers: TierService | None = None
+        if not self.config.is_broker or not self.config.remote_storage_url:
+            return
+        from odradek.node.tiers.ports import TierPorts
+        from odradek.node.tiers.service import TierService
+        from odradek.node.tiers.threaded_store import ThreadedStore
+
+        open_store = ports.open_remote_store or ThreadedStore
+        try:
+            store = open_store(self.config.remote_storage_url)
+        except ValueError as error:
+            raise ConfigError(f"odradek.remote.storage.url cannot be used: {error}") from None
+        tier_ports = TierPorts(
+            config=self.config,
+            store=store,
+            replicas=self.replicas,
+            router=self.router,
+            image=self._image,
+            memory=self.memory,
+            wall_ms=self.wall_ms,
+            new_timer=self._new_timer,
+            apply_role=self.replication.assignments.apply_again,
+        )
+        self.tiers = TierService(tier_ports)
+        self.fetch.reader.remote = self.tiers.reads
+        self.replicas.on_stale_leader = self.tiers.stale_leaders.begin
+        for log_dir in self.log_dirs.dirs:
+            log_dir.on_roll = self.tiers.on_roll
+
     def _make_fault_detection(self) -> None:
         """Construct what tells the controller of this node's sick links and disks."""
         quorum = self.remote_quorum or self.quorum
@@ -486,6 +522,8 @@ class Node:
 
     def stop(self) -> None:
         """Answer the parked requests, and stop sending requests to other nodes."""
+        if self.tiers is not None:
+            self.tiers.stop()
         self.replication.stop()
         self.queues.stop()
         if self.loaded_amqp is not None:
@@ -585,6 +623,11 @@ class Node:
         """Send AlterPartition once, so that the leader notices an unknown outcome. Raises ConnectionError."""
         return await self.router.attempt(self.router.own, request, after(_ALTER_PARTITION_TIMEOUT_S))
 
+    async def _probe_store(self) -> StoreProbe:
+        from odradek.node.tiers.probe import probe_brokers
+
+        return await probe_brokers(self.router, self.image, random_uuid(self.random.randbytes))
+
     def _send_markers(self, transactional_id: str, transaction: TxnMetadata) -> None:
         self.markers.send(transactional_id, transaction)
 
@@ -617,6 +660,8 @@ class Node:
             self.connections.on_brokers(
                 {handshake_id_of(one.incarnation_id) for one in image.brokers.values()}
             )
+        if self.tiers is not None:
+            self.tiers.on_image(delta, image)
         if self.config.is_broker:
             self.replication.on_image(delta, image)
         self.consume.on_image(delta)

@@ -71,6 +71,20 @@ class RaftTransportFactory(Protocol):
         """Create a transport that runs the callbacks on the event loop. `cluster_id` may be empty in a new cluster."""
 
 
+class RemoteStore(Protocol):
+    """The object store of tiered storage. Its calls raise the OSErrors of `common/object_store/store`, or hang."""
+
+    waiting_reason: str
+    """Why a request was last repeated, for the message of a timeout; or empty."""
+
+    async def read_part(self, name: str, position: int, size: int) -> bytes: ...
+    async def write(self, name: str, data: bytes | bytearray) -> None:
+        """Make or replace an object. A write that has failed or was cancelled may still complete later."""
+
+    async def delete(self, name: str) -> None: ...
+    def close(self) -> None: ...
+
+
 @dataclass(frozen=True, slots=True)
 class NodePorts:
     """The disk, clocks, randomness and Raft transport that a node is constructed with.
@@ -88,6 +102,8 @@ class NodePorts:
     elapsed_ms: Callable[[], int] = elapsed_ms
     raft_limits: HostSettings = field(default_factory=HostSettings)
     storage_limits: StorageLimits = DEFAULT_LIMITS
+    open_remote_store: Callable[[str], RemoteStore] | None = None
+    """Opens the store of tiered storage by its URL. None means the real one, `tiers/threaded_store`."""
     terminate: Callable[[bool], None] = lambda is_supervised: None
     """Has the process stop as at SIGTERM; if it is supervised, all processes of its host."""
 

@@ -28,6 +28,8 @@ from odradek.proto.kafka.config_types import (
 
 _DEAD_LETTER_HEADER_BYTES: Final = 16 * 1024
 _SEGMENT_BYTES: Final = 1 << 30
+AS_TOTAL_RETENTION: Final = -2
+"""The value of `local.retention.ms` or `local.retention.bytes` that stands for the topic's whole retention."""
 BY_TOPIC_NAME: Final = "io.confluent.kafka.serializers.subject.TopicNameStrategy"
 BY_TOPIC_AND_TYPE: Final = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy"
 BY_TYPE_NAME: Final = "io.confluent.kafka.serializers.subject.RecordNameStrategy"
@@ -90,9 +92,11 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
      "Replicas to which the speed limit leader.replication.throttled.rate applies, as `partition:broker` pairs, or"
      " `*` for all."),
     ("local.retention.bytes", "LONG", "-2", ">=-2", "log.local.retention.bytes",
-     "Has no effect: there is no tiered storage."),
+     "With tiered storage, the size per partition above which the nodes delete their copies of the oldest uploaded"
+     " segments. -1 means no size limit, and -2 means the value of retention.bytes."),
     ("local.retention.ms", "LONG", "-2", ">=-2", "log.local.retention.ms",
-     "Has no effect: there is no tiered storage."),
+     "With tiered storage, how long the nodes keep their copies of uploaded segments. -1 means no time limit, and -2"
+     " means the value of retention.ms."),
     ("max.compaction.lag.ms", "LONG", str(INT64_MAX), ">=1", "log.cleaner.max.compaction.lag.ms",
      "Age of a record at which its partition is due for compaction, even if min.cleanable.dirty.ratio has not been"
      " reached."),
@@ -129,15 +133,17 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
     ("preallocate", "BOOLEAN", "false", "", "log.preallocate",
      "Has no effect: a segment's file grows with its records."),
     ("remote.copy.lag.bytes", "LONG", "-1", ">=-1", "log.remote.copy.lag.bytes",
-     "Has no effect: there is no tiered storage."),
+     "Has no effect: a segment is uploaded as soon as it is closed."),
     ("remote.copy.lag.ms", "LONG", "0", ">=-1", "log.remote.copy.lag.ms",
-     "Has no effect: there is no tiered storage."),
+     "Has no effect: a segment is uploaded as soon as it is closed."),
     ("remote.log.copy.disable", "BOOLEAN", "false", "", "",
-     "Has no effect: there is no tiered storage."),
+     "With tiered storage, whether uploads stop. Consumers can still read the uploaded records, and new records stay"
+     " on the local disks."),
     ("remote.log.delete.on.disable", "BOOLEAN", "false", "", "",
-     "Has no effect: there is no tiered storage."),
+     "Whether remote.storage.enable may be switched off, which deletes the records that are only in the store."),
     ("remote.storage.enable", "BOOLEAN", "false", "", "",
-     "Must be false, because Odradek cannot move old records to an object store (tiered storage)."),
+     "Whether the topic has tiered storage: its closed segments are uploaded to the store of"
+     " odradek.remote.storage.url, and only the newest records stay on the local disks."),
     ("retention.bytes", "LONG", "-1", "", "log.retention.bytes",
      "Size per partition above which the node deletes the oldest segments. -1 means no size limit. Only a value that"
      " is set on the topic itself deletes the unfinished messages or the dead letters of a queue."),
@@ -260,6 +266,17 @@ class LogConfig:
         return "delete" in self.cleanup_policy and not self.restore_id
 
     @property
+    def local_ms(self) -> int:
+        """How long a tiered log keeps the segments that the store has, or -1."""
+        return self.retention_ms if self.local_retention_ms == AS_TOTAL_RETENTION else self.local_retention_ms
+
+    @property
+    def local_bytes(self) -> int:
+        """The size above which a tiered log deletes the segments that the store has, or -1."""
+        is_total = self.local_retention_bytes == AS_TOTAL_RETENTION
+        return self.retention_bytes if is_total else self.local_retention_bytes
+
+    @property
     def batch_bytes_max(self) -> int:
         """`max.message.bytes`, and in a dead-letter topic room for the extra headers of a dead letter."""
         return self.max_message_bytes + (_DEAD_LETTER_HEADER_BYTES if self.dead_letter_group_enable else 0)
@@ -360,9 +377,7 @@ def log_config_from_broker(broker_values: Mapping[str, ConfigValue]) -> LogConfi
 
 def _check_together(config: LogConfig) -> None:
     if config.remote_storage_enable:
-        raise InvalidValueError(
-            "remote.storage.enable", "true", "expected false: there is no tiered storage here"
-        )
+        _check_tiered(config)
     if config.queue_enable and config.is_compacted:
         raise InvalidValueError(
             "cleanup.policy",
@@ -381,3 +396,17 @@ def _check_together(config: LogConfig) -> None:
             str(config.min_compaction_lag_ms),
             f"expected at most max.compaction.lag.ms, which is {config.max_compaction_lag_ms}",
         )
+
+
+def _check_tiered(config: LogConfig) -> None:
+    if config.queue_enable:
+        conflict = "on a queue's topic (odradek.queue.enable=true): queues rewrite their segments"
+    elif config.dead_letter_group_enable:
+        conflict = (
+            "on a dead-letter topic (errors.deadletterqueue.group.enable=true): queues read it from the disk"
+        )
+    elif config.is_compacted:
+        conflict = "with cleanup.policy=compact: compaction cannot rewrite uploaded segments"
+    else:
+        return
+    raise ConfigError(f"remote.storage.enable=true is not possible {conflict}")

@@ -16,6 +16,8 @@ COMPACT = {"cleanup.policy": "compact"}
 EAGER = {"min.cleanable.dirty.ratio": 0.01}
 COMPACTED = COMPACT | SEGMENT_A_BATCH | EAGER
 TEXT = b" ".join(Random(0).choices([b"%x" % number**3 for number in range(100)], k=3000))
+STORE = {"odradek.remote.storage.url": "s3://bucket"}
+TIERED = {"remote.storage.enable": "true"} | SEGMENT_A_BATCH
 DELAYED = [("odradek.delay.ms", b"60000")]
 
 
@@ -169,6 +171,27 @@ def is_copied_soon(stage, name, leader=1):
     yield len(stage.partition(name).isr_nodes) == 2
 
 
+def tier_offset(stage, name, timestamp):
+    """The local start (-4) or the last uploaded offset (-5), after five records of which one came before the change."""
+    stage.write(name)
+    yield
+    stage.write(name, times=4)
+    stage.wait(6)
+    topics = [{"name": name, "partitions": [{"timestamp": timestamp}]}]
+    yield stage.ask("LIST_OFFSETS", replica_id=-1, topics=topics).topics[0].partitions[0].offset
+
+
+def may_switch_tiers_off(stage, name):
+    yield
+    off = [{"name": "remote.storage.enable", "value": "false"}]
+    resources = [{"resource_type": 2, "resource_name": name, "configs": off}]
+    yield not stage.ask("INCREMENTAL_ALTER_CONFIGS", resources=resources).responses[0].error_code
+
+
+local_start = partial(tier_offset, timestamp=-4)
+last_uploaded = partial(tier_offset, timestamp=-5)
+
+
 def throttle(value, side, **more):
     topic = {"internal.segment.bytes": 6000} | more.pop("topic", {})
     probe = partial(is_copied_soon, leader=1 if side == "leader" else 2)
@@ -204,6 +227,8 @@ OF_TOPICS = {
     "internal.segment.bytes": Effect(100, segments, 1, 4),
     "leader.replication.throttled.replicas": throttle("0:1", "leader",
         file={"leader.replication.throttled.rate": 1000}),
+    "local.retention.bytes": Effect(100, local_start, 0, 3, TIERED, file=STORE),
+    "local.retention.ms": Effect(1000, local_start, 0, 4, TIERED, file=STORE),
     "max.compaction.lag.ms": Effect(2000, records_left, 5, 1, COMPACT),
     "max.decompressed.message.bytes": Effect(500, partial(error, value=bytes(1000), codec=1), "NONE", "INVALID_RECORD"),
     "max.message.bytes": Effect(500, partial(error, value=bytes(1000)), "NONE", "MESSAGE_TOO_LARGE"),
@@ -218,6 +243,9 @@ OF_TOPICS = {
         {"odradek.queue.enable": "true", "retention.ms": 3000}, QUEUE_MARK),
     "odradek.queue.max.delay.ms": Effect(1000, partial(error, headers=DELAYED), "NONE", "INVALID_RECORD",
         {"odradek.queue.enable": "true"}),
+    "remote.log.copy.disable": Effect("true", last_uploaded, 3, -1, TIERED, file=STORE),
+    "remote.log.delete.on.disable": Effect("true", may_switch_tiers_off, False, True, TIERED, file=STORE),
+    "remote.storage.enable": Effect("true", last_uploaded, -1, 3, SEGMENT_A_BATCH, file=STORE),
     "retention.bytes": Effect(250, records_left, 5, 4, SEGMENT_A_BATCH),
     "retention.ms": Effect(3000, records_left, 5, 0),
     "segment.bytes": Effect(1 << 30, partial(segments, size=300_000), 2, 1),

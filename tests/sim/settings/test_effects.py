@@ -4,7 +4,7 @@ import pytest
 from tests.sim.settings.cases import CASES
 from tests.sim.settings.stage import Stage
 
-CANNOT_BE_UNDONE = "odradek.queue.enable", "unclean.leader.election.enable"
+CANNOT_BE_UNDONE = "odradek.queue.enable", "remote.storage.enable", "unclean.leader.election.enable"
 
 
 def _marks(place, setting):

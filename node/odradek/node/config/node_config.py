@@ -5,6 +5,7 @@ listener. With it, Kafka 4.4.0's defaults and rules hold. `load` reads the file 
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Mapping
 from enum import IntEnum
@@ -199,6 +200,7 @@ class NodeConfig:
     amqp_max_bindings = _Setting("odradek.amqp.max.bindings", int)
     aws_required = _Setting("odradek.aws.required", bool)
     spreads_connections = _Setting("odradek.processes.spread.connections", bool)
+    remote_delete_delay_ms = _Setting("odradek.remote.storage.delete.delay.ms", int)
     definitions_path = _Setting("odradek.definitions", str)
     http_advertised_port = _Setting("odradek.http.advertised.port", int)
     http_required = _Setting("odradek.http.required", bool)
@@ -269,6 +271,8 @@ class NodeConfig:
         self.metadata_log_dir: str = (
             _without_last_slash(self._text("metadata.log.dir") or "") or self.log_dirs[0]
         )
+        self.remote_storage_url = _store_url(self._text("odradek.remote.storage.url") or "")
+        """The store of tiered storage, in the form in which brokers compare it; or empty."""
         self.quorum_voters: tuple[Voter, ...] = parse_voters(self.elements("controller.quorum.voters"))
         self.is_alone = all(voter.node_id == node_id for voter in self.quorum_voters)
         """Whether `controller.quorum.voters` names no other node."""
@@ -537,6 +541,12 @@ class ListenerSecurity:
 
 def _without_last_slash(directory: str) -> str:
     return directory.rstrip("/") or directory[:1]
+
+
+def _store_url(text: str) -> str:
+    if not text or ":" in text:
+        return text.rstrip("/")
+    return os.path.abspath(os.path.expanduser(text))
 
 
 def check_dynamic(name: str, text: str, *, per_broker: bool) -> None:

@@ -8,15 +8,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from random import Random
 from typing import Protocol, TypeVar
 
 from odradek.common import slices
+from odradek.common.clock import wall_ms
 from odradek.common.slices import Steps
-from odradek.node.controller import features, producer_ids
+from odradek.node.controller import features, producer_ids, tiers
 from odradek.node.controller.brokers import brokers
 from odradek.node.controller.brokers.membership import BrokerMembership
 from odradek.node.controller.configs import configs
@@ -35,10 +36,12 @@ from odradek.node.controller.settings import ControllerSettings
 from odradek.node.controller.state import MetadataState
 from odradek.node.controller.topics import topics
 from odradek.node.controller.topics.default_replicas import do_schemas_lag, replicate_schemas, topic_defaults
+from odradek.node.metadata.data_levels import RELEASE_0_6_LEVEL
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.metadata.publisher import ImageListener, MetadataPublisher
 from odradek.node.metadata.records import ControllerResult, Record
+from odradek.node.metadata.tiers import is_tiered
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.liveness import ClientLiveness
 from odradek.node.runtime.deadline_timer import NewTimer
@@ -103,6 +106,9 @@ class Controller:
         self.on_leadership_change: Callable[[], None] = lambda: None
         self.on_elected: Callable[[], None] = lambda: None
         self.queues: TopicQueues | None = None
+        self.probe_store: Callable[[], Awaitable[tiers.StoreProbe]] | None = None
+        """Has all brokers test the store of tiered storage."""
+        self.wall_ms: Callable[[], int] = wall_ms
         self.unclean_elections = 0
         """Those that this node has made as the active controller."""
         self.subscribe(self._count_elections)
@@ -185,21 +191,30 @@ class Controller:
     async def create_topics(
         self, new: Sequence[topics.NewTopic], *, validate_only: bool = False, timeout_ms: int = TIMEOUT_MS
     ) -> list[topics.TopicOutcome]:
+        probe = await self._probe_for(topic.configs for topic in new)
+
         def create(image: MetadataImage) -> Steps[ControllerResult[list[topics.TopicOutcome]]]:
             completed = (yield from self.queues.completed(image, new)) if self.queues else new
-            return (yield from self.topic_records(image, completed))
+            return (yield from self._with_tiers(image, self.topic_records(image, completed, probe), probe))
 
         return await self._run_or_try(create, validate_only, timeout_ms)
 
     def topic_records(
-        self, image: MetadataImage, new: Sequence[topics.NewTopic]
+        self, image: MetadataImage, new: Sequence[topics.NewTopic], probe: tiers.StoreProbe = tiers.NOT_PROBED
     ) -> Steps[ControllerResult[list[topics.TopicOutcome]]]:
         """Decide on new topics, as a part of an operation."""
+
+        def check_configs(overrides: Mapping[str, str]) -> str | None:
+            problem = self.effective_configs.check_topic_configs(overrides, image)
+            if problem is None and is_tiered(overrides):
+                return tiers.store_refusal(image, probe)
+            return problem
+
         return topics.create_topics(
             image,
             new,
             topic_defaults(image, self.effective_configs.node(image)),
-            lambda overrides: self.effective_configs.check_topic_configs(overrides, image),
+            check_configs,
             self._random,
             self.ignores_case,
         )
@@ -208,7 +223,7 @@ class Controller:
         self, names: Sequence[str], topic_ids: Sequence[bytes], *, timeout_ms: int = TIMEOUT_MS
     ) -> list[topics.TopicOutcome]:
         def delete(image: MetadataImage) -> Steps[ControllerResult[list[topics.TopicOutcome]]]:
-            result = yield from topics.delete_topics(image, names, topic_ids)
+            result = yield from self._with_tiers(image, topics.delete_topics(image, names, topic_ids))
             notes = (yield from self.queues.notes(image, result.response)) if self.queues else []
             queues = (image.declared_queue_of(one.name or "") for one in result.response if not one.error)
             of_amqp = yield from amqp_topology.removals(image, filter(None, queues))
@@ -232,24 +247,48 @@ class Controller:
         self, alterations: Sequence[configs.ConfigAlteration], *, validate_only: bool = False
     ) -> list[configs.ConfigOutcome]:
         """Serve AlterConfigs, which replaces all dynamic configs of each resource."""
-        return await self._run_or_try(
-            lambda image: self._with_rules(
-                image, configs.replace_configs(image, alterations, self.effective_configs)
-            ),
-            validate_only,
-            TIMEOUT_MS,
-        )
+        return await self._change_configs(configs.replace_configs, alterations, validate_only)
 
     async def incremental_alter_configs(
         self, alterations: Sequence[configs.ConfigAlteration], *, validate_only: bool = False
     ) -> list[configs.ConfigOutcome]:
-        return await self._run_or_try(
-            lambda image: self._with_rules(
-                image, configs.incremental_alter_configs(image, alterations, self.effective_configs)
-            ),
-            validate_only,
-            TIMEOUT_MS,
-        )
+        return await self._change_configs(configs.incremental_alter_configs, alterations, validate_only)
+
+    async def _change_configs(
+        self,
+        alter: configs.AlterConfigs,
+        alterations: Sequence[configs.ConfigAlteration],
+        validate_only: bool,
+    ) -> list[configs.ConfigOutcome]:
+        probe = await self._probe_for({one.name: one.value for one in entry.changes} for entry in alterations)
+
+        def change(image: MetadataImage) -> Steps[ControllerResult[list[configs.ConfigOutcome]]]:
+            altered = alter(image, alterations, self.effective_configs, probe)
+            return self._with_rules(image, self._with_tiers(image, altered, probe))
+
+        return await self._run_or_try(change, validate_only, TIMEOUT_MS)
+
+    async def _probe_for(self, asked: Iterable[Mapping[str, str | None]]) -> tiers.StoreProbe:
+        """Have the brokers test the store, if these configs would give the cluster its first tiered topic."""
+        image = self.image
+        if self.probe_store is None or not self.is_active or image.data_level < RELEASE_0_6_LEVEL:
+            return tiers.NOT_PROBED
+        if not any(map(is_tiered, asked)) or image.url_in_use():
+            return tiers.NOT_PROBED
+        return await self.probe_store()
+
+    def _with_tiers(
+        self,
+        image: MetadataImage,
+        change: Steps[ControllerResult[R]],
+        probe: tiers.StoreProbe = tiers.NOT_PROBED,
+    ) -> Steps[ControllerResult[R]]:
+        """Extend a change of topics with what it means for tiered storage, so that they share one entry."""
+        result = yield from change
+        if not probe.url and not image.tiers:
+            return result
+        following = yield from tiers.consequences(image, result.records, probe, self.wall_ms())
+        return ControllerResult([*result.records, *following], result.response)
 
     # -- brokers
 

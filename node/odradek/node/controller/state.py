@@ -33,6 +33,7 @@ from odradek.node.metadata.records import (
     runs_of,
 )
 from odradek.node.metadata.tables import NO_SCRAM_USER, TABLES
+from odradek.node.metadata.tiers import RemoteStorageRecord, TierRecord
 
 _PARTITIONS_PER_RECORD: Final = 2_000
 """A snapshot splits larger topics into several records: older releases block the event loop while they replay one."""
@@ -143,6 +144,10 @@ def _append_image(frame: bytearray, image: MetadataImage) -> Steps[None]:
     for table in TABLES.values():
         rows = yield from in_order(getattr(image, table).values(), lambda row: repr(row.key))
         yield from append_records(frame, rows)
+    if image.remote_storage_url:
+        yield from append_records(frame, [RemoteStorageRecord(url=image.remote_storage_url)])
+    for key in (yield from in_order(image.tiers)):
+        yield from append_records(frame, [TierRecord.of(key, image.tiers[key])])
     if image.has_had_scram_users and not image.scram:
         yield from append_records(frame, [NO_SCRAM_USER])
     if image.next_producer_id:

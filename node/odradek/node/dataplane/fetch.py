@@ -7,6 +7,7 @@ limits, so a consumer always makes progress (KIP-74).
 
 A request whose records are not in the page cache is parked until they are, up to DISK_GRACE_MS beyond `max_wait_ms`. So
 it gets the response that a blocking read would give, and the event loop serves others meanwhile.
+Records from tiered storage get the same grace, but only while no other partition has any. After it they get an error.
 
 A request may yield to the event loop between partitions, but never between validating and reading one. If a partition
 changes after it was read, the request rereads instead of parking; if it is answered, the partition stays dirty."""
@@ -26,6 +27,7 @@ from odradek.node.dataplane.fetch_reader import (
     FIRST_WITH_REPLICA_STATE,
     FIRST_WITH_TOPIC_IDS,
     READS_TO_LOG_END,
+    REMOTE_BYTES_MAX,
     FetchParams,
     FetchReader,
     PartitionRead,
@@ -135,7 +137,17 @@ class FetchClient:
 class _ReadPass:
     """What one pass over the partitions of a Fetch has found. A parked request begins a new pass when it is woken."""
 
-    __slots__ = ("is_cold", "is_full", "must_answer", "reads", "room", "size", "steps", "unknown")
+    __slots__ = (
+        "is_cold",
+        "is_full",
+        "is_loading",
+        "must_answer",
+        "reads",
+        "room",
+        "size",
+        "steps",
+        "unknown",
+    )
 
     def __init__(self, room: int) -> None:
         self.reads: list[PartitionRead] = []
@@ -149,6 +161,8 @@ class _ReadPass:
         self.must_answer = False
         self.is_cold = False
         """Whether the records of a partition are still being loaded into the page cache."""
+        self.is_loading = False
+        """Whether the records of a partition are on their way from tiered storage."""
         self.is_full = False
         """Whether an incremental response has enough records, and had no room for those of a partition."""
 
@@ -314,11 +328,13 @@ class FetchOperation(FetchParams):
         assert not self.reads, "a request is answered once"
         found = _ReadPass(min(self.request.max_bytes, self._fetches.bytes_max))
         self.copy_room = self.copied_bytes_max
+        self.remote_room = REMOTE_BYTES_MAX
         yield from self._read_partitions(found)
         # One unknown topic among others does not end the wait, or its client would poll in a busy loop.
         is_all_unknown = found.unknown == len(self._watch.session.partitions if self._watch else self._asked)
         has_enough = found.must_answer or found.size >= self.request.min_bytes
-        if not found.is_cold and (has_enough or self._is_due or is_all_unknown):
+        awaits_records = found.is_cold or (found.is_loading and not found.size and not found.must_answer)
+        if not awaits_records and (has_enough or self._is_due or is_all_unknown):
             yield from self._take(found.reads)
             return True
         self._found_bytes = found.size
@@ -381,7 +397,7 @@ class FetchOperation(FetchParams):
             if asked.partition not in watch.tracked:
                 watch.track(asked)
             return
-        may_park = not (found.must_answer or self._is_due)
+        may_park = found.is_loading or not (found.must_answer or self._is_due)
         if may_park and asked.partition is not None:
             self._is_watching = True
             self._fetches.watchers.add(self, asked.partition)
@@ -392,8 +408,9 @@ class FetchOperation(FetchParams):
         """Add a read to the pass, and decide whether it ends the wait or fills the response."""
         asked = read.asked
         found.reads.append(read)
-        if read.is_outdated:
-            return  # this node's metadata still names it as the leader, so Java's consumer would retry in a busy loop
+        if read.keeps_waiting:
+            return  # this node's metadata names it as the leader, so Java's consumer would retry in a busy loop
+        found.is_loading |= read.is_loading
         if read.error and read.error in _UNKNOWN:
             found.unknown += 1
         elif read.end_offset < 0:

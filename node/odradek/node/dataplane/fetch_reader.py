@@ -18,7 +18,7 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from odradek.common import slices
 from odradek.common.slices import Steps
@@ -38,6 +38,9 @@ from odradek.storage.log.region import Region
 from odradek.storage.partition.fetch_reads import aborted_transactions, check_refused, read_for_consumer
 from odradek.storage.partition.partition_log import PartitionLog
 
+if TYPE_CHECKING:
+    from odradek.node.tiers.reads import RemoteReads
+
 READ_COMMITTED: Final = 1
 FIRST_WITH_RACK: Final = 11
 FIRST_WITH_TOPIC_IDS: Final = 13
@@ -49,6 +52,8 @@ NO_RECORDS: Final = -(2**31)
 """A value of a Fetch's `max_bytes` that withholds even the first batch. Quota throttling sets it."""
 DISK_WAITS_MAX: Final = 4
 """The most times a Fetch waits for the page cache, which may evict its records again. Then it does a blocking read."""
+REMOTE_BYTES_MAX: Final = 16 << 20
+"""The most bytes of tiered records in one response. Unlike local ones, they stay in memory until they are sent."""
 _NONE: Final = ErrorCode.NONE
 
 
@@ -73,6 +78,7 @@ class FetchParams:
     """Whether a consumer waits for a first record, and gets only the offsets."""
     disk_waits_left: int = DISK_WAITS_MAX
     skips_cold: bool = False
+    remote_room: int = REMOTE_BYTES_MAX
     view_waiters: ViewWaiters | None = None
     """Where the request waits for `__consumer_offsets` to change, if it reads that."""
 
@@ -108,8 +114,10 @@ class PartitionRead:
     """For a follower: up to where compaction has removed tombstones and markers, if that is past its fetch offset."""
     behind_gap: int = -1
     """The offset at which to read again, if this read found only the empty batches that compaction leaves; else -1."""
-    is_outdated: bool = False
-    """Whether the error stands for an end offset that another leader may have passed."""
+    keeps_waiting: bool = False
+    """Whether the error does not end the request's wait, because the client would get it again at once."""
+    is_loading: bool = False
+    """Whether the records are on their way from tiered storage. The partition's watchers are woken when they arrive."""
 
 
 class FetchReader:
@@ -127,6 +135,8 @@ class FetchReader:
         self._replication = replication
         self._replicas = replication.replicas
         self._topic_name = topic_name
+        self.remote: RemoteReads | None = None
+        """Set on a broker with tiered storage."""
 
     def look_up(self, fetch: FetchParams, asked: FetchPartition) -> Steps[None] | None:
         """Resolve the partition before its first read. If it is not open, return a generator that loads its log."""
@@ -192,12 +202,15 @@ class FetchReader:
 
         # Add the records, unless none will be sent: the fetch quota counts only what is sent.
         offset = wanted.fetch_offset if behind_gap < 0 else behind_gap
-        read = PartitionRead(asked, _NONE, (high_watermark, last_stable, offsets.log_start), end)
+        start = offsets.log_start
+        if partition.log.config.remote_storage_enable and fetch.replica_id < 0:
+            start = self._replicas.first_offset(partition)
+        read = PartitionRead(asked, _NONE, (high_watermark, last_stable, start), end)
         read.is_at_end = offset >= end
         if not read.is_at_end and not fetch.omits_records:
             return self._records(fetch, read, partition, room, is_first, offset)
         if fetch.is_kafka_consumer and self._may_be_replaced():  # another leader may have a later end
-            return PartitionRead(asked, ErrorCode.NOT_LEADER_OR_FOLLOWER, is_outdated=True)
+            return PartitionRead(asked, ErrorCode.NOT_LEADER_OR_FOLLOWER, keeps_waiting=True)
         return read
 
     def _check_position(
@@ -208,26 +221,30 @@ class FetchReader:
         offset = asked.wanted.fetch_offset
         last_epoch = asked.wanted.last_fetched_epoch
         is_consumer = fetch.replica_id < 0
+        start = self._replicas.first_offset(partition) if is_consumer else log.log_start_offset
+        offsets = partition.replica.offsets.high_watermark, partition.replica.offsets.last_stable, start
+        if _needs_leader(partition, offset):
+            return PartitionRead(asked, ErrorCode.NOT_LEADER_OR_FOLLOWER)
         rack = fetch.request.rack_id
         if rack and is_consumer and self._replication.is_rack_aware and partition.replica.is_leader:
             preferred = self._replication.preferred_replica(partition, rack, offset)
             if preferred >= 0:
-                return PartitionRead(asked, _NONE, _offsets(partition), preferred_read_replica=preferred)
+                return PartitionRead(asked, _NONE, offsets, preferred_read_replica=preferred)
         if last_epoch >= 0:
             end_of_epoch = partition.end_of_epoch_for_consumer if is_consumer else partition.end_of_epoch
             epoch, end_offset = end_of_epoch(last_epoch)
             if end_offset < 0:
                 return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE)
             if epoch < last_epoch or end_offset < offset:
-                return PartitionRead(asked, _NONE, _offsets(partition), diverging=(epoch, end_offset))
+                return PartitionRead(asked, _NONE, offsets, diverging=(epoch, end_offset))
             if not is_consumer and partition.may_diverge_before_start(fetch.replica_id, offset, last_epoch):
-                return PartitionRead(asked, _NONE, _offsets(partition), diverging=(epoch, offset))
-        if log.log_end_offset >= offset >= log.offsets.log_start:
+                return PartitionRead(asked, _NONE, offsets, diverging=(epoch, offset))
+        if log.log_end_offset >= offset >= start:
             return None
         if offset > log.log_end_offset and is_consumer and not self._replicas.is_lease_held:
             # There may be another leader with more records, and the consumer would reset its position.
             return PartitionRead(asked, ErrorCode.NOT_LEADER_OR_FOLLOWER)
-        return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE, (-1, -1, log.log_start_offset))
+        return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE, (-1, -1, start))
 
     def _read_internal(
         self, fetch: FetchParams, asked: FetchPartition, room: int, is_first: bool
@@ -306,6 +323,8 @@ class FetchReader:
         if is_follower and throttle.is_set and not throttle.may_send(partition, fetch.replica_id):
             return read
         log = partition.log
+        if offset < log.offsets.log_start and log.config.remote_storage_enable and not is_follower:
+            return self._remote_records(fetch, read, partition, limit, may_exceed_limit, offset)
         if log.local is None:  # `read` has tried to load it
             return PartitionRead(read.asked, ErrorCode.KAFKA_STORAGE_ERROR)
         end = read.end_offset
@@ -322,6 +341,41 @@ class FetchReader:
             return _for_consumer(fetch, read, log, offset, records)
         read.records = records
         self._on_sent_to_follower(fetch.replica_id, read, partition, offset)
+        return read
+
+    def _remote_records(
+        self,
+        fetch: FetchParams,
+        read: PartitionRead,
+        partition: LocalPartition,
+        limit: int,
+        may_exceed_limit: bool,
+        offset: int,
+    ) -> PartitionRead:
+        """Add records from below the local log start to a consumer's read, or begin to load them."""
+        assert self.remote is not None, f"{partition} is tiered, so this broker has started with a store"
+        if fetch.remote_room <= 0:
+            return read
+        found = self.remote.read(
+            partition, offset, min(limit, fetch.remote_room), read.end_offset, may_exceed_limit
+        )
+        if found is None and fetch.skips_cold:
+            return PartitionRead(read.asked, ErrorCode.KAFKA_STORAGE_ERROR)
+        if found is None:
+            read.is_loading = True
+            return read
+        if isinstance(found, ErrorCode):
+            return PartitionRead(read.asked, found, keeps_waiting=True)
+        if len(found.records) == HEADER_SIZE and found.end_offset < read.end_offset:
+            read.behind_gap = found.end_offset
+            return read
+        is_committed = fetch.request.isolation_level == READ_COMMITTED
+        if fetch.request.include_outcomes and not is_committed:
+            read.undecided = partition.log.producers.state.open_transactions(read.end_offset)
+        if is_committed or fetch.request.include_outcomes:
+            read.aborted = [(one.producer_id, one.first_offset) for one in found.aborted]
+        read.records = found.records
+        fetch.remote_room -= len(found.records)
         return read
 
     def _on_sent_to_follower(
@@ -381,6 +435,16 @@ def _usual_partition(fetch: FetchParams, asked: FetchPartition) -> LocalPartitio
     return partition
 
 
+def _needs_leader(partition: LocalPartition, offset: int) -> bool:
+    """Whether a follower is asked for records that may be in tiered storage.
+
+    Only the leader reads from the store, and only its metadata surely has the first offset."""
+    log = partition.log
+    return (
+        log.config.remote_storage_enable and offset < log.log_start_offset and not partition.replica.is_leader
+    )
+
+
 def _for_consumer(
     fetch: FetchParams, read: PartitionRead, log: PartitionLog, offset: int, records: Buffer | Region
 ) -> PartitionRead | None:
@@ -416,11 +480,6 @@ def _rebuild_aborts(fetch: FetchParams, read: PartitionRead, log: PartitionLog) 
         return read
     rebuilding.add_done_callback(lambda _: fetch.on_read_ready())
     return None
-
-
-def _offsets(partition: LocalPartition) -> ReadOffsets:
-    offsets = partition.replica.offsets
-    return offsets.high_watermark, offsets.last_stable, offsets.log_start
 
 
 def next_offset(records: Buffer | Region) -> int:

@@ -218,8 +218,10 @@ class ProduceService:
                     batches, replica.leader_epoch, now_ms, write.version, gaps, bulk, write.checked
                 )
                 if result.error:
-                    write.result = _failed(write, result)
+                    write.result = self._failed(write, result)
                     return write
+                if partition.log.config.remote_storage_enable:
+                    result.log_start_offset = self._replicas.first_offset(partition)
                 write.result = result
                 end = result.last_offset + 1
 
@@ -234,7 +236,7 @@ class ProduceService:
                     partition.appended_bytes += result.size
                     traffic.bytes_in += result.size
                     traffic.messages_in += end - result.base_offset
-                    if replica.followers or partition.log.queue or not offsets.waits_for_sync:
+                    if replica.followers or partition.log.appends_need_upkeep:
                         self._replicas.after_append(partition, result.base_offset)
             except Exception:  # the other writes have nothing to do with it
                 log.exception("bug: an append to %s failed", partition)
@@ -284,8 +286,23 @@ class ProduceService:
             partition.sequence_gaps.on_refused(first)
             return AppendResult.failed(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if acks == ACKS_ALL and not partition.replica.has_enough_replicas:
-            return _failed(write, AppendResult.failed(ErrorCode.NOT_ENOUGH_REPLICAS))
+            return self._failed(write, AppendResult.failed(ErrorCode.NOT_ENOUGH_REPLICAS))
         return None
+
+    def _failed(self, write: PartitionWrite, result: AppendResult) -> AppendResult:
+        """Count a write that failed, and add the log start offset to its result."""
+        partition = write.partition
+        error = result.error
+        # Several batches are tried again one by one.
+        if len(write.batches) == 1 and error is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
+            partition.traffic.produces += 1
+            partition.traffic.failed_produces += 1
+            if error.retriable:  # e.g. a full disk, where a later, smaller batch might still fit
+                partition.sequence_gaps.on_refused(write.batches[0])
+        if not partition.log.is_offline:
+            result = copy(result)
+            result.log_start_offset = self._replicas.first_offset(partition)
+        return result
 
     def await_commit(
         self, partition: LocalPartition, end: int, waiter: WaitingProduce, timeout_ms: int
@@ -333,22 +350,6 @@ def run_alone(partition: LocalPartition, steps: Steps[None]) -> Steps[None]:
     own = then_release()
     partition.long_append = own
     yield from own
-
-
-def _failed(write: PartitionWrite, result: AppendResult) -> AppendResult:
-    """Count a write that failed, and add the log start offset to its result."""
-    partition = write.partition
-    error = result.error
-    # Several batches are tried again one by one.
-    if len(write.batches) == 1 and error is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
-        partition.traffic.produces += 1
-        partition.traffic.failed_produces += 1
-        if error.retriable:  # e.g. a full disk, where a later, smaller batch might still fit
-            partition.sequence_gaps.on_refused(write.batches[0])
-    if not partition.log.is_offline:
-        result = copy(result)
-        result.log_start_offset = partition.log.log_start_offset
-    return result
 
 
 def _transaction_refusal(

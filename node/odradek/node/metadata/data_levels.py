@@ -16,7 +16,7 @@ DATA_VERSION: Final = "odradek.data.version"
 # -- open until its release ships
 
 RELEASE_0_6_LEVEL: Final = 23
-"""The level for everything new that release 0.5.0 would misread. With its first use, enter it in `RELEASES`."""
+"""The level for everything new that release 0.5.0 would misread: the metadata may hold tiered storage."""
 
 # -- closed: released nodes claim these levels, so nothing new may depend on one. Each says what is allowed from it on.
 
@@ -79,7 +79,7 @@ RELEASES: Final = {
     "0.3.0": ReleaseData(format=9, level=9),
     "0.4.0": ReleaseData(format=15, level=15),
     "0.5.0": ReleaseData(format=22, level=22),
-    "0.6.0": ReleaseData(format=23, level=22),
+    "0.6.0": ReleaseData(format=23, level=23),
 }
 HIGHEST_LEVEL: Final = max(release.level for release in RELEASES.values())
 """The highest level that this node supports, at which a new cluster begins."""

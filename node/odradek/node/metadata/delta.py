@@ -58,6 +58,15 @@ from odradek.node.metadata.records import (
 )
 from odradek.node.metadata.sns_tables import changed_fifo_sources, updated_subscription_index
 from odradek.node.metadata.tables import TABLES, AclsRecord, Row, is_route
+from odradek.node.metadata.tiers import (
+    NO_TIER,
+    RemoteStorageRecord,
+    TierChangeRecord,
+    TierImage,
+    TierKey,
+    TierRecord,
+    changed_tier,
+)
 from odradek.proto.kafka.config_types import Secret
 
 INTERNED_PARTITIONS_MAX: Final = 4096
@@ -102,6 +111,8 @@ class MetadataDelta:
         self.changed_configs: dict[ConfigResource, Configs | None] = {}
         self.changed_brokers: dict[int, BrokerImage | None] = {}
         self.changed_features: dict[str, int] = {}
+        self.changed_tiers: dict[TierKey, TierImage | None] = {}
+        """The changed rows of tiered storage, if the delta `is_replayed`."""
         self.reconfigured_queues: list[str] = []
         """The keys of the declared queues whose options a policy or a client may have changed."""
         self.unclean_elections = 0
@@ -111,6 +122,7 @@ class MetadataDelta:
         self.cluster_id = before.cluster_id
         self.predates_http_api = before.predates_http_api
         self.next_producer_id = before.next_producer_id
+        self.remote_storage_url = before.remote_storage_url
         self.snapshot_index = -1
         """The last log index that the snapshot covers, if the replayed records come from a snapshot."""
         self._interned: Interned = {} if interned is None else interned
@@ -193,6 +205,8 @@ class MetadataDelta:
             amqp_route_count=(yield from self._count_routes()),
             sns_subscription_index=subscription_index,
             sns_fifo_sources=(yield from self._build_fifo_sources()),
+            remote_storage_url=self.remote_storage_url,
+            tiers=(yield from before.tiers.updated_in_steps(self.changed_tiers)),
             **tables,
         )
 
@@ -394,6 +408,18 @@ class MetadataDelta:
             self.reconfigured_queues.append(key)
             yield
 
+    def _replay_remote_storage(self, record: RemoteStorageRecord, index: int) -> None:
+        self.remote_storage_url = record.url
+
+    def _replay_tier(self, record: TierRecord, index: int) -> None:
+        self.changed_tiers[record.topic_id, record.partition] = record.image()
+
+    def _replay_tier_change(self, record: TierChangeRecord, index: int) -> None:
+        key = record.topic_id, record.partition
+        before = self.changed_tiers[key] if key in self.changed_tiers else self.before.tiers.get(key)
+        tier = changed_tier(before or NO_TIER, record)
+        self.changed_tiers[key] = None if tier == NO_TIER else tier
+
     def _replay_row(self, row: Row, index: int) -> None:
         if isinstance(row, DeclaredQueueRecord) and _has_other_options(
             row, self.before.declared_queues.get(row.key)
@@ -417,6 +443,9 @@ _REPLAY: Final[dict[type[Record], Callable[[MetadataDelta, Any, int], Steps[None
     PartitionChangesRecord: MetadataDelta._replay_partition_changes,
     AclsRecord: MetadataDelta._replay_acls,
     AmqpPolicyUseRecord: MetadataDelta._replay_policy_use,
+    RemoteStorageRecord: MetadataDelta._replay_remote_storage,
+    TierRecord: MetadataDelta._replay_tier,
+    TierChangeRecord: MetadataDelta._replay_tier_change,
     **dict.fromkeys(TABLES, MetadataDelta._replay_row),
 }
 
@@ -429,6 +458,7 @@ def delta_between(before: MetadataImage, after: MetadataImage) -> Steps[Metadata
     delta.cluster_id = after.cluster_id
     delta.predates_http_api = after.predates_http_api
     delta.next_producer_id = after.next_producer_id
+    delta.remote_storage_url = after.remote_storage_url
     for topic in after.topics_by_id.values():
         yield
         earlier = before.topics_by_id.get(topic.topic_id)

@@ -43,6 +43,7 @@ from odradek.node.metadata.tables import (
     ScramRecord,
     TokenRecord,
 )
+from odradek.node.metadata.tiers import TierImage, TierKey, is_tiered
 from odradek.node.metadata.topic_names import SCHEMAS_CONFIGS
 from odradek.proto.schemas import SCHEMAS_TOPIC
 
@@ -267,6 +268,9 @@ class MetadataImage:
     sns_subscription_index: SubscriptionIndex = field(default_factory=PersistentMap)
     sns_fifo_sources: PersistentMap[str, int] = field(default_factory=PersistentMap)
     """How many FIFO topics each standard queue subscribes to, by its key. It deduplicates in their place."""
+    remote_storage_url: str = ""
+    """The store that the brokers have probed last. It binds them only while a topic has tiers (`url_in_use`)."""
+    tiers: PersistentMap[TierKey, TierImage] = field(default_factory=PersistentMap)
 
     @property
     def partition_count(self) -> int:
@@ -288,6 +292,14 @@ class MetadataImage:
 
     def is_being_restored(self, topic: str) -> bool:
         return bool(self.config(ResourceType.TOPIC, topic).get(RESTORE_ID))
+
+    def is_tiered(self, topic: str) -> bool:
+        return is_tiered(self.config(ResourceType.TOPIC, topic))
+
+    def url_in_use(self) -> str:
+        """The URL of the store if any topic has tiered storage, or else "". It may look at all configs."""
+        is_used = bool(self.remote_storage_url) and any(map(is_tiered, self.configs.values()))
+        return self.remote_storage_url if is_used else ""
 
     def assignable_topic(self, name: str) -> TopicImage | None:
         """A topic, unless it is being restored: a member would begin before its group's offsets are back."""

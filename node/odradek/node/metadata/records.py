@@ -36,6 +36,7 @@ from odradek.node.metadata.tables import (
     ScramRecord,
     TokenRecord,
 )
+from odradek.node.metadata.tiers import RemoteStorageRecord, TierChangeRecord, TierRecord
 from odradek.proto.kafka.codec import decode_exactly, decode_from, decode_steps, encode_steps
 from odradek.proto.kafka.primitives import DecodeError, read_uvarint, uvarint
 from odradek.proto.kafka.schema import (
@@ -330,6 +331,9 @@ Record = (
     | PartitionChangesRecord
     | AclsRecord
     | AmqpPolicyUseRecord
+    | RemoteStorageRecord
+    | TierChangeRecord
+    | TierRecord
     | Row
 )
 
@@ -361,6 +365,9 @@ _CLASSES: Final[dict[int, type[Record]]] = {
     25: SnsSubscriptionRecord,
     26: MoveTasksRecord,
     27: AccessKeyRecord,
+    28: RemoteStorageRecord,
+    29: TierChangeRecord,
+    30: TierRecord,
 }
 _TYPES: Final = {cls: number for number, cls in _CLASSES.items()}
 

@@ -12,6 +12,7 @@ from typing import Final, Protocol
 
 from odradek.common.slices import UNPAUSED_STEPS, Steps, begin
 from odradek.node.metadata.image import PartitionImage, TopicImage, assigned_directory
+from odradek.node.metadata.tiers import NO_TIER, TierImage
 from odradek.node.partition.acknowledgements import Acknowledgements
 from odradek.node.partition.damaged_replica import must_leave_isr
 from odradek.node.partition.deletions import TopicDeletions
@@ -19,6 +20,7 @@ from odradek.node.partition.partition import LocalPartition, OffsetWaiter
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.sequence_gaps import SequenceGaps
+from odradek.node.partition.tier_fit import continues_tier
 from odradek.node.partition.waiters import (
     APPENDED,
     HW_ADVANCED,
@@ -83,6 +85,8 @@ class Replicas:
         self.on_outdated: Callable[[LocalPartition], None] = lambda partition: None
         """Called to apply the newest metadata to a partition that a request needs before its queued update has run."""
         self.on_closed: Callable[[LocalPartition], None] = lambda partition: None
+        self.on_stale_leader: Callable[[LocalPartition], None] = lambda partition: None
+        """Called with an elected replica that may not lead, because it lacks records that tiered storage has."""
         self.traffic = Traffic()
         self.deletions = TopicDeletions(logs.deleted_topics, self.traffic, self.remove, UNPAUSED_STEPS)
         self._deleted = self.deletions.pending
@@ -207,9 +211,7 @@ class Replicas:
         partition.image = partition_image
         if replica.is_outdated(partition_image):
             return False
-        if partition_image.leader != self.node_id or must_leave_isr(
-            partition_image, self.node_id, partition.log.damaged_offset
-        ):
+        if partition_image.leader != self.node_id or not self._may_lead(partition, partition_image):
             was_leader = replica.is_leader
             is_new = replica.become_follower(partition_image)
             self._listen(partition)
@@ -236,6 +238,17 @@ class Replicas:
             self._on_behind(partition)  # there may be no further append to start the lag check
         return is_new
 
+    def _may_lead(self, partition: LocalPartition, partition_image: PartitionImage) -> bool:
+        """Whether the log allows an elected replica to lead."""
+        if must_leave_isr(partition_image, self.node_id, partition.log.damaged_offset):
+            return False
+        if partition.replica.is_leader or not partition.log.config.remote_storage_enable:
+            return True
+        if continues_tier(partition.log, self.tier_of(partition)):
+            return True
+        self.on_stale_leader(partition)
+        return False
+
     def _listen(self, partition: LocalPartition) -> Callable[[], None]:
         """Give the log the flush listener for the replica's role, and return it."""
         is_leader = partition.replica.is_leader
@@ -254,6 +267,23 @@ class Replicas:
     def is_lease_held(self) -> bool:
         """Whether this broker's lease from the controller is valid, so that it cannot have been replaced as leader."""
         return self._ports.is_lease_held()
+
+    # -- tiered storage
+
+    def tier_of(self, partition: LocalPartition) -> TierImage:
+        return self._ports.image().tiers.get((partition.topic_id, partition.index), NO_TIER)
+
+    def first_offset(self, partition: LocalPartition) -> int:
+        """The offset at which a partition begins for clients. With tiered storage, it may be below the log's start."""
+        local_start = partition.log.log_start_offset
+        if not partition.log.config.remote_storage_enable:
+            return local_start
+        return self.tier_of(partition).first_with(local_start)
+
+    @staticmethod
+    def leads_tiered(partition: LocalPartition) -> bool:
+        is_usable = not partition.is_closed and not partition.log.is_offline
+        return is_usable and partition.replica.is_leader and partition.log.config.remote_storage_enable
 
     # -- what happens to a partition
 

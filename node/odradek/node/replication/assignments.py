@@ -130,6 +130,10 @@ class ReplicaAssignments:
         """Reapply the metadata to a replica after a read found corrupt or missing records, so that it may resign."""
         self._apply_partition(topic.topic_id, index)
 
+    def apply_again(self, topic_id: bytes, index: int) -> None:
+        """Reapply the metadata to a replica whose log has not allowed it to lead."""
+        self._apply_partition(topic_id, index)
+
     def _on_outdated(self, partition: LocalPartition) -> None:
         topic = self._image().topic(partition.topic)
         if topic is not None and topic.partitions[partition.index] is not partition.image:

@@ -138,6 +138,7 @@ async def register_broker(
             begin_lifecycle().resume(epoch)
 
     if node.lease.is_alone and not _has_others(node):
+        _refuse_another_store(node)
         await node.controller.start(identity.cluster_id, broker)
         node.log_dirs.on_losses_known()
         shortened = []
@@ -149,7 +150,18 @@ async def register_broker(
         raise ConfigError(str(error)) from None
     node.log_dirs.on_losses_known()
     await node.current()
+    _refuse_another_store(node)
     node.controller.open()
+
+
+def _refuse_another_store(node: Node) -> None:
+    """Raise ConfigError if topics have tiered storage, and this broker lacks their store."""
+    url = node.image.url_in_use()
+    if url and url != node.config.remote_storage_url:
+        raise ConfigError(
+            f"topics of this cluster keep their old records in {url}, so this broker needs"
+            f" odradek.remote.storage.url={url}, but has {node.config.remote_storage_url or 'none'}"
+        )
 
 
 async def give_up_broker_role(node: Node) -> None:

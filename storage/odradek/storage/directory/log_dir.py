@@ -151,6 +151,8 @@ class LogDirectory:
         self.error: DiskError | None = None
         self.warnings = RateLimitedLog(logger)
         self._on_failure = on_failure
+        self.on_roll: Callable[[str], None] = lambda name: None
+        """Called with the name of a log that has begun a new segment."""
         self.on_damage: Callable[[str], None] = lambda name: None
         """Called with a log's name when a read finds corrupt or missing records in that log."""
         self.on_full: Callable[[], None] | None = None

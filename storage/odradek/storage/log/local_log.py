@@ -377,6 +377,7 @@ class LocalLog:
             self.log_dir.backlog.add(bulk, self.submit_pending)
         self.log_dir.recent_writes.clear()
         self.active = self.segments.roll(self.offsets.log_end, now_ms)
+        self.log_dir.on_roll(self.name)
         self.open_active()
 
     # flushing

@@ -8,7 +8,7 @@ the log start offset applies.
 
 A log that waits for its queues loses nothing by age here, nor by a size limit that it has from the cluster. Only its
 leader can know what they have finished, so that raises the log start offset (`node/queues/upkeep/retention`), and the
-followers take it over.
+followers take it over. The same holds for both limits of a log with tiered storage (`node/tiers/retention`).
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def plan_retention(
             break
         deletable += 1
     count = _by_start_offset(segments, log_start_offset)
-    if config.is_deleted:
+    if config.is_deleted and not config.remote_storage_enable:
         by_age = 0 if config.waits_for_queues else _by_age(segments, config.retention_ms, now_ms)
         by_size = 0 if config.size_waits_for_queues else _by_size(segments, config.retention_bytes)
         count = max(count, by_age, by_size)

@@ -85,7 +85,6 @@ class PartitionLog:
     """
 
     __slots__ = (
-        "_appends_need_upkeep",
         "_flush_listener",
         "_hold",
         "_is_released",
@@ -93,6 +92,7 @@ class PartitionLog:
         "_plain_limits",
         "_scheduler",
         "_stored_high_watermark",
+        "appends_need_upkeep",
         "config",
         "epochs",
         "is_retention_due",
@@ -151,7 +151,7 @@ class PartitionLog:
             self.queue = QueueIndex(self.load, lambda: self.high_watermark, lambda: self.producers)
         self.may_have_gaps = self.queue is not None or config.is_compacted
         """Whether compaction applies to this log, and so may leave empty batches in it (`segment/gaps`)."""
-        self._appends_need_upkeep = self.queue is not None or not self.offsets.waits_for_sync
+        self.appends_need_upkeep = self.queue is not None or not self.offsets.waits_for_sync
 
     # state
 
@@ -464,7 +464,7 @@ class PartitionLog:
         for header in producer_headers:
             self.producers.state.update(header, None, now_ms)
         self.producers.unsaved_bytes += size
-        if self._appends_need_upkeep:
+        if self.appends_need_upkeep:
             self._schedule_upkeep(local, now_ms)
 
         result = AppendResult()
@@ -529,7 +529,7 @@ class PartitionLog:
         self.producers.unsaved_bytes += len(data)
         if header.attributes & TRANSACTIONAL:
             self.update_first_unstable()
-        if self._appends_need_upkeep:
+        if self.appends_need_upkeep:
             self._schedule_upkeep(local, now_ms)
         return AppendResult.succeeded(
             base_offset=base_offset,
@@ -618,7 +618,7 @@ class PartitionLog:
         self.producers.unsaved_bytes += size
         if attributes & (TRANSACTIONAL | CONTROL) or offsets.first_unstable is not None:
             self.update_first_unstable()
-        if self._appends_need_upkeep:
+        if self.appends_need_upkeep:
             self._schedule_upkeep(local, now_ms)
         return AppendResult.succeeded(
             base_offset=base_offset, last_offset=last_offset, log_start_offset=offsets.log_start

@@ -22,7 +22,7 @@ from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.segment.segment import CorruptSegmentError, Segment
 
 _READ_BYTES: Final = 1 << 20
-_ANY_TIME: Final = -(1 << 63)
+ANY_TIME: Final = -(1 << 63)
 SKIPPED_BATCHES_MAX: Final = 1000
 """The most markers, aborted batches and gaps that a search for an unread record passes."""
 
@@ -182,7 +182,7 @@ def _find_unread(
             if skipped == SKIPPED_BATCHES_MAX:
                 return TimestampOffset(NO_TIMESTAMP, header.base_offset, header.partition_leader_epoch)
             if header.record_count and not header.is_control and not (yield from _is_aborted(log, header)):
-                found = yield from _find_record(segment, position, header, _ANY_TIME, start_offset)
+                found = yield from _find_record(segment, position, header, ANY_TIME, start_offset)
                 if found is not None:
                     return found if found.offset < end_offset else None
             skipped += 1
@@ -195,14 +195,18 @@ def _find_batch(local: LocalLog, offset: int, is_largest: bool) -> Steps[Timesta
     segment = local.segments[local.segments.number_of(offset)]
     local.segments.use(segment)
     for _, header in _scan(local, segment, max(offset, segment.base_offset)):
-        if is_largest or header.is_log_append_time:
-            timestamp = header.max_timestamp
-        elif header.has_delete_horizon or header.is_control or header.arrival_ms:
-            timestamp = NO_TIMESTAMP
-        else:
-            timestamp = header.base_timestamp
+        timestamp = timestamp_of(header, is_largest=is_largest)
         return TimestampOffset(timestamp, offset, header.partition_leader_epoch)
     return None
+
+
+def timestamp_of(header: BatchHeader, *, is_largest: bool) -> int:
+    """Return the first or the largest timestamp of a batch; -1 if its header does not have it."""
+    if is_largest or header.is_log_append_time:
+        return header.max_timestamp
+    if header.has_delete_horizon or header.is_control or header.arrival_ms:
+        return NO_TIMESTAMP
+    return header.base_timestamp
 
 
 def _find_arrival(local: LocalLog, offset: int) -> Steps[TimestampOffset | None]:

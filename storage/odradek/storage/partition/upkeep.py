@@ -75,7 +75,7 @@ def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[boo
     retention_ms = config.retention_ms if config.is_deleted and not config.waits_for_queues else -1
     while len(summaries) < len(local.segments):  # the log may roll during a pause
         segment = local.segments[len(summaries)]
-        found = yield from _checked_summary(local, segment, summary, retention_ms, now_ms)
+        found = yield from checked_summary(local, segment, summary, retention_ms, now_ms)
         summaries.append(found)
         if not found.is_overdue(retention_ms, now_ms):
             retention_ms = -1  # no later segment goes by its age, so none needs the check
@@ -105,7 +105,7 @@ def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[boo
     return True
 
 
-def _checked_summary(
+def checked_summary(
     local: LocalLog, segment: Segment, summary: _Summarize, retention_ms: int, now_ms: int
 ) -> Steps[SegmentSummary]:
     """Describe a segment. If its time index makes it overdue, the batches must confirm that. Raises DiskError."""
@@ -173,7 +173,7 @@ def _beyond_limits(
     for segment in segments:
         if not segment.size:
             continue
-        one = yield from _checked_summary(local, segment, summary, retention_ms, now_ms)
+        one = yield from checked_summary(local, segment, summary, retention_ms, now_ms)
         excess -= one.size
         if not one.is_overdue(retention_ms, now_ms):
             retention_ms = -1  # no later segment goes by its age

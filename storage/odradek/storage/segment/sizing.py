@@ -22,6 +22,8 @@ _LOWERING_MAX: Final = 16
 _SMALLEST_PER_VOLUME: Final = 1024
 _COMPACTED_BYTES_MAX: Final = 64 << 20
 _COMPACTED_PER_VOLUME: Final = 40
+TIERED_BYTES_MAX: Final = 64 << 20
+"""The size of a tiered log's segments, and of the objects that they become."""
 
 
 class SegmentBounds(NamedTuple):
@@ -46,6 +48,9 @@ def segment_limit(segments: Segments, config: LogConfig, bounds: SegmentBounds) 
     """Return how many bytes a segment of this log may hold now. A larger batch gets its own. Raises DiskError."""
     if config.segment_bytes is not None:
         return config.segment_bytes
+    if config.remote_storage_enable:  # the size of the local log says nothing about the partition's
+        kept_bytes = config.local_bytes if config.local_bytes >= 0 else PARTS * TIERED_BYTES_MAX
+        return max(bounds.least_bytes, min(kept_bytes // PARTS, TIERED_BYTES_MAX))
     kept_bytes = segments.size
     least_bytes = bounds.least_bytes
     if config.is_deleted and config.retention_bytes >= 0:

@@ -15,9 +15,11 @@ from enum import IntEnum
 from odradek.common.slices import Steps
 from odradek.node.controller.configs.effective_configs import EffectiveConfigs
 from odradek.node.controller.item_error import ItemError
+from odradek.node.controller.tiers import NOT_PROBED, StoreProbe, store_refusal
 from odradek.node.metadata import guards
 from odradek.node.metadata.image import ConfigResource, MetadataImage, ResourceType
 from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record
+from odradek.node.metadata.tiers import is_tiered
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, split_list
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -66,18 +68,31 @@ class ConfigOutcome:
     message: str | None = None
 
 
+AlterConfigs = Callable[
+    [MetadataImage, Sequence[ConfigAlteration], EffectiveConfigs, StoreProbe],
+    Steps[ControllerResult[list[ConfigOutcome]]],
+]
+"""Either of the two functions below."""
+
+
 def incremental_alter_configs(
-    image: MetadataImage, alterations: Sequence[ConfigAlteration], rules: EffectiveConfigs
+    image: MetadataImage,
+    alterations: Sequence[ConfigAlteration],
+    rules: EffectiveConfigs,
+    probe: StoreProbe = NOT_PROBED,
 ) -> Steps[ControllerResult[list[ConfigOutcome]]]:
     """Apply the operations to the current configs, with one outcome per entry of the request."""
-    return _alter(image, alterations, rules, replace=False)
+    return _alter(image, alterations, rules, probe, replace=False)
 
 
 def replace_configs(
-    image: MetadataImage, alterations: Sequence[ConfigAlteration], rules: EffectiveConfigs
+    image: MetadataImage,
+    alterations: Sequence[ConfigAlteration],
+    rules: EffectiveConfigs,
+    probe: StoreProbe = NOT_PROBED,
 ) -> Steps[ControllerResult[list[ConfigOutcome]]]:
     """Replace all configs of each resource with its SET operations, as the old AlterConfigs does."""
-    return _alter(image, alterations, rules, replace=True)
+    return _alter(image, alterations, rules, probe, replace=True)
 
 
 def resource_error(image: MetadataImage, resource_type: int, name: str) -> tuple[ErrorCode, str] | None:
@@ -102,7 +117,12 @@ def resource_error(image: MetadataImage, resource_type: int, name: str) -> tuple
 
 
 def _alter(
-    image: MetadataImage, alterations: Sequence[ConfigAlteration], rules: EffectiveConfigs, *, replace: bool
+    image: MetadataImage,
+    alterations: Sequence[ConfigAlteration],
+    rules: EffectiveConfigs,
+    probe: StoreProbe,
+    *,
+    replace: bool,
 ) -> Steps[ControllerResult[list[ConfigOutcome]]]:
     seen: set[ConfigResource] = set()
     repeated: set[ConfigResource] = set()
@@ -118,7 +138,7 @@ def _alter(
         try:
             if resource in repeated:
                 raise ItemError(ErrorCode.INVALID_REQUEST, "the resource is in the request more than once")
-            changes = _changes_of(image, entry, rules, replace=replace)
+            changes = _changes_of(image, entry, rules, probe, replace=replace)
         except ItemError as refused:
             outcomes.append(ConfigOutcome(*resource, refused.error, refused.message))
             continue
@@ -129,7 +149,12 @@ def _alter(
 
 
 def _changes_of(
-    image: MetadataImage, entry: ConfigAlteration, rules: EffectiveConfigs, *, replace: bool
+    image: MetadataImage,
+    entry: ConfigAlteration,
+    rules: EffectiveConfigs,
+    probe: StoreProbe,
+    *,
+    replace: bool,
 ) -> dict[str, str | None]:
     """Validate one entry of the request and return its net changes. None removes a config."""
     resource = (entry.resource_type, entry.resource_name)
@@ -150,6 +175,8 @@ def _changes_of(
         raise ItemError(*refusal)
     touched = [change.name for change in entry.changes]
     message = rules.check(image, resource, after, touched if not replace else [*touched, *changes])
+    if message is None and is_tiered(changes):
+        message = store_refusal(image, probe)
     if message is not None:
         # Kafka answers INVALID_CONFIG for topics and groups only.
         is_own_error = entry.resource_type in (ResourceType.TOPIC, ResourceType.GROUP)

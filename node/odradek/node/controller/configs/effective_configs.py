@@ -21,6 +21,7 @@ from odradek.node.config.ignored import note_on_config, notes_on_change
 from odradek.node.config.listeners import AMQP_LISTENER
 from odradek.node.config.mistakes import refuse_mistake
 from odradek.node.controller.configs.resource_definitions import check_match, client_metrics_definitions
+from odradek.node.controller.configs.tier_configs import check_tier_configs
 from odradek.node.controller.partitions.elections import TopicRules
 from odradek.node.metadata.data_levels import ARRIVAL_LEVEL, DATA_VERSION, SHARE_LEVEL
 from odradek.node.metadata.image import (
@@ -31,6 +32,7 @@ from odradek.node.metadata.image import (
     MetadataImage,
     ResourceType,
 )
+from odradek.node.metadata.tiers import is_tiered
 from odradek.node.metadata.topic_names import AMQP_SEGMENT_BYTES
 from odradek.proto.kafka.config_types import ConfigDefinition, split_list
 from odradek.proto.queue_configs import DEAD_LETTER_ENABLE, DEAD_RETENTION_MS_MIN, dead_letter_defaults
@@ -151,7 +153,7 @@ class EffectiveConfigs:
 
     def check_topic_configs(self, overrides: Mapping[str, str], image: MetadataImage) -> str | None:
         try:
-            self.node(image).topic_log_config(overrides)
+            check_tier_configs(image, {}, self.node(image).topic_log_config(overrides))
             _check_data_format(image, overrides)
             self._warn_of_ignored(ResourceType.TOPIC, overrides)
         except ConfigError as error:
@@ -182,12 +184,13 @@ class EffectiveConfigs:
         resource_type, name = resource
         try:
             if resource_type == ResourceType.TOPIC:
-                is_queue = self.node(image).topic_log_config(configs).queue_enable
+                config = self.node(image).topic_log_config(configs)
+                check_tier_configs(image, image.config(*resource), config)
                 if not _may_follow(image.config(*resource).get(RESTORE_ID), configs.get(RESTORE_ID)):
                     raise ConfigError(
                         f"{RESTORE_ID} can be given only to a new topic, and this one may be in use"
                     )
-                if not is_queue and _is_queue(image.config(*resource)):
+                if not config.queue_enable and _is_queue(image.config(*resource)):
                     raise ConfigError(
                         f"{_QUEUE} cannot be switched off or deleted: share groups would lose the records that wait"
                     )
@@ -281,7 +284,8 @@ def _fitted_defaults(defaults: LogConfig, overrides: Mapping[str, str]) -> dict[
     def lag_ms(name: str) -> int:
         return cast(int, topic_definitions()[name].parse(overrides[name]))
 
-    fitted = {"cleanup.policy": "delete"} if defaults.is_compacted and _is_queue(overrides) else {}
+    refuses_compaction = _is_queue(overrides) or is_tiered(overrides)
+    fitted = {"cleanup.policy": "delete"} if defaults.is_compacted and refuses_compaction else {}
     if _is_on(overrides, DEAD_LETTER_ENABLE):
         fitted |= dead_letter_defaults(defaults.retention_ms)
     if _MIN_LAG in overrides and lag_ms(_MIN_LAG) > defaults.max_compaction_lag_ms:

@@ -141,6 +141,8 @@ class ApiKey(IntEnum):
     DESCRIBE_MOVE = 10036
     CHANGE_ACCESS_KEY = 10037
     AWAIT_CLIENTS = 10040
+    CHANGE_TIER = 10041
+    PROBE_STORE = 10043
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -271,4 +273,6 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10036: ("DescribeMove", "move_tasks", 0, 0, 0, False),
     10037: ("ChangeAccessKey", "access_keys", 0, 0, 0, False),
     10040: ("AwaitClients", "amqp_clients", 0, 0, 0, False),
+    10041: ("ChangeTier", "tiers", 0, 0, 0, False),
+    10043: ("ProbeStore", "tiers", 0, 0, 0, False),
 }

@@ -87,7 +87,7 @@ def _add_subscription(node: Node, live: AnyGroup, group: ReportOffsetsResponse.G
 def _offsets(node: Node, topic: str, index: int, image: PartitionImage) -> Steps[tuple[int, int] | None]:
     """Return the log start offset and the high watermark of a partition that is led here, or None if not known."""
     if node.replicas.get(topic, index) is None:
-        if (stored := _checkpointed(node, topic, index, image)) is not None:
+        if not node.image.is_tiered(topic) and (stored := _checkpointed(node, topic, index, image)):
             return stored
         yield from node.replicas.prepare(topic, index)
     partition = node.replicas.find(topic, index)
@@ -97,7 +97,7 @@ def _offsets(node: Node, topic: str, index: int, image: PartitionImage) -> Steps
     # A new leader may be below what the last one reported, and `rate` takes a decrease for the reset of a counter.
     if replica.is_catching_up:
         return None
-    return partition.log.log_start_offset, replica.high_watermark
+    return node.replicas.first_offset(partition), replica.high_watermark
 
 
 def _checkpointed(node: Node, topic: str, index: int, image: PartitionImage) -> tuple[int, int] | None:

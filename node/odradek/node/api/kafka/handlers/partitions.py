@@ -6,13 +6,15 @@ import asyncio
 import contextlib
 from collections import Counter, defaultdict
 from collections.abc import Awaitable
+from functools import partial
 from hashlib import sha256
-from typing import Final
+from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, collect, later, release, run
 from odradek.node.metadata import guards
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.node import Node
+from odradek.node.partition.log_search import LogSearch
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
@@ -27,13 +29,7 @@ from odradek.proto.kafka.messages.list_offsets import (
 from odradek.proto.kafka.messages.topics import DeleteRecordsRequest, DeleteRecordsResponse
 from odradek.proto.kafka.messages.transactions import DescribeProducersRequest, DescribeProducersResponse
 from odradek.storage.partition.fetch_reads import producers_at_start
-from odradek.storage.partition.timestamps import (
-    Found,
-    search_batch,
-    search_newest,
-    search_timestamp,
-    search_unread,
-)
+from odradek.storage.partition.timestamps import Found
 
 _CONSUMER, _DEBUGGER = -1, -2
 """Special values of a request's replica id. A debugging client may ask any replica, not only the leader."""
@@ -41,6 +37,8 @@ _LATEST, _EARLIEST, _MAX_TIMESTAMP, _EARLIEST_LOCAL, _LATEST_TIERED, _PENDING_UP
 _FIRST_VERSION: Final = {_MAX_TIMESTAMP: 7, _EARLIEST_LOCAL: 8, _LATEST_TIERED: 9, _PENDING_UPLOAD: 11}
 _READ_COMMITTED: Final = 1
 _NEVER_TRUNCATED: Final = 2**63 - 1
+_REMOTE_SEARCH_S: Final = 10.0
+"""How long a request waits for tiered storage. The partitions that have no result by then get a retriable error."""
 _Listed = ListOffsetsResponse.ListOffsetsPartitionResponse
 
 
@@ -54,8 +52,10 @@ def list_offsets(
             yield
     response = ListOffsetsResponse()
     in_view: list[tuple[_Listed, int]] = []
+    searches: list[_TieredLookup] = []
     for topic in request.topics:
         response.topics.append(response.ListOffsetsTopicResponse(name=topic.name))
+        is_tiered = node.tiers is not None and node.image.is_tiered(topic.name)
         for at in topic.partitions:
             if counts[topic.name][at.partition_index] > 1:
                 listed = _Listed(error_code=ErrorCode.INVALID_REQUEST)
@@ -65,29 +65,64 @@ def list_offsets(
                 at.timestamp >= 0 or at.timestamp in (_LATEST, _MAX_TIMESTAMP)
             ):
                 in_view.append((listed := _Listed(), at.timestamp))
+            elif is_tiered and _is_search(at):
+                listed = _Listed(error_code=ErrorCode.KAFKA_STORAGE_ERROR)
+                results = response.topics[-1].partitions
+                searches.append(
+                    _TieredLookup(results, len(results), _list_offset(node, context, request, topic.name, at))
+                )
             else:
                 listed = yield from _list_offset(node, context, request, topic.name, at)
             listed.partition_index = at.partition_index
             response.topics[-1].partitions.append(listed)
             yield
         yield
-    return _with_view(node, response, in_view) if in_view else response
+    return _completed(node, response, in_view, searches) if in_view or searches else response
+
+
+class _TieredLookup(NamedTuple):
+    """The search in a tiered partition, whose result replaces the error at a position of the response."""
+
+    results: list[_Listed]
+    position: int
+    steps: Steps[_Listed]
+
+
+def _is_search(at: ListOffsetsRequest.ListOffsetsPartition) -> bool:
+    return at.timestamp >= 0 or at.timestamp == _MAX_TIMESTAMP or at.unread_from >= 0 or at.batch_at >= 0
+
+
+async def _completed(
+    node: Node,
+    response: ListOffsetsResponse,
+    in_view: list[tuple[_Listed, int]],
+    searches: list[_TieredLookup],
+) -> ListOffsetsResponse:
+    """Complete the response with the partitions that need another node or the store, all at the same time."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(_REMOTE_SEARCH_S):
+            await asyncio.gather(*map(_run_search, searches))
+    await _look_up_in_view(node, in_view)
+    return response
+
+
+async def _run_search(search: _TieredLookup) -> None:
+    listed = await run(search.steps)
+    listed.partition_index = search.results[search.position].partition_index
+    search.results[search.position] = listed
 
 
 def _is_in_view(node: Node, topic: str, index: int) -> bool:
     return topic == CONSUMER_OFFSETS and node.internal_topics.has(topic, index)
 
 
-async def _with_view(
-    node: Node, response: ListOffsetsResponse, asked: list[tuple[_Listed, int]]
-) -> ListOffsetsResponse:
-    """Complete the response with the partitions of `__consumer_offsets`, which their coordinators look up."""
+async def _look_up_in_view(node: Node, asked: list[tuple[_Listed, int]]) -> None:
+    """Fill in the partitions of `__consumer_offsets`, which their coordinators look up."""
     found = await asyncio.gather(
         *(node.offsets_view.partition(one.partition_index).look_up(timestamp) for one, timestamp in asked)
     )
     for (listed, _), one in zip(asked, found, strict=True):
         listed.error_code, listed.offset, listed.timestamp = one
-    return response
 
 
 def _list_offset(
@@ -111,12 +146,12 @@ def _list_offset(
     if error := (replica.check_epoch if is_debugger else replica.check_leader_epoch)(at.current_leader_epoch):
         return _Listed(error_code=error)
     if request.replica_id != _CONSUMER:
-        return (yield from _look_up_for_replica(partition, request, at))
+        return (yield from _look_up_for_replica(node, partition, request, at))
     end = (
         partition.last_stable_offset if request.isolation_level == _READ_COMMITTED else replica.high_watermark
     )
     is_catching_up = replica.is_catching_up
-    found = yield from _look_up(partition, at, end)
+    found = yield from _look_up(node, partition, at, end)
     depends_on_end = _depends_on_end(at.timestamp, found)
     if depends_on_end and is_catching_up:  # an earlier leader may have reported a higher end offset
         return _Listed(error_code=ErrorCode.OFFSET_NOT_AVAILABLE)
@@ -135,12 +170,15 @@ def _list_offset(
 
 
 def _look_up_for_replica(
-    partition: LocalPartition, request: ListOffsetsRequest, at: ListOffsetsRequest.ListOffsetsPartition
+    node: Node,
+    partition: LocalPartition,
+    request: ListOffsetsRequest,
+    at: ListOffsetsRequest.ListOffsetsPartition,
 ) -> Steps[_Listed]:
     """Find an offset up to the log end. A follower gets a tiered log's local start with the producers as of there."""
     wants_producers = request.include_producers and at.timestamp == _EARLIEST_LOCAL
     if not (wants_producers and partition.log.config.remote_storage_enable):
-        return (yield from _look_up(partition, at, partition.log.log_end_offset))
+        return (yield from _look_up(node, partition, at, partition.log.log_end_offset))
     start = partition.log.log_start_offset
     producers = yield from producers_at_start(partition.log)
     if isinstance(producers, ErrorCode):
@@ -158,26 +196,46 @@ def _digest(data: bytes) -> int:
 
 
 def _look_up(
-    partition: LocalPartition, at: ListOffsetsRequest.ListOffsetsPartition, end: int
+    node: Node, partition: LocalPartition, at: ListOffsetsRequest.ListOffsetsPartition, end: int
 ) -> Steps[_Listed]:
     """Find the offset that is asked for. `end` is the offset at which the log ends for this client."""
-    log, epoch, timestamp = partition.log, partition.replica.leader_epoch, at.timestamp
-    if at.unread_from >= 0:
-        return (yield from _searched(partition, search_unread(log, at.unread_from, end), end))
-    if at.batch_at >= 0:
-        search = search_batch(log, at.batch_at, is_largest=timestamp == _LATEST)
-        return (yield from _searched(partition, search, end))
-    if timestamp == _LATEST:
-        return _Listed(offset=end, leader_epoch=epoch)
-    if timestamp in (_EARLIEST, _EARLIEST_LOCAL):
-        start = log.log_start_offset
-        return _Listed(
-            offset=start, leader_epoch=epoch if start == log.log_end_offset else log.epoch_at(start)
+    if _is_search(at):
+        is_tiered = partition.log.config.remote_storage_enable
+        finder = node.tiers.search(partition) if is_tiered and node.tiers else LogSearch(partition.log)
+        return (yield from _searched(partition, _search(finder, at, end), end))
+    if at.timestamp == _LATEST:
+        return _Listed(offset=end, leader_epoch=partition.replica.leader_epoch)
+    if at.timestamp == _EARLIEST:
+        return _at_offset(partition, node.replicas.first_offset(partition))
+    if at.timestamp == _EARLIEST_LOCAL:
+        return _at_offset(
+            partition, max(partition.log.log_start_offset, node.replicas.first_offset(partition))
         )
-    if timestamp in (_LATEST_TIERED, _PENDING_UPLOAD):  # there is no tiered storage
+    stored = node.replicas.tier_of(partition).stored
+    if not stored:
         return _Listed()
-    search = search_newest(log, end) if timestamp == _MAX_TIMESTAMP else search_timestamp(log, timestamp)
-    return (yield from _searched(partition, search, end))
+    if at.timestamp == _LATEST_TIERED:
+        return _Listed(offset=stored.last.end_offset - 1, leader_epoch=stored.last.last_epoch)
+    assert at.timestamp == _PENDING_UPLOAD, at
+    return _at_offset(partition, stored.last.end_offset)
+
+
+def _at_offset(partition: LocalPartition, offset: int) -> _Listed:
+    """Return an offset with its leader epoch, which is -1 below the local log."""
+    log = partition.log
+    if offset == log.log_end_offset:
+        return _Listed(offset=offset, leader_epoch=partition.replica.leader_epoch)
+    return _Listed(offset=offset, leader_epoch=log.epoch_at(offset) if offset >= log.log_start_offset else -1)
+
+
+def _search(finder: LogSearch, at: ListOffsetsRequest.ListOffsetsPartition, end: int) -> Steps[Found]:
+    if at.unread_from >= 0:
+        return finder.unread(at.unread_from, end)
+    if at.batch_at >= 0:
+        return finder.batch(at.batch_at, is_largest=at.timestamp == _LATEST)
+    if at.timestamp == _MAX_TIMESTAMP:
+        return finder.newest(end)
+    return finder.timestamp(at.timestamp)
 
 
 def _searched(partition: LocalPartition, search: Steps[Found], end: int) -> Steps[_Listed]:
@@ -263,10 +321,10 @@ class _Deletion(Deferred[None]):
         partition = node.replicas.find(topic, result.partition_index)
         if isinstance(partition, ErrorCode) and node.internal_topics.has(topic, result.partition_index):
             partition = ErrorCode.INVALID_TOPIC_EXCEPTION
-        if error := partition if isinstance(partition, ErrorCode) else self._delete(partition, offset):
+        if error := partition if isinstance(partition, ErrorCode) else self._begin(node, partition, offset):
             self._end(error, -1)
 
-    def _delete(self, partition: LocalPartition, offset: int) -> ErrorCode:
+    def _begin(self, node: Node, partition: LocalPartition, offset: int) -> ErrorCode:
         if partition.log.is_offline:
             return ErrorCode.KAFKA_STORAGE_ERROR
         if refusal := guards.record_deletion(partition.topic):
@@ -276,6 +334,16 @@ class _Deletion(Deferred[None]):
         target = partition.replica.high_watermark if offset == _LATEST else offset
         if not 0 <= target <= partition.replica.high_watermark:
             return ErrorCode.OFFSET_OUT_OF_RANGE
+        if node.tiers is None or not partition.log.config.remote_storage_enable:
+            return self._delete_locally(partition, target)
+        node.tiers.trim_then(partition, target, partial(self._on_trimmed, partition, target))
+        return ErrorCode.NONE
+
+    def _on_trimmed(self, partition: LocalPartition, target: int, error: ErrorCode) -> None:
+        if error := error or self._delete_locally(partition, target):
+            self._end(error, -1)
+
+    def _delete_locally(self, partition: LocalPartition, target: int) -> ErrorCode:
         if error := self._replicas.delete_before(partition, target):
             return error
         if self._replicas.low_watermark(partition) >= target:
@@ -286,7 +354,8 @@ class _Deletion(Deferred[None]):
         return ErrorCode.NONE
 
     def on_passed(self, partition: LocalPartition) -> None:
-        self._end(ErrorCode.NONE, self._replicas.low_watermark(partition))
+        low_watermark = min(self._replicas.low_watermark(partition), self._replicas.first_offset(partition))
+        self._end(ErrorCode.NONE, low_watermark)
 
     def on_failed(self, partition: LocalPartition, error: ErrorCode) -> None:
         self._end(error, -1)

@@ -1,0 +1,11 @@
+"""Tiered storage: keeps the old records of a partition in an object store, and only its tail on the local disks.
+
+The log keeps one start offset, the local one. What lies before it is a list of objects in the metadata
+(`metadata/tiers`), and clients see the partition's *first offset*. Only leaders use the store.
+
+Begin with `service`, which connects the parts. `uploads` writes objects in the format of `object_format`, `retention`
+frees both tiers, and `deletion` removes dropped objects. `reads` and `search` serve consumers from `cache`.
+
+Invariants: no local record is deleted before the metadata has its object as stored, or has a first offset above it; an
+object is deleted only because the metadata has it as dropped.
+"""

@@ -1,0 +1,166 @@
+"""Uploads the closed segments of the partitions that this broker leads.
+
+A few workers take the partitions in turn, one object each. An object is recorded as begun, written, and then recorded
+as stored. So the metadata names every object that may exist, even if its write completes after the leader has given up.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from dataclasses import dataclass
+from typing import Final
+
+from odradek.common import slices
+from odradek.common.rate_limited_log import RateLimitedLog
+from odradek.node.metadata.remote_objects import RemoteObject
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.runtime.memory_limit import MemoryClaim
+from odradek.node.tiers.copying import Copy, SegmentCopyError, copy_segment, upload_start, waiting_segment
+from odradek.node.tiers.ports import TierPorts
+from odradek.node.tiers.row_changes import RowChangeError, RowChanges
+from odradek.proto.tier_changes import TierChange
+from odradek.storage.disk.port import DiskError
+from odradek.storage.segment.segment import Segment
+from odradek.storage.segment.sizing import TIERED_BYTES_MAX
+
+log = logging.getLogger(__name__)
+
+_WORKERS: Final = 4
+_MEMORY_SHARE: Final = 4
+"""The objects of all workers take at most a quarter of the memory limit."""
+_WRITE_TIMEOUT_S: Final = 1200.0
+"""A bucket has shorter timeouts of its own. This one is for a folder on a file system that hangs."""
+_FIRST_PAUSE_S: Final = 0.05
+_PAUSE_S_MAX: Final = 10.0
+
+
+@dataclass(slots=True)
+class WaitingUpload:
+    """A partition that has a closed segment to upload."""
+
+    since_ms: int
+    """When the partition began to wait, or last had an object stored, on the wall clock."""
+    problem: str = ""
+    """Why the last attempt has failed."""
+    pause_s: float = _FIRST_PAUSE_S
+
+
+class Uploads:
+    """The uploads of one broker."""
+
+    def __init__(self, ports: TierPorts, rows: RowChanges) -> None:
+        self._ports = ports
+        self._replicas = ports.replicas
+        self._rows = rows
+        self._object_bytes_max = min(TIERED_BYTES_MAX, ports.memory.limit_bytes // _MEMORY_SHARE // _WORKERS)
+        self.waiting: dict[LocalPartition, WaitingUpload] = {}
+        """Each of these is in the queue, with a worker, or in a pause."""
+        self._queue: asyncio.Queue[LocalPartition] = asyncio.Queue()
+        self._warnings = RateLimitedLog(log)
+        self._workers = [asyncio.create_task(self._work()) for _ in range(_WORKERS)]
+
+    def stop(self) -> None:
+        for worker in self._workers:
+            worker.cancel()
+
+    def consider(self, partition: LocalPartition) -> None:
+        """Begin to upload a partition's closed segments, if it has any."""
+        if partition not in self.waiting and self._next_segment(partition) is not None:
+            self.waiting[partition] = WaitingUpload(self._ports.wall_ms())
+            self._queue.put_nowait(partition)
+
+    def _next_segment(self, partition: LocalPartition) -> Segment | None:
+        if not self._replicas.leads_tiered(partition):
+            return None
+        return waiting_segment(partition, self._replicas.tier_of(partition))
+
+    async def _work(self) -> None:
+        pause_s = _FIRST_PAUSE_S
+        while True:
+            partition = await self._queue.get()
+            try:
+                await self._take_turn(partition)
+                pause_s = _FIRST_PAUSE_S
+                continue
+            except (OSError, DiskError, SegmentCopyError, RowChangeError) as error:
+                self._on_failure(partition, str(error) or "the store has not answered")
+            except Exception as error:
+                log.exception("bug: an upload of %s failed", partition)
+                self._on_failure(partition, repr(error))
+            # Each attempt reads a segment, and an outage of the store may fail thousands of partitions.
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _PAUSE_S_MAX)
+
+    async def _take_turn(self, partition: LocalPartition) -> None:
+        """Upload one object if that is possible, and queue the partition again unless it has no more."""
+        segment = self._next_segment(partition)
+        if segment is None:
+            del self.waiting[partition]
+        elif partition.last_stable_offset < segment.next_offset:
+            self.waiting[partition].problem = ""
+            self._try_later(partition)
+        else:
+            if await self._upload(partition, segment):
+                self.waiting[partition] = WaitingUpload(self._ports.wall_ms())
+            self._queue.put_nowait(partition)
+
+    def _on_failure(self, partition: LocalPartition, problem: str) -> None:
+        self.waiting[partition].problem = problem
+        if self._replicas.leads_tiered(partition):
+            self._warnings.warn("upload", "%s: an upload failed, and is repeated: %s", partition, problem)
+        self._try_later(partition)
+
+    def _try_later(self, partition: LocalPartition) -> None:
+        waiting = self.waiting[partition]
+        asyncio.get_running_loop().call_later(waiting.pause_s, self._queue.put_nowait, partition)
+        waiting.pause_s = min(2 * waiting.pause_s, _PAUSE_S_MAX)
+
+    async def _upload(self, partition: LocalPartition, segment: Segment) -> bool:
+        """Upload the next object from a segment. False if the log or its leader has changed meanwhile."""
+        local = partition.log.local
+        leader_epoch = partition.replica.leader_epoch
+        start = upload_start(partition, self._replicas.tier_of(partition))
+
+        def is_current() -> bool:
+            return (
+                self._replicas.leads_tiered(partition)
+                and partition.replica.leader_epoch == leader_epoch
+                and partition.log.local is local
+                and partition.log.offsets.log_start <= start
+            )
+
+        claim = MemoryClaim(self._ports.memory)
+        claim.hold(min(segment.size, self._object_bytes_max))
+        try:
+            copying = copy_segment(partition.log, segment, start, self._object_bytes_max)
+            copy = await slices.run(slices.as_long_as(is_current, copying))
+            if copy is None:
+                return False
+            claim.hold(len(copy.data))
+            remote = await self._begin(partition, leader_epoch, copy)
+            async with asyncio.timeout(_WRITE_TIMEOUT_S):
+                await self._ports.store.write(remote.name(partition.topic_id, partition.index), copy.data)
+        finally:
+            claim.release()
+        del copy
+        key = partition.topic_id, partition.index
+        await self._rows.make(key, TierChange.STORE, leader_epoch=leader_epoch, remote=remote)
+        return True
+
+    async def _begin(self, partition: LocalPartition, leader_epoch: int, copy: Copy) -> RemoteObject:
+        """Return the begun object for a copy. A retry keeps that of the earlier attempt, so an outage adds no rows."""
+        if (begun := self._begun_like(partition, copy.remote)) is not None:
+            return begun
+        key = partition.topic_id, partition.index
+        await self._rows.make(key, TierChange.BEGIN, leader_epoch=leader_epoch, remote=copy.remote)
+        if (begun := self._begun_like(partition, copy.remote)) is None:
+            raise SegmentCopyError("its object was dropped before the upload")
+        return begun
+
+    def _begun_like(self, partition: LocalPartition, remote: RemoteObject) -> RemoteObject | None:
+        """Return the partition's begun object if it has the same bytes, for which the trailer's checksum stands."""
+        begun = self._replicas.tier_of(partition).begun
+        if begun is None or begun != remote._replace(token=begun.token):
+            return None
+        return begun
