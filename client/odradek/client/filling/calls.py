@@ -14,6 +14,7 @@ from odradek.client.errors import OdradekError, from_proto, from_reason
 from odradek.common.addresses import format_address
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import log_service_pb2 as log_pb
+from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_COMMITTED
 
 T = TypeVar("T")
 Progress = Callable[[int, int], None]
@@ -25,6 +26,7 @@ PATIENCE_S: Final = 60.0
 _ATTEMPT_MS: Final = 30_000
 _LAG_S: Final = 5.0
 """For how long a leader may not know a partition that another node has named."""
+_STORAGE_ERROR: Final = "KAFKA_STORAGE_ERROR"
 
 
 class Calls:
@@ -93,14 +95,16 @@ class Calls:
         return await self._repeat(attempt)
 
     async def send_to_leader(self, topic: str, index: int, request: GrpcRequest[ResponseT]) -> ResponseT:
-        """Like `send`. The error of a Fetch's only partition counts as that of the call."""
+        """Like `send`. The error of a Fetch's only partition counts as that of the call.
+
+        A Fetch comes back empty only at the end of the log, so no caller takes a slow bucket for missing records."""
         known_by = asyncio.get_running_loop().time() + _LAG_S
 
         async def attempt() -> ResponseT:
             try:
                 response = await self._call_leader(topic, index, request)
-                if isinstance(response, log_pb.FetchResponse) and response.partitions[0].HasField("error"):
-                    raise from_proto(response.partitions[0].error)
+                if isinstance(request, log_pb.FetchRequest) and isinstance(response, log_pb.FetchResponse):
+                    _check_fetched(request, response.partitions[0])
                 return response
             except OdradekError as error:
                 is_listed = self._leaders.pop(topic, None) is not None
@@ -153,6 +157,23 @@ class Calls:
                     self._on_waiting(f"{error.message}; trying again for up to a minute")
             await asyncio.sleep(self._connection.backoff_ms(number) / 1000)
         raise AssertionError("unreachable")
+
+
+def _check_fetched(request: log_pb.FetchRequest, fetched: log_pb.FetchedPartition) -> None:
+    """Raise the error of a Fetch's only partition, or a retriable one if its records were not ready.
+
+    A log has a batch for each offset, also where compaction has removed the records."""
+    offset = request.partitions[0].offset
+    advice = "if it is in tiered storage, see what `odradek doctor` says of the bucket"
+    if fetched.HasField("error"):
+        error = from_proto(fetched.error)
+        if error.reason == _STORAGE_ERROR:
+            error.message = f"its leader cannot read offset {offset} ({advice})"
+        raise error
+    is_committed = request.isolation_level == ISOLATION_LEVEL_READ_COMMITTED
+    end = fetched.last_stable_offset if is_committed else fetched.high_watermark
+    if offset < end and not fetched.record_batches and not fetched.HasField("diverging"):
+        raise from_reason(_STORAGE_ERROR, f"its leader is still reading offset {offset} ({advice})")
 
 
 def is_transient(error: OdradekError) -> bool:
