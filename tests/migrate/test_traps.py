@@ -1,5 +1,6 @@
 """The ways in which a copy can differ from its source unnoticed."""
 
+import itertools
 import shutil
 import signal
 import time
@@ -10,7 +11,8 @@ from tests.support.clients import confluent
 from tests.support.processes.servers import free_port
 from tests.support.waiting import wait_until
 
-from odradek.migrate.records import tombstones
+from odradek.migrate.kafka.source import KafkaSource
+from odradek.migrate.records import copying, tombstones
 from odradek.migrate.records.copying import RecordCopier
 from odradek.migrate.records.tombstones import TombstoneWatch
 
@@ -154,6 +156,25 @@ def test_a_hole_with_too_little_room_for_all_open_transactions(move, source, tar
     wait_until(lambda: source.first_batch(topic) == 3)
     move("finish")
     assert target.read(topic) == source.read(topic) != []
+
+
+def test_responses_without_room_for_a_compacted_topic_are_no_hole(move, source, topic, monkeypatch):
+    """Kafka gives the room to a partition that it reads from tiered storage, even if that read ends too late."""
+    real = KafkaSource.fetch
+    fetch_numbers = itertools.count()
+
+    async def fetch(*arguments, **options):
+        answers = await real(*arguments, **options)
+        if next(fetch_numbers) < copying._EMPTY_FETCHES:
+            for answer in answers.values():
+                answer.records = b""
+        return answers
+
+    source.run(f"topic create {topic} -p 1 {COMPACTED}")
+    source.write(topic, "a=1", "b=1")
+    monkeypatch.setattr(KafkaSource, "fetch", fetch)
+    move("finish")
+    move.assert_equal()
 
 
 def test_only_the_source_deletes_records_meanwhile(move, source, target, topic):

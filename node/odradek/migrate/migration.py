@@ -18,6 +18,7 @@ from odradek.client.cli.main import complain
 from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import Calls, is_transient
 from odradek.client.filling.epochs import notes_on_rollback
+from odradek.client.filling.settings import notes_on_tiers
 from odradek.client.text.quantities import format_size
 from odradek.client.text.wording import few, printable
 from odradek.migrate.kafka.source import KafkaSource, Key, SourceRefusalError, TryAgainError
@@ -167,6 +168,8 @@ class Migration:
             f"Odradek does not take {setting}: it is left out for {few(names)}"
             for setting, names in dropped.items()
         ]
+        tiered_names = [one.name for one in moving.values() if one.is_tiered_at_source]
+        notes += notes_on_tiers(tiered_names, self.topics.snapshot)
         validating = [one.name for one in moving.values() if one.validates_schema_ids]
         if validating and not self.schemas.has_source:
             notes.append(f"these topics validate schema ids, so give --source-registry: {few(validating)}")

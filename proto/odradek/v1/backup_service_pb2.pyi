@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ClusterSnapshot(_message.Message):
-    __slots__ = ("cluster_id", "time_ms", "topics", "topic_defaults", "settings", "groups", "queue_notes", "amqp", "aws", "users", "acls", "quotas", "next_producer_id", "last_transactions", "packed_commits", "host_count", "has_authorizer", "producer_expiration_ms", "offline_topics", "migration_notes", "node_settings")
+    __slots__ = ("cluster_id", "time_ms", "topics", "topic_defaults", "settings", "groups", "queue_notes", "amqp", "aws", "users", "acls", "quotas", "next_producer_id", "last_transactions", "packed_commits", "host_count", "has_authorizer", "producer_expiration_ms", "offline_topics", "migration_notes", "node_settings", "has_tiered_storage")
     class TopicDefaultsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -58,6 +58,7 @@ class ClusterSnapshot(_message.Message):
     OFFLINE_TOPICS_FIELD_NUMBER: _ClassVar[int]
     MIGRATION_NOTES_FIELD_NUMBER: _ClassVar[int]
     NODE_SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    HAS_TIERED_STORAGE_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     time_ms: int
     topics: _containers.RepeatedCompositeFieldContainer[TopicSnapshot]
@@ -79,7 +80,8 @@ class ClusterSnapshot(_message.Message):
     offline_topics: _containers.RepeatedCompositeFieldContainer[TopicSnapshot]
     migration_notes: _containers.ScalarMap[str, str]
     node_settings: _containers.ScalarMap[str, str]
-    def __init__(self, cluster_id: _Optional[str] = ..., time_ms: _Optional[int] = ..., topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ..., topic_defaults: _Optional[_Mapping[str, str]] = ..., settings: _Optional[_Iterable[_Union[ResourceSettings, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupSnapshot, _Mapping]]] = ..., queue_notes: _Optional[_Union[QueueNotes, _Mapping]] = ..., amqp: _Optional[_Union[AmqpSnapshot, _Mapping]] = ..., aws: _Optional[_Union[AwsSnapshot, _Mapping]] = ..., users: _Optional[_Iterable[_Union[UserSnapshot, _Mapping]]] = ..., acls: _Optional[_Iterable[_Union[_security_service_pb2.Acl, _Mapping]]] = ..., quotas: _Optional[_Iterable[_Union[_security_service_pb2.Quota, _Mapping]]] = ..., next_producer_id: _Optional[int] = ..., last_transactions: _Optional[_Mapping[int, int]] = ..., packed_commits: _Optional[_Iterable[bytes]] = ..., host_count: _Optional[int] = ..., has_authorizer: _Optional[bool] = ..., producer_expiration_ms: _Optional[int] = ..., offline_topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ..., migration_notes: _Optional[_Mapping[str, str]] = ..., node_settings: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    has_tiered_storage: bool
+    def __init__(self, cluster_id: _Optional[str] = ..., time_ms: _Optional[int] = ..., topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ..., topic_defaults: _Optional[_Mapping[str, str]] = ..., settings: _Optional[_Iterable[_Union[ResourceSettings, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupSnapshot, _Mapping]]] = ..., queue_notes: _Optional[_Union[QueueNotes, _Mapping]] = ..., amqp: _Optional[_Union[AmqpSnapshot, _Mapping]] = ..., aws: _Optional[_Union[AwsSnapshot, _Mapping]] = ..., users: _Optional[_Iterable[_Union[UserSnapshot, _Mapping]]] = ..., acls: _Optional[_Iterable[_Union[_security_service_pb2.Acl, _Mapping]]] = ..., quotas: _Optional[_Iterable[_Union[_security_service_pb2.Quota, _Mapping]]] = ..., next_producer_id: _Optional[int] = ..., last_transactions: _Optional[_Mapping[int, int]] = ..., packed_commits: _Optional[_Iterable[bytes]] = ..., host_count: _Optional[int] = ..., has_authorizer: _Optional[bool] = ..., producer_expiration_ms: _Optional[int] = ..., offline_topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ..., migration_notes: _Optional[_Mapping[str, str]] = ..., node_settings: _Optional[_Mapping[str, str]] = ..., has_tiered_storage: _Optional[bool] = ...) -> None: ...
 
 class TopicSnapshot(_message.Message):
     __slots__ = ("name", "topic_id", "replication_factor", "configs", "partitions")

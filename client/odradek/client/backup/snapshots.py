@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, MutableMapping
 
-from odradek.client.filling.settings import GROUP, effective, is_true
+from odradek.client.filling.settings import GROUP, effective, is_tiered, is_true
 from odradek.proto.aws.names import queue_key
 from odradek.proto.kafka.codec import decode_exactly
 from odradek.proto.kafka.config_types import split_list
@@ -31,6 +31,10 @@ def limited_topics_of(settings: Mapping[str, str]) -> list[str]:
 
 def has_policy(snapshot: ClusterSnapshot, topic: TopicSnapshot, policy: str) -> bool:
     return policy in effective(snapshot, topic)["cleanup.policy"]
+
+
+def tiered_topics(snapshot: ClusterSnapshot) -> list[str]:
+    return [one.name for one in snapshot.topics if is_tiered(one.configs)]
 
 
 def takes_dead_letters(snapshot: ClusterSnapshot, topic: TopicSnapshot) -> bool:

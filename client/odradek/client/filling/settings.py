@@ -7,15 +7,15 @@ broker has it in hours or minutes.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from odradek.client.filling.restore_id import RESTORE_ID, RestoreId
+from odradek.client.text.wording import few
 from odradek.proto.queue_configs import DEAD_LETTER_ENABLE, dead_letter_defaults
 from odradek.v1.backup_service_pb2 import ClusterSnapshot, TopicSnapshot
 
 QUEUE_ENABLE: Final = "odradek.queue.enable"
-UNLIMITED: Final = {"retention.ms": "-1", "retention.bytes": "-1"}
 TOPIC: Final = 2
 BROKER: Final = 4
 GROUP: Final = 32
@@ -25,8 +25,11 @@ SAFER: Final[Mapping[str, Callable[[int, int], int]]] = {
     "min.insync.replicas": max,
 }
 """Chooses the more durable of two values. An inherited one must not weaken the target's durability."""
-_WITHOUT_EFFECT: Final = ("local.retention.", "preallocate", "remote.")
-"""The names of these settings begin so. Most are for tiered storage."""
+_TIERS_ENABLE: Final = "remote.storage.enable"
+_LOCAL_RETENTION: Final = ("local.retention.bytes", "local.retention.ms")
+_AS_TOTAL_RETENTION: Final = "-2"
+_WITHOUT_EFFECT: Final = ("preallocate", "remote.copy.lag.")
+"""The names of these settings begin so."""
 _NOBODYS_CHOICE: Final = {
     "flush.messages": str(2**63 - 1),
     "flush.ms": str(2**63 - 1),
@@ -56,37 +59,57 @@ def with_defaults(own: Mapping[str, str], cluster_defaults: Mapping[str, str]) -
     return {**defaults, **own}
 
 
+def is_tiered(settings: Mapping[str, str]) -> bool:
+    return is_true(settings, _TIERS_ENABLE)
+
+
 def restored_settings(
-    source: ClusterSnapshot, topic: TopicSnapshot, target_defaults: Mapping[str, str]
+    source: ClusterSnapshot, topic: TopicSnapshot, target: ClusterSnapshot
 ) -> dict[str, str]:
     """Return the topic's own settings, and those of its old cluster's defaults that it needs in the new one."""
-    inherited = _inherited(source, topic, target_defaults)
+    inherited = _inherited(source, topic, target)
     pinned = {
-        name: value for name, value in inherited.items() if _is_kept(topic, name, value, target_defaults)
+        name: value
+        for name, value in inherited.items()
+        if _is_kept(topic, name, value, target.topic_defaults)
     }
-    return pinned | {name: value for name, value in topic.configs.items() if name not in _OF_NODES}
+    settings = pinned | {name: value for name, value in topic.configs.items() if name not in _OF_NODES}
+    if is_tiered(settings) and not target.has_tiered_storage:
+        del settings[_TIERS_ENABLE]
+    return settings
 
 
-def unkept_settings(
-    source: ClusterSnapshot, topic: TopicSnapshot, target_defaults: Mapping[str, str]
-) -> dict[str, str]:
+def unkept_settings(source: ClusterSnapshot, topic: TopicSnapshot, target: ClusterSnapshot) -> dict[str, str]:
     """Return the defaults of a topic's old cluster that `restored_settings` leaves behind."""
-    inherited = _inherited(source, topic, target_defaults)
-    return {
-        name: value for name, value in inherited.items() if not _is_kept(topic, name, value, target_defaults)
-    }
-
-
-def _inherited(
-    source: ClusterSnapshot, topic: TopicSnapshot, target_defaults: Mapping[str, str]
-) -> dict[str, str]:
-    """Return what a topic has from its cluster, and would have otherwise at the target."""
+    inherited = _inherited(source, topic, target)
     return {
         name: value
-        for name, value in effective(source, topic).items()
-        if name in target_defaults
+        for name, value in inherited.items()
+        if not _is_kept(topic, name, value, target.topic_defaults)
+    }
+
+
+def notes_on_tiers(tiered_names: Sequence[str], target: ClusterSnapshot) -> list[str]:
+    """Say what becomes of the topics that have tiered storage at their source, if the target has none."""
+    if target.has_tiered_storage or not tiered_names:
+        return []
+    return [
+        f"the target has no tiered storage, so its disks must hold all records of {few(tiered_names)}: to avoid that,"
+        " set odradek.remote.storage.url on its nodes"
+    ]
+
+
+def _inherited(source: ClusterSnapshot, topic: TopicSnapshot, target: ClusterSnapshot) -> dict[str, str]:
+    """Return what a topic has from its cluster, and would have otherwise at the target."""
+    settings = effective(source, topic)
+    keeps_tiers = is_tiered(settings) and target.has_tiered_storage
+    return {
+        name: value
+        for name, value in settings.items()
+        if name in target.topic_defaults
         and name not in topic.configs
-        and value not in (target_defaults[name], _NOBODYS_CHOICE.get(name))
+        and value not in (target.topic_defaults[name], _NOBODYS_CHOICE.get(name))
+        and (keeps_tiers or name not in (_TIERS_ENABLE, *_LOCAL_RETENTION))
     }
 
 
@@ -101,4 +124,13 @@ def _is_kept(topic: TopicSnapshot, name: str, value: str, target_defaults: Mappi
 def filling_settings(settings: Mapping[str, str], restore_id: RestoreId) -> dict[str, str]:
     """Return settings under which a log only grows, can be trimmed, and does not index the gap before its start."""
     kept = {name: value for name, value in settings.items() if name != QUEUE_ENABLE}
-    return kept | UNLIMITED | {"cleanup.policy": "delete", RESTORE_ID: str(restore_id)}
+    return without_retention(kept) | {"cleanup.policy": "delete", RESTORE_ID: str(restore_id)}
+
+
+def without_retention(settings: Mapping[str, str]) -> dict[str, str]:
+    """Return settings under which a topic loses no records. It still frees its disks of the uploaded ones."""
+    unlimited = {**settings, "retention.ms": "-1", "retention.bytes": "-1"}
+    unlimited.pop("remote.log.delete.on.disable", None)
+    if is_true(settings, "remote.log.copy.disable"):  # which demands equal local and total retention
+        unlimited |= dict.fromkeys(_LOCAL_RETENTION, _AS_TOTAL_RETENTION)
+    return unlimited

@@ -291,7 +291,7 @@ class StandbyCatchUp:
         return len(self._copies[name].partitions) if name in self._copies else 0
 
     def _settings(self, topic: TopicSnapshot) -> dict[str, str]:
-        return restored_settings(self._source, topic, self._state.snapshot.topic_defaults)
+        return restored_settings(self._source, topic, self._state.snapshot)
 
     async def _set_settings(self) -> None:
         """Give the copies their settings. Before the records, a queue's index would span the gap at the start."""

@@ -9,11 +9,13 @@ from typing import Final
 
 from odradek.client.backup.location.archive import CUT_OFF, Archive, Backup, BackupError
 from odradek.client.backup.location.promoted import replacement_of
+from odradek.client.backup.snapshots import tiered_topics
 from odradek.client.backup.watch import StandbyWatch, end_watch
 from odradek.client.connection.node_link import OTHER_CLUSTER
 from odradek.client.errors import AccessDeniedError, OdradekError
 from odradek.client.filling.calls import Calls
 from odradek.client.filling.node_settings import ALLOW_EVERYONE, differences_after_restore
+from odradek.client.filling.settings import notes_on_tiers
 from odradek.client.standby.catch_up import StandbyCatchUp, reached_backup
 from odradek.client.standby.checks import check_continued, check_source, check_standby, make_standby
 from odradek.client.standby.staging import StagedArchive
@@ -250,7 +252,9 @@ class Follow:
     def _tell_differences(self, backup: Backup, state: StandbyState) -> None:
         """Name each setting in which the sites' nodes differ, when that begins."""
         told = self._differences
-        self._differences = differences_after_restore(backup.manifest.snapshot, state.snapshot)
+        source = backup.manifest.snapshot
+        self._differences = differences_after_restore(source, state.snapshot)
+        self._differences += notes_on_tiers(tiered_topics(source), state.snapshot)
         for line in self._differences:
             # A standby must not allow everyone until it has the ACLs.
             if line not in told and not line.startswith(ALLOW_EVERYONE):

@@ -18,7 +18,7 @@ from odradek.client.backup.location.archive import Archive, BackupError
 from odradek.client.backup.restoring.history import is_same_copy
 from odradek.client.backup.snapshots import has_policy
 from odradek.client.filling.partition import FillingPartition
-from odradek.client.filling.settings import QUEUE_ENABLE, effective, is_true
+from odradek.client.filling.settings import QUEUE_ENABLE, effective, is_tiered, is_true
 from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader, iter_headers, iter_records
 from odradek.v1.backup_service_pb2 import (
     BackupChunk,
@@ -40,6 +40,7 @@ class Mismatch(StrEnum):
     AHEAD = "it has the end of a transaction that this backup lacks"
     LATER = "a later backup has begun to fill it"
     COMPACTED = "it was compacted for a while"
+    UNTIERED = "its tiered storage was switched off at the source"
     LATE = "compaction may have removed tombstones before the standby had them (delete.retention.ms)"
     OVERSIZED = "most of its copy consists of finished messages that the source has removed"
 
@@ -95,6 +96,9 @@ class CopyHistory:
         """Find what shows without any records."""
         if has_policy(target, copy, "compact") and not has_policy(self._source, topic, "compact"):
             return Mismatch.COMPACTED
+        # Switching it off would delete what the copy has uploaded, which may be more than the source has deleted.
+        if is_tiered(copy.configs) and not is_tiered(topic.configs):
+            return Mismatch.UNTIERED
         if len(copy.partitions) > len(topic.partitions):
             return Mismatch.ROLLED_BACK
         if is_true(copy.configs, QUEUE_ENABLE) and not self._is_queue(topic):

@@ -24,7 +24,7 @@ _POM = """\
   <dependencies>{dependencies}</dependencies>
 </project>
 """
-_DEPENDENCY = "<dependency><groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version></dependency>"
+_TAGS = ("groupId", "artifactId", "version", "classifier")
 
 
 class JarsMissing(Exception):
@@ -58,6 +58,29 @@ def kafka_classpath() -> str:
     return f"{_present() or maven_jars('kafka', KAFKA_VERSION, artifacts)}/*"
 
 
+def tiered_storage_properties(folder: Path) -> dict[str, str]:
+    """Return the settings with which one Kafka broker has tiered storage in a folder. Raises JarsMissing.
+
+    Kafka ships no plug-in for that, except the one of its own tests."""
+    artifact = f"org.apache.kafka:kafka-storage:{KAFKA_VERSION}:test-fixtures"
+    libs = maven_jars("kafka-tiered-storage", KAFKA_VERSION, [artifact])
+    return {
+        "remote.log.storage.system.enable": "true",
+        "remote.log.storage.manager.class.name": "org.apache.kafka.server.log.remote.storage.LocalTieredStorage",
+        "remote.log.storage.manager.class.path": str(
+            libs / f"kafka-storage-{KAFKA_VERSION}-test-fixtures.jar"
+        ),
+        "remote.log.metadata.manager.listener.name": "PLAINTEXT",
+        "remote.log.manager.task.interval.ms": "1000",
+        "rsm.config.dir": str(folder),
+        "rlmm.config.remote.log.metadata.topic.replication.factor": "1",
+        "rlmm.config.remote.log.metadata.topic.min.isr": "1",
+        "rlmm.config.remote.log.metadata.topic.num.partitions": "1",
+        "log.initial.task.delay.ms": "0",
+        "log.retention.check.interval.ms": "1000",
+    }
+
+
 def _present() -> Path | None:
     override = os.environ.get("ODRADEK_KAFKA_LIBS")
     libs = Path(override) if override else CACHE / "kafka" / KAFKA_VERSION / "libs"
@@ -71,8 +94,9 @@ def _present() -> Path | None:
 def maven_jars(name: str, version: str, artifacts: Sequence[str]) -> Path:
     """Return the folder with the artifacts and their dependencies, fetched at the first call. Raises JarsMissing.
 
-    An artifact is `group:id`, or `group:id:version` if it has a version of its own. The cache knows a set by its name
-    and version alone. Of several processes that want a set at once, the first one fetches and the others wait.
+    An artifact is `group:id`, `group:id:version` if it has a version of its own, or `group:id:version:classifier`. The
+    cache knows a set by its name and version alone. Of several processes that want a set at once, the first one fetches
+    and the others wait.
     """
     libs = CACHE / name / version / "libs"
     if not libs.exists():
@@ -80,18 +104,26 @@ def maven_jars(name: str, version: str, artifacts: Sequence[str]) -> Path:
         with (CACHE / f"{name}.lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             if not libs.exists():
-                _fetch(libs, [[*artifact.split(":"), version][:3] for artifact in artifacts])
+                _fetch(libs, [_dependency(artifact, version) for artifact in artifacts])
     return libs
 
 
-def _fetch(libs: Path, coordinates: Sequence[Sequence[str]]) -> None:
+def _dependency(artifact: str, version: str) -> str:
+    parts = artifact.split(":")
+    if len(parts) == 2:
+        parts.append(version)
+    fields = "".join(f"<{tag}>{part}</{tag}>" for tag, part in zip(_TAGS, parts))
+    return f"<dependency>{fields}</dependency>"
+
+
+def _fetch(libs: Path, dependencies: Sequence[str]) -> None:
     if shutil.which("mvn") is None:
         raise JarsMissing(f"{libs} is not there and mvn (Maven) is not on the PATH")
     partial = libs.with_suffix(".partial")
     shutil.rmtree(partial, ignore_errors=True)
     partial.mkdir()
     pom = libs.with_name("pom.xml")
-    pom.write_text(_POM.format(dependencies="".join(_DEPENDENCY.format(*each) for each in coordinates)))
+    pom.write_text(_POM.format(dependencies="".join(dependencies)))
     command = ["mvn", "--batch-mode", "--quiet", "--file", str(pom), "dependency:copy-dependencies"]
     command += ["-DincludeScope=runtime", f"-DoutputDirectory={partial}"]
     try:

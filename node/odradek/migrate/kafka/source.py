@@ -26,6 +26,7 @@ from odradek.proto.kafka.messages.log_dirs import DescribeLogDirsRequest
 from odradek.proto.kafka.messages.metadata import MetadataRequest, MetadataResponse
 from odradek.proto.kafka.messages.transactions import DescribeProducersRequest
 from odradek.proto.kafka.schema import Request, ResponseT
+from odradek.proto.kafka.timestamps import EARLIEST, EARLIEST_LOCAL
 from odradek.raft.ports import Address
 
 Key = tuple[str, int]
@@ -33,6 +34,8 @@ Key = tuple[str, int]
 ConfigEntry = DescribeConfigsResponse.DescribeConfigsResourceResult
 """One setting of a topic, group or broker."""
 
+_FIRST_WITH_LOCAL_START: Final = 8
+"""The version of ListOffsets that came with tiered storage."""
 _VERSIONS: Final = {
     ApiKey.API_VERSIONS: 3,
     ApiKey.CONSUMER_GROUP_DESCRIBE: 0,
@@ -48,7 +51,7 @@ _VERSIONS: Final = {
     ApiKey.FETCH: 10,  # a later one may be redirected to a follower
     ApiKey.FIND_COORDINATOR: 2,
     ApiKey.LIST_GROUPS: 5,
-    ApiKey.LIST_OFFSETS: 5,
+    ApiKey.LIST_OFFSETS: _FIRST_WITH_LOCAL_START,
     ApiKey.LIST_TRANSACTIONS: 0,
     ApiKey.METADATA: 10,
     ApiKey.OFFSET_FETCH: 7,
@@ -60,6 +63,9 @@ _OWN_PREFIXES: Final = ("__", "_schemas", "_confluent")
 _CLIENT_ID: Final = "odradek-migrate"
 _CONNECT_S: Final = 10
 _REQUEST_MS: Final = 30_000
+_REMOTE_READ_S: Final = 20.0
+"""For how long the source may answer without the records that it has in tiered storage."""
+_REMOTE_PAUSE_S: Final = 0.05
 
 
 class TryAgainError(CommandError):
@@ -207,6 +213,12 @@ class KafkaSource:
             raise next(iter(errors.values()))
         return found
 
+    async def local_starts(self, keys: Iterable[Key]) -> dict[Key, int]:
+        """Return the first offsets that the leaders have on their disks. Earlier records are in tiered storage."""
+        versions = (one[ApiKey.LIST_OFFSETS] for one in self._versions.values())
+        has_tiers = min(versions) >= _FIRST_WITH_LOCAL_START
+        return await self.all_offsets(keys, EARLIEST_LOCAL if has_tiers else EARLIEST)
+
     async def has_transactions(self, name: str) -> bool:
         """Whether a topic's leaders remember a producer that has used a transaction there."""
         keys = [(name, one.partition_index) for one in self.topics[name].partitions]
@@ -239,17 +251,23 @@ class KafkaSource:
         ]
         return list((await self.ask(request, broker)).results)
 
-    async def sizes(self) -> dict[str, int]:
-        """Return the bytes of one replica of each topic, if the source tells them."""
-        sizes: defaultdict[str, dict[int, int]] = defaultdict(dict)
+    async def sizes(self) -> dict[Key, int]:
+        """Return the bytes that each partition has on one disk, if the source tells them. Its leader's counts."""
+        sizes: dict[Key, int] = {}
         with suppress(SourceRefusalError):
             for broker in self.brokers:
                 for directory in (await self.ask(DescribeLogDirsRequest(topics=None), broker)).results:
                     for topic in directory.topics:
-                        sizes[topic.name].update(
-                            {one.partition_index: one.partition_size for one in topic.partitions}
-                        )
-        return {name: sum(its.values()) for name, its in sizes.items()}
+                        for one in topic.partitions:
+                            key = (topic.name, one.partition_index)
+                            if key not in sizes or self._is_leader(broker, key):
+                                sizes[key] = one.partition_size
+        return sizes
+
+    def _is_leader(self, broker: int, key: Key) -> bool:
+        name, index = key
+        is_known = name in self.topics and index < len(self.topics[name].partitions)
+        return is_known and self.leader(key)[0] == broker
 
     async def hidden_topics(self) -> set[str]:
         """Return the applications' topics that ACLs hide from this user. Raises SourceRefusalError.
@@ -292,6 +310,28 @@ class KafkaSource:
                 return {
                     (topic.topic, one.partition_index): one for topic in topics for one in topic.partitions
                 }
+
+    async def fetch_one(
+        self, key: Key, offset: int, max_bytes: int, *, committed: bool = False
+    ) -> FetchResponse.PartitionData:
+        """Fetch one partition. It has no records only at an error, at its end, or in a hole before its end.
+
+        A broker also answers without records while it reads from tiered storage. That Fetch is repeated."""
+        now_s = asyncio.get_running_loop().time
+        give_up_s = now_s() + _REMOTE_READ_S
+        while True:
+            found = (await self.fetch({key: offset}, max_bytes, committed=committed))[key]
+            end = found.last_stable_offset if committed else found.high_watermark
+            if found.error_code or found.records or offset >= end:
+                return found
+            if offset >= (await self.local_starts([key]))[key]:
+                return found
+            if now_s() > give_up_s:
+                raise TryAgainError(
+                    f"the source does not get offset {offset} of {key[0]}/{key[1]} from its tiered storage in time:"
+                    " check that, or raise remote.fetch.max.wait.ms on its brokers"
+                )
+            await asyncio.sleep(_REMOTE_PAUSE_S)
 
     async def ask(self, request: Request[ResponseT], broker: int | None = None) -> ResponseT:
         """Return the response of a broker, by default of any."""

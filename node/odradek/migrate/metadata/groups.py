@@ -5,11 +5,12 @@ Leader epochs are left out: the target has its own, and a client would take it f
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import Calls, for_each, is_transient
-from odradek.client.filling.settings import GROUP
+from odradek.client.filling.settings import GROUP, is_tiered
+from odradek.client.text.wording import few
 from odradek.migrate.kafka.source import KafkaSource, Key, SourceRefusalError
 from odradek.migrate.metadata.source_groups import (
     SHARE,
@@ -47,6 +48,7 @@ class MovingGroups:
         self.groups = reading.groups
         self.problems = reading.problems
         self._refuse_other_kinds()
+        self._refuse_tiered(reading.shared_topics)
         if reading.failures:
             raise reading.failures[0]
 
@@ -60,6 +62,15 @@ class MovingGroups:
                 del self.groups[ours.name]
                 self.problems[ours.name] = Problem(
                     "the target has a group of that name and another type: delete that one, or see --skip-group"
+                )
+
+    def _refuse_tiered(self, shared_topics: Mapping[str, set[str]]) -> None:
+        for group, names in sorted(shared_topics.items()):
+            if tiered := sorted(name for name in names if is_tiered(self._topics.moving[name].settings)):
+                self.groups.pop(group, None)
+                self.problems[group] = Problem(
+                    f"it is a share group, and those cannot read topics with tiered storage ({few(tiered)}): leave it"
+                    " out with --skip-group, or move these topics to a cluster without odradek.remote.storage.url"
                 )
 
     def copied(self) -> dict[str, dict[Key, GroupPosition]]:

@@ -75,6 +75,8 @@ class GroupReading:
         self.groups: dict[str, SourceGroup] = {}
         self.problems: dict[str, Problem] = {}
         self.failures: list[TryAgainError] = []
+        self.shared_topics: dict[str, set[str]] = {}
+        """The topics of each share group, also those in which the source has stored no offset for it yet."""
 
     async def read(self, skipped: Sequence[str], expected: Iterable[str] = ()) -> None:
         """Read the listed groups and the `expected` ones. Raises CommandError if the source cannot list them."""
@@ -155,6 +157,7 @@ class GroupReading:
         keys = await self._share_partitions(group, broker)
         if not keys:
             return
+        self.shared_topics[group.name] = {name for name, _ in keys}
         if self._source.is_odradek:
             await self._refuse_queue(group.name)
         # Kafka's stored start offset trails the last acknowledgements. Without lag, the group is at the end.

@@ -31,7 +31,14 @@ from odradek.client.filling.restore_id import (
     followed_topic,
     restore_id_of,
 )
-from odradek.client.filling.settings import SAFER, TOPIC, is_true, restored_settings, unkept_settings
+from odradek.client.filling.settings import (
+    SAFER,
+    TOPIC,
+    is_tiered,
+    is_true,
+    restored_settings,
+    unkept_settings,
+)
 from odradek.client.filling.topics import (
     create_topic,
     host_count,
@@ -99,6 +106,7 @@ class MovingTopic:
     """The settings that the copy does not get."""
     tombstone_ms: int | None
     """For how long the source keeps tombstones and markers, if it compacts the topic."""
+    is_tiered_at_source: bool
     read_ms: int = field(default_factory=wall_ms)
 
     @property
@@ -289,15 +297,18 @@ class MovingTopics:
         if result.error_code:
             self._set_aside(name, error_of(result.error_code, f"the settings of {name} (DescribeConfigs)"))
             return None
-        topic = with_settings(
-            name, result.configs, self.snapshot.topic_defaults, self.brokers.widest_limits()
-        )
+        topic = with_settings(name, result.configs, self.snapshot, self.brokers.widest_limits())
         settings = _values(result.configs)
         if problem := unmovable.of_topic(name, settings, is_of_odradek=self._source.is_odradek):
             self.problems[name] = problem
         elif topic.tombstone_ms is None and name in self.present and self.note(COMPLETE, name):
             self.problems[name] = Problem(
                 f"the copy is compacted, and the source no longer is: {copy_again(name)}"
+            )
+        elif name in self.present and is_tiered(self.present[name].configs) and not topic.is_tiered_at_source:
+            # Switching it off would delete what the copy has uploaded, which may be more than the source has deleted.
+            self.problems[name] = Problem(
+                f"the copy has tiered storage, and the source no longer has: {copy_again(name)}"
             )
         return None if name in self.problems else topic
 
@@ -430,10 +441,11 @@ class MovingTopics:
 def with_settings(
     name: str,
     entries: Sequence[ConfigEntry],
-    target_defaults: Mapping[str, str],
+    target: pb.ClusterSnapshot,
     widest_limits: Mapping[str, str],
 ) -> MovingTopic:
     """Return a topic with its own settings, and with those that it has from the source's brokers."""
+    target_defaults = target.topic_defaults
     own = _values(one for one in entries if one.config_source == _SET_FOR_TOPIC)
     had = _values(entries) | dict(widest_limits) | own
     if limit := had.get(_TIME_LIMIT):  # Kafka 3.6 has split it in two
@@ -444,12 +456,12 @@ def with_settings(
     tombstone_ms = int(had["delete.retention.ms"]) if "compact" in had["cleanup.policy"] else None
     cluster = pb.ClusterSnapshot(topic_defaults=had)
     original = pb.TopicSnapshot(configs=own)
-    unkept = unkept_settings(cluster, original, target_defaults) | _unknown_defaults(entries, target_defaults)
-    topic = MovingTopic(name, {}, [], tombstone_ms)
+    unkept = unkept_settings(cluster, original, target) | _unknown_defaults(entries, target_defaults)
+    topic = MovingTopic(name, {}, [], tombstone_ms, is_tiered_at_source=is_tiered(had))
     for setting, value in sorted(unkept.items()):
         reason = ", which is less durable than its own default" if setting in SAFER else ""
         topic.dropped.append(f"{setting}={value}{reason}")
-    wanted = restored_settings(cluster, original, target_defaults)
+    wanted = restored_settings(cluster, original, target)
     for setting, value in sorted(wanted.items()):
         try:
             parse_topic_configs({setting: value})

@@ -60,7 +60,7 @@ async def _fetch(
 ) -> tuple[list[Batch], FetchResponse.PartitionData | pb.FetchedPartition]:
     """Return batches, and the partition's part of the response, whose fields are named alike on both sides."""
     if isinstance(side, KafkaSource):
-        found = (await side.fetch({key: offset}, size, committed=committed))[key]
+        found = await side.fetch_one(key, offset, size, committed=committed)
         if found.error_code != ErrorCode.OFFSET_OUT_OF_RANGE:
             check(found.error_code, f"{key[0]}/{key[1]}")
             return list(split(found.records)), found

@@ -157,8 +157,12 @@ class RecordCopier:
         async def take(one: PartitionCopy) -> None:
             one.empty_fetches = 0 if size else one.empty_fetches + 1
             try:
+                answer = answers[one.key]
+                if one.empty_fetches >= _EMPTY_FETCHES and one.start < one.end:
+                    # Another partition's read from tiered storage may have taken the room of each response.
+                    answer = await self._source.fetch_one(one.key, offsets[one.key], _FETCH_BYTES)
                 is_current = leaderships[one.key] == self._source.leadership(one.key)
-                if not (is_current and await self._take(one, answers[one.key])):
+                if not (is_current and await self._take(one, answer)):
                     queue.appendleft(one)
                     return
                 one.compared_leadership, one.copied_s = leaderships[one.key], time.monotonic()

@@ -16,6 +16,7 @@ from odradek.migrate.problems import Problem, ProblemKind
 from odradek.migrate.records.batches import CopyError
 from odradek.migrate.records.comparing import batch_at, require_same_last_batch, truncated
 from odradek.migrate.records.identity import require_same_records
+from odradek.migrate.records.remote_size import estimate_remote_bytes
 from odradek.migrate.records.tombstones import is_late, require_tombstones
 from odradek.migrate.verbs.left_behind import left_groups
 from odradek.proto.kafka.timestamps import EARLIEST, LATEST
@@ -45,7 +46,13 @@ async def make_plan(migration: Migration) -> dict[str, Any]:
         # Only copying shows these, such as a damaged batch.
         if name in topics.moving and name in topics.present and problem.kind is ProblemKind.LASTING:
             topics.problems.setdefault(name, problem)
-    rows = await _rows(migration, {key: ends[key] - starts[key] for key in keys})
+    remote_bytes = await _remote_bytes(migration, starts)
+    rows = await _rows(migration, {key: ends[key] - starts[key] for key in keys}, remote_bytes)
+    if remote_bytes:
+        notes.append(
+            f"about {format_size(sum(remote_bytes.values()))} of {few(list(remote_bytes))} are in the source's tiered"
+            " storage: sizes with ~ are estimated from a sample of those records"
+        )
     notes += await _notes(migration)
     earlier = topics.moved_earlier()
     chosen = set(filter(migration.scope.has_topic, earlier))
@@ -86,7 +93,25 @@ async def _probe(migration: Migration, key: Key, offsets: range) -> None:
         await require_tombstones(source, migration.target, key, start)
 
 
-async def _rows(migration: Migration, lengths: Mapping[Key, int]) -> list[dict[str, Any]]:
+async def _remote_bytes(migration: Migration, starts: Mapping[Key, int]) -> dict[str, int]:
+    """Estimate the bytes of each topic that has records only in the source's tiered storage."""
+    topics = migration.topics
+    names = [name for name, one in topics.moving.items() if one.is_tiered_at_source]
+    local_starts = await migration.source.local_starts(topics.keys(names))
+    sizes = {}
+    for name in names:
+        remote = {key: range(starts[key], local_starts[key]) for key in topics.keys([name])}
+        if any(remote.values()) and name not in topics.problems:
+            try:
+                sizes[name] = await estimate_remote_bytes(migration.source, remote)
+            except (CopyError, SourceRefusalError) as error:
+                topics.problems[name] = Problem.of(error)
+    return sizes
+
+
+async def _rows(
+    migration: Migration, lengths: Mapping[Key, int], remote_bytes: Mapping[str, int]
+) -> list[dict[str, Any]]:
     topics = migration.topics
     hosts = await host_count(migration.target)
     sizes = await migration.source.sizes()
@@ -99,9 +124,14 @@ async def _rows(migration: Migration, lengths: Mapping[Key, int]) -> list[dict[s
             "replicas": topics.creation(name, hosts).replication_factor,
             "settings": topic.settings,
             "offsets": sum(lengths[key] for key in keys),
-            "size_bytes": sizes.get(name),
-            "size": format_size(sizes[name]) if name in sizes else None,
+            "size_bytes": None,
+            "size": None,
+            "estimated_remote_bytes": remote_bytes.get(name, 0),
         }
+        if local_sizes := [sizes[key] for key in keys if key in sizes]:
+            size_bytes = sum(local_sizes) + remote_bytes.get(name, 0)
+            row["size_bytes"] = size_bytes
+            row["size"] = ("~" if name in remote_bytes else "") + format_size(size_bytes)
         rows.append(row)
     return rows
 

@@ -2,26 +2,43 @@
 
 import pytest
 
-from odradek.client.filling.settings import restored_settings, unkept_settings
+from odradek.client.filling.settings import restored_settings, unkept_settings, without_retention
 from odradek.storage.log_config import topic_definitions
 from odradek.v1.backup_service_pb2 import ClusterSnapshot, TopicSnapshot
 
 DEFAULTS = {name: one.default for name, one in topic_definitions().items() if one.default is not None}
+TIERED = {"remote.storage.enable": "true"}
 NEVER = str(2**63 - 1)
 
 
-def moved(at_source, at_target=None, own=None):
+def moved(at_source, at_target=None, own=None, has_tiers=False):
     """Returns the topic's settings at the target, and those that are left behind."""
     given = ClusterSnapshot(topic_defaults=DEFAULTS | at_source), TopicSnapshot(configs=own)
-    target_defaults = DEFAULTS | (at_target or {})
-    return restored_settings(*given, target_defaults), unkept_settings(*given, target_defaults)
+    target = ClusterSnapshot(topic_defaults=DEFAULTS | (at_target or {}), has_tiered_storage=has_tiers)
+    return restored_settings(*given, target), unkept_settings(*given, target)
 
 
 @pytest.mark.parametrize("name", [name for name, one in topic_definitions().items() if one.synonyms])
 def test_each_setting_that_brokers_can_give_is_kept_or_named(name):
-    kept, left = moved({name: "7"})
-    is_left = name == "flush.messages" or "no effect" in topic_definitions()[name].documentation
-    assert (kept, left) == (({}, {name: "7"}) if is_left else ({name: "7"}, {}))
+    kept, left = moved({name: "7"}, own=TIERED, has_tiers=True)
+    is_left = name in ("flush.messages", "preallocate", "remote.copy.lag.bytes", "remote.copy.lag.ms")
+    assert (kept, left) == ((TIERED, {name: "7"}) if is_left else (TIERED | {name: "7"}, {}))
+
+
+def test_tiered_storage_is_kept_only_where_the_target_has_it():
+    inherited = {"local.retention.ms": "7"}
+    assert moved(inherited, own=TIERED, has_tiers=True) == (TIERED | inherited, {})
+    assert moved(inherited, own=TIERED) == ({}, {})
+    assert moved(inherited, has_tiers=True) == ({}, {})
+
+
+def test_a_topic_that_is_being_filled_frees_its_disks_and_loses_nothing():
+    own = TIERED | {"local.retention.ms": "7", "retention.ms": "7", "remote.log.delete.on.disable": "true"}
+    unlimited = TIERED | {"retention.ms": "-1", "retention.bytes": "-1"}
+    assert without_retention(own) == unlimited | {"local.retention.ms": "7"}
+    read_only = {"remote.log.copy.disable": "true"}
+    as_total = {"local.retention.ms": "-2", "local.retention.bytes": "-2"}
+    assert without_retention(own | read_only) == unlimited | read_only | as_total
 
 
 def test_a_built_in_default_is_kept_where_the_target_has_another():
@@ -43,7 +60,8 @@ def test_defaults_that_nobody_chose_are_neither_kept_nor_named():
 
 def test_a_setting_that_only_one_release_knows_is_no_difference():
     source = ClusterSnapshot(topic_defaults={"retention.ms": "5", "later.setting": "1"})
-    assert restored_settings(source, TopicSnapshot(), DEFAULTS) == {"retention.ms": "5"}
+    target = ClusterSnapshot(topic_defaults=DEFAULTS)
+    assert restored_settings(source, TopicSnapshot(), target) == {"retention.ms": "5"}
 
 
 def test_a_queue_and_its_dead_letters_do_not_get_the_limits_of_the_cluster_as_their_own():

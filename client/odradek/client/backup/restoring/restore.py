@@ -27,7 +27,7 @@ from odradek.client.backup.restoring.groups import RestoredGroups
 from odradek.client.backup.restoring.plan import PartitionPlan, RestorePlan
 from odradek.client.backup.restoring.schemas import RestoredSchemas
 from odradek.client.backup.restoring.selection import TopicSelection
-from odradek.client.backup.snapshots import group_settings, has_policy, queue_topics
+from odradek.client.backup.snapshots import group_settings, has_policy, queue_topics, tiered_topics
 from odradek.client.errors import OdradekError, UnknownTopicError
 from odradek.client.filling.batches import RANGE_MAX, Renumbering
 from odradek.client.filling.calls import Calls, Progress, for_each
@@ -53,9 +53,11 @@ from odradek.client.filling.restore_id import (
 )
 from odradek.client.filling.settings import (
     QUEUE_ENABLE,
-    UNLIMITED,
     filling_settings,
+    is_tiered,
+    notes_on_tiers,
     restored_settings,
+    without_retention,
 )
 from odradek.client.filling.topics import (
     create_topic,
@@ -294,6 +296,7 @@ class Restore:
         fewer = [one.name for one in self.plan.topics if one.replication_factor > self._host_count]
         if fewer and not self._options.replicas:
             notes.append(f"the cluster has room for only {self._host_count} of the replicas of {few(fewer)}")
+        notes += notes_on_tiers(tiered_topics(source), target)
         restored = {(group.group_id, one.topic) for group in self.plan.groups for one in group.partitions}
         notes += (
             f"queue {one.queue} gets no state for {one.topic}, and delivers all its messages"
@@ -400,7 +403,9 @@ class Restore:
         calls = self._calls
         topics = [self._filled(one, restore_ids[one.name]) for one in self.plan.topics]
         # A queue's state needs the topic's index.
-        hidden = {one.name: {**one.settings, **UNLIMITED, RESTORE_ID: str(one.restore_id)} for one in topics}
+        hidden = {
+            one.name: without_retention(one.settings) | {RESTORE_ID: str(one.restore_id)} for one in topics
+        }
         await set_topics(calls, hidden)
         await self._groups.restore_states()
         if (notes := self._groups.queue_notes()).ByteSize() and not self._has_old_nodes:
@@ -436,12 +441,13 @@ class Restore:
         await set_notes(self._calls, {name: saved[name] for name in names})
 
     def _settings(self, topic: pb.TopicSnapshot) -> dict[str, str]:
-        settings = restored_settings(self._source, topic, self._target.topic_defaults)
+        settings = restored_settings(self._source, topic, self._target)
         if topic.name == SCHEMAS_TOPIC:
             return settings
         settings |= {**self._options.settings, **self._lifted.get(topic.name, {})}
         policy = settings.get("cleanup.policy", self._target.topic_defaults["cleanup.policy"])
-        if "compact" not in policy and any(one.topic == topic.name for one in self._awaited):
+        may_have_queue = "compact" not in policy and not is_tiered(settings)
+        if may_have_queue and any(one.topic == topic.name for one in self._awaited):
             settings[QUEUE_ENABLE] = "true"  # it may have got its first queue after the backup
         return settings
 
