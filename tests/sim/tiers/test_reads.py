@@ -1,0 +1,269 @@
+"""Consumers read and search the records that have left the disk."""
+
+from random import Random
+
+import pytest
+from tests.sim.tiers.staged import (
+    EARLIEST,
+    EARLIEST_LOCAL,
+    LATEST,
+    LATEST_TIERED,
+    MAX_TIMESTAMP,
+    PENDING_UPLOAD,
+    SMALL_SEGMENTS,
+    TIERED,
+    TieredStage,
+)
+
+from odradek.node.tiers import object_format
+
+READ_COMMITTED = 1
+
+
+@pytest.fixture(autouse=True)
+def blocks_of_two_batches(monkeypatch):
+    monkeypatch.setattr(object_format, "BLOCK_BYTES", 150)
+
+
+@pytest.fixture
+def stage():
+    with TieredStage() as stage:
+        stage.create_tiered("t")
+        yield stage
+
+
+def test_the_first_offset_stays_when_the_local_log_is_freed(stage):
+    stage.fill("t", 22)
+    kinds = EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD, LATEST
+    assert [stage.offset("t", kind) for kind in kinds] == [0, 20, 19, 20, 22]
+    assert stage.read_from("t", 0) == list(range(22))
+    assert {stage.fetch("t", offset).log_start for offset in (3, 21, 22)} == {0}
+
+
+def test_a_read_keeps_to_the_size_limit_but_has_a_batch(stage):
+    stage.fill("t", 22)
+    assert stage.fetch("t", 1, bytes_max=1).offsets == [1]
+    assert stage.read_from("t", 0, bytes_max=1) == list(range(22))
+    assert stage.fetch("t", 0, bytes_max=300).offsets == [0, 1, 2, 3]
+
+
+def test_no_read_is_out_of_range_while_segments_are_deleted(stage):
+    """KAFKA-16073."""
+    for end in range(1, 30):
+        stage.write("t")
+        for offset in range(max(0, end - 7), end):
+            assert stage.fetch("t", offset, bytes_max=1).offsets == [offset]
+    assert stage.offset("t", EARLIEST_LOCAL) == 25
+
+
+@pytest.mark.parametrize("first", [0, 7])
+def test_the_first_offset_does_not_jump_at_a_restart(stage, first):
+    """KAFKA-15351."""
+    stage.fill("t", 22)
+    assert stage.trim("t", first) == first
+    stage.restart()
+    assert stage.offset("t", EARLIEST) == first
+    assert stage.read_from("t", first) == list(range(first, 22))
+    assert stage.fetch("t", first - 1)[:3] == ("OFFSET_OUT_OF_RANGE", [], first)
+
+
+def test_a_backlog_is_kept_through_a_reassignment():
+    """Aiven's tiered-storage-for-apache-kafka #663."""
+    with TieredStage(brokers=2) as stage:
+        stage.create_tiered("t")
+        stage.fill("t", 22)
+        stage.reassign("t", 2)
+        assert stage.offset("t", EARLIEST_LOCAL, stage.other) == 20
+        assert stage.offset("t", EARLIEST, stage.other) == 0
+        assert stage.read_from("t", 3, to=stage.other) == list(range(3, 22))
+
+
+def test_a_follower_sends_a_reader_of_old_records_to_the_leader():
+    with TieredStage(brokers=2) as stage:
+        stage.create_tiered("t", replicas=(1, 2))
+        stage.fill("t", 22)
+        assert stage.fetch("t", 3, to=stage.other).error == "NOT_LEADER_OR_FOLLOWER"
+        assert stage.fetch("t", 20, to=stage.other)[:3] == ("NONE", [20, 21], 0)
+
+
+def test_a_slow_read_outlives_its_fetch(stage):
+    """Aiven's tiered-storage-for-apache-kafka #404 and #483."""
+    stage.fill("t", 22)
+    stage.bucket.delay_s = 4
+    stage.bucket.requests.clear()
+    errors = []
+    while not (fetched := stage.fetch("t", 0, max_wait_ms=500)).offsets:
+        errors.append(fetched.error)
+    assert set(errors) == {"KAFKA_STORAGE_ERROR"}
+    assert stage.bucket.requests == {"read": 2}
+
+
+def test_a_hanging_read_delays_no_other_partition(stage):
+    stage.create("local")
+    stage.write("local")
+    stage.fill("t", 22)
+    stage.bucket.hanging = ""
+    fetched, seconds = stage.seconds_of(lambda: stage.fetch_all({"t": 0, "local": 0}, max_wait_ms=500))
+    assert (fetched["t"][:2], fetched["local"].offsets) == (("NONE", []), [0])
+    assert seconds < 0.1
+
+
+def test_old_reads_get_a_retriable_error_while_the_bucket_is_away(stage):
+    stage.fill("t", 22)
+    stage.bucket.is_away = True
+    stage.restart()
+    fetched, seconds = stage.seconds_of(lambda: stage.fetch("t", 0, max_wait_ms=500))
+    assert fetched.error == "KAFKA_STORAGE_ERROR"
+    assert seconds >= 0.5, "the client would retry in a busy loop"
+    assert stage.offset("t", 0) == "KAFKA_STORAGE_ERROR"
+    stage.fill("t", 8)
+    assert stage.read_from("t", 20) == list(range(20, 30))
+    assert stage.offset("t", stage.now_ms()) == -1
+
+    stage.bucket.is_away = False
+    stage.wait(30)
+    assert stage.offset("t", EARLIEST_LOCAL) == 25
+    assert stage.read_from("t", 0) == list(range(30))
+
+
+def test_a_search_that_hangs_ends_with_a_retriable_error(stage):
+    stage.fill("t", 22)
+    stage.bucket.hanging = ""
+    assert stage.offset("t", 0) == "KAFKA_STORAGE_ERROR"
+
+
+def test_an_abort_is_known_to_each_read_of_its_records(stage):
+    """The marker is objects later. The second round reads from the cache (Aiven's #698)."""
+    stage.fill("t", 2)
+    producer = stage.new_producer("writer")
+    stage.transact("t", producer, 12)
+    stage.wait(2)
+    assert stage.offset("t", LATEST_TIERED) == -1, "an open transaction stays local"
+    stage.end_transaction(producer, commits=False)
+    stage.fill("t", 12)
+    stage.wait(10)
+    assert stage.offset("t", EARLIEST_LOCAL) > 16
+    for _ in range(2):
+        reads = [stage.fetch("t", at, bytes_max=1, isolation_level=READ_COMMITTED) for at in range(17)]
+        assert [read.aborted for read in reads] == [[]] * 2 + [[2]] * 13 + [[]] * 2
+    assert stage.offset("t", LATEST, unread_from=2) == 15
+
+
+def test_the_gaps_of_a_once_compacted_topic_are_passed():
+    """KAFKA-15388."""
+    with TieredStage() as stage:
+        stage.create("t", SMALL_SEGMENTS | {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0.01})
+        for key in [b"a", *[b"b"] * 20, b"c", *[b"d"] * 12]:
+            stage.write("t", keys=[key])
+        stage.wait(6)
+        kept = stage.read_from("t", 0)
+        assert kept[:3] == [0, 20, 21]
+        stage.configure("TOPIC", "t", TIERED | {"cleanup.policy": "delete"})
+        stage.wait(2)
+        assert stage.offset("t", EARLIEST_LOCAL) == 30
+        assert all(header.record_count for header, _ in stage.batches("t"))
+        for offset in range(30):
+            assert stage.read_from("t", offset) == [one for one in kept if one >= offset]
+
+
+@pytest.mark.parametrize("first", [0, 4, 7, 31])
+def test_searches_agree_with_those_of_a_topic_without_tiers(stage, first):
+    stage.create("twin", SMALL_SEGMENTS | {"retention.ms": -1})
+    random = Random(first)
+    began_ms = stage.now_ms()
+    times = [began_ms - random.randrange(1000, 50_000) for _ in range(30)]
+    times[1] = began_ms
+    for time_ms in times:
+        for name in "t", "twin":
+            stage.write(name, keys=[b"a", b"b", b"c"], age_ms=stage.now_ms() - time_ms)
+    stage.wait(2)
+    assert stage.offset("t", EARLIEST_LOCAL) > 80
+
+    def found(name):
+        stage.trim(name, first)
+        by_time = [stage.listed(name, at) for at in (MAX_TIMESTAMP, 0, *times, began_ms + 1)]
+        by_offset = [stage.listed(name, LATEST, batch_at=at) for at in range(0, 90, 7)]
+        unread = [stage.listed(name, LATEST, unread_from=at) for at in range(0, 90, 7)]
+        return [(one.error_code, one.offset, one.timestamp) for one in (*by_time, *by_offset, *unread)]
+
+    assert found("t") == found("twin")
+
+
+def test_a_cold_seek_by_time_takes_two_requests(stage):
+    began_ms = stage.now_ms()
+    for number in range(60):
+        stage.write("t", age_ms=stage.now_ms() - (began_ms + number))
+    stage.wait(2)
+    stage.bucket.requests.clear()
+    assert stage.offset("t", began_ms + 33) == 33
+    assert stage.fetch("t", 33).offsets[0] == 33
+    assert stage.bucket.requests == {"read": 2}
+
+
+def test_a_consumer_that_goes_on_does_not_wait_for_each_block(stage):
+    stage.fill("t", 200)
+    stage.bucket.delay_s = 0.1
+    offsets, seconds = stage.seconds_of(lambda: stage.read_from("t", 0))
+    assert offsets == list(range(200))
+    assert seconds < 3, "160 parts would take 16 s, one after the other"
+
+
+@pytest.mark.ci
+def test_random_reads_and_searches_stay_within_the_memory_limit(monkeypatch):
+    """Redpanda #7042 and #11914."""
+    monkeypatch.setattr(object_format, "BLOCK_BYTES", 20_000)
+    limit_bytes = 1 << 20
+    with TieredStage(
+        {"queued.max.request.bytes": limit_bytes, "socket.request.max.bytes": limit_bytes}
+    ) as stage:
+        stage.create_tiered("t", {"internal.segment.bytes": 50_000})
+        began_ms = stage.now_ms()
+        for number in range(300):
+            stage.write("t", bytes(9000), age_ms=stage.now_ms() - (began_ms + number))
+        stage.wait(2)
+        memory = stage.node.broker._node.memory
+        used = []
+        for offset in Random(0).sample(range(280), 100):
+            assert stage.offset("t", began_ms + offset) == offset
+            assert stage.fetch("t", offset + 10).offsets[0] == offset + 10
+            used.append(memory.used_bytes)
+        assert limit_bytes // 8 < max(used) <= limit_bytes // 4
+        stage.wait(45)
+        assert not memory.used_bytes
+
+
+def test_a_reader_goes_on_when_its_object_is_dropped(stage):
+    """Redpanda #15422."""
+    stage.fill("t", 22)
+    stage.bucket.hanging = stage.objects("t")[0]
+    assert stage.fetch("t", 0).error == "KAFKA_STORAGE_ERROR"
+    stage.trim("t", 5)
+    assert stage.fetch("t", 0)[:3] == ("OFFSET_OUT_OF_RANGE", [], 5)
+    assert stage.read_from("t", 5) == list(range(5, 22))
+
+
+def _flipped(data, position):
+    changed = bytearray(data)
+    changed[position] ^= 1
+    return bytes(changed)
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        lambda data: None,
+        lambda data: data[:100],
+        lambda data: _flipped(data, 7),
+        lambda data: _flipped(data, -1),
+    ],
+    ids=["missing", "cut", "offset of a batch", "trailer"],
+)
+def test_readers_stop_at_a_damaged_object_and_uploads_go_on(stage, damage):
+    stage.fill("t", 22)
+    name = stage.objects("t")[1]
+    if (damaged := damage(stage.bucket.objects.pop(name))) is not None:
+        stage.bucket.objects[name] = damaged
+    assert stage.fetch("t", 5)[:2] == ("CORRUPT_MESSAGE", [])
+    stage.fill("t", 10)
+    assert stage.offset("t", LATEST_TIERED) == 29
+    assert stage.read_from("t", 10) == list(range(10, 32))
