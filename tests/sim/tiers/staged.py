@@ -37,7 +37,7 @@ class WatchedBucket(SimulatedBucket):
     async def _pass(self, verb, name):
         self.requests[verb] += 1
         await asyncio.sleep(self.delay_s)
-        while self.hanging is not None and self.hanging in name:
+        while self.hanging is not None and self.hanging in name:  # noqa: ASYNC110 (virtual time)
             await asyncio.sleep(0.5)
         if self.is_away:
             raise StoreUnavailableError("the bucket is away")
