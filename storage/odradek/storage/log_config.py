@@ -70,7 +70,7 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
      " topic."),
     ("file.delete.delay.ms", "LONG", "60000", ">=0", "log.segment.delete.delay.ms",
      "How long a segment's files stay on disk after the segment is removed from its partition, so that reads in"
-     " progress can finish."),
+     " progress can finish. A topic with remote.storage.enable deletes its old segments at once."),
     ("flush.messages", "LONG", "1", ">=1", "log.flush.interval.messages",
      "Number of records after which the node calls fsync. With 1, every record is on disk before the node"
      " acknowledges it. With a higher value, a power failure can lose acknowledged records."),

@@ -100,7 +100,9 @@ def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[boo
     yield from log.queue.retire_below(start, now_ms) if log.queue else ()
     if log.log_dir.may_drop_files(log.name) and not local.is_compacting:
         yield from local.drop_swap_mark()
-        while drop_oldest(log, local, start, now_ms + log.config.file_delete_delay_ms):
+        # The disk of a tiered log is sized for its local retention, and may not hold a minute of writes more.
+        delay_ms = 0 if log.config.remote_storage_enable else log.config.file_delete_delay_ms
+        while drop_oldest(log, local, start, now_ms + delay_ms):
             yield
     return True
 

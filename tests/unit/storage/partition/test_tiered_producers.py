@@ -269,3 +269,13 @@ def test_the_producers_of_a_copy_expire(leader):
     log.is_retention_due = True
     finish(upkeep.maintain(log, NOW_MS + log.log_dir.producer_expiration_ms))
     assert log.producer(EARLY) is None
+
+
+def test_freed_segments_leave_the_disk_without_the_delay_of_deleted_files():
+    storage = Storage()
+    log = storage.open(TIERED)
+    fill(log)
+    free_disk(storage, log, 25)
+    storage.dirs.run_maintenance(NOW_MS)
+    storage.work()
+    assert [name for name in storage.disk.listdir(log.path) if name.endswith(".deleted")] == []
