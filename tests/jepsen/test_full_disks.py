@@ -1,6 +1,5 @@
 """Each command of the page on full disks frees real ext4 disks, on one node and on three. Needs root and mkfs.ext4."""
 
-import os
 import re
 import shutil
 import subprocess
@@ -15,20 +14,13 @@ from tests.support.clients import confluent
 from tests.support.places import ROOT
 from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.servers import HOST, free_port
+from tests.support.small_disks import small_disk
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(240)]
 
 REMEDIES = re.findall(r"\| `odradek (.*)` \|", (ROOT / "docs/operate/full-disks.md").read_text())
 assert len(REMEDIES) == 4
-
-
-def mount(stack, folder):
-    folder.mkdir()
-    subprocess.run(["mkfs.ext4", "-q", "-b", "4096", "-m", "0", f"{folder}.img", "96M"], check=True)
-    stack.callback(os.remove, f"{folder}.img")
-    subprocess.run(["mount", "-o", "loop", f"{folder}.img", folder], check=True)
-    stack.callback(subprocess.run, ["umount", "-l", folder])
 
 
 def fill_with_records(cluster):
@@ -76,7 +68,7 @@ def test_a_full_cluster_restarts_serves_and_is_freed(tmp_path, nodes, remedy):
     disks = [node.folder / "data" for node in cluster.nodes.values()]
     with ExitStack() as stack:
         for disk in disks:
-            mount(stack, disk)
+            stack.enter_context(small_disk(disk))
         stack.enter_context(cluster).start()
         cluster.create_topic("events", 3, nodes, {"segment.bytes": str(2 << 20)} if "bytes" in remedy else {})
         cluster.create_topic("kept", 1, nodes)
