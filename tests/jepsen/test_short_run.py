@@ -20,7 +20,7 @@ from odradek.jepsen import history
 from odradek.jepsen.db import capabilities
 
 _RUN = (
-    "run --workload all --nemesis default --seconds 30 --interval 10-14 --spacing 3-6 --quiet 0 "
+    "run --tiers --workload all --nemesis default --seconds 30 --interval 10-14 --spacing 3-6 --quiet 0 "
     "--at-least all=5,power=2,power-all=1 --acknowledged 2000 --seed 20"
 )
 _LEAST = (
@@ -61,7 +61,7 @@ def test_a_short_run_is_valid(tmp_path: Path) -> None:
     }
     assert {("migrating", "classic"), ("migrating", "consumer"), ("streams", None)} <= commits
     assert verdict["checkers"]["share"] == verdict["checkers"]["amqp"] == "passed"
-    assert verdict["checkers"]["sqs"] == "passed"
+    assert verdict["checkers"]["sqs"] == verdict["checkers"]["tiers"] == "passed"
     assert verdict["operations"]["share-ack"]["ok"] > 50
 
 

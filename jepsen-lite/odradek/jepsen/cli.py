@@ -157,6 +157,11 @@ def _add_run(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> N
         action="store_true",
         help="enable TLS, SCRAM and ACLs on all listeners, and add a workload that tests access control",
     )
+    run.add_argument(
+        "--tiers",
+        action="store_true",
+        help="give one topic of the workloads queue, idempotent, groups and transactions tiered storage in a folder",
+    )
     for name, text in (
         ("--set", "a setting for every node of the test cluster"),
         ("--topic-config", "a setting of every topic"),
@@ -338,6 +343,7 @@ def options_of(given: argparse.Namespace) -> Options:
         topic_configs=pairs("--topic-config", given.topic_config, str),
         image_mib=given.image_mib,
         secure=given.secure,
+        tiers=given.tiers,
     )
 
 

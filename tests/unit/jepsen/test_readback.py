@@ -4,9 +4,12 @@ import pytest
 
 from odradek.jepsen import payload
 from odradek.jepsen.readback import folder_of, read_node, read_replica
+from odradek.node.tiers.object_format import ObjectWriter
 from odradek.proto.kafka.record_batch import Record, build_batch, build_end_txn_marker
+from odradek.storage.directory.checkpoints import encode_partition_metadata
 
 KEY = "q-a/3"
+TOPIC_ID = bytes(range(240, 256))
 
 
 def _record(offset, value, key=KEY):
@@ -129,3 +132,43 @@ def test_a_node_has_replicas_of_some_keys(tmp_path):
 def test_an_empty_log(tmp_path):
     replica = read_replica(_folder(tmp_path, {7: b""}))
     assert (replica.log_start, replica.end, len(replica)) == (7, 7, 0)
+
+
+def _tiered(tmp_path, objects):
+    """Read a replica that has offsets 3 and 4 on its disk. `objects` has the blocks of each object by its name."""
+    folder = _folder(tmp_path, {3: _batch(3, 13) + _batch(4, 14)})
+    (folder / "partition.metadata").write_bytes(encode_partition_metadata(TOPIC_ID))
+    stored = tmp_path / "store" / TOPIC_ID.hex() / "3"
+    stored.mkdir(parents=True)
+    (stored / "0-a.cut.tmp").write_bytes(b"half an upload")
+    for name, blocks in objects.items():
+        writer = ObjectWriter()
+        for block in blocks:
+            writer.add_block(block, [(9, 0, 7)], 0, 0)
+        writer.finish()
+        (stored / name).write_bytes(writer.data)
+    return read_replica(folder, store=tmp_path / "store")
+
+
+def test_a_tiered_replica_begins_with_the_stored_batches_even_if_objects_overlap(tmp_path):
+    objects = {"0-a": [_batch(0, 10), _batch(1, 11)], "1-b": [_batch(1, 11) + _batch(2, 12) + _batch(3, 13)]}
+    replica = _tiered(tmp_path, objects)
+    assert (replica.log_start, replica.first_on_disk, replica.end, replica.flaws) == (0, 3, 5, [])
+    assert list(zip(replica.offsets, replica.values)) == [(offset, 10 + offset) for offset in range(5)]
+
+
+@pytest.mark.parametrize(
+    ("objects", "kind", "offset"),
+    [
+        ({}, "gap", 0),
+        ({"1-a": [_batch(1, 11, 12)]}, "gap", 0),
+        ({"0-a": [_batch(0, 10)], "2-b": [_batch(2, 12)]}, "gap", 1),
+        ({"0-a": [_batch(0, 10, 11)]}, "gap", 2),
+        ({"0-a": [_batch(0, 10, 11, 12)], "0-b": [_batch(0, 10, 11, 99)]}, "order", 0),
+        ({"0-a": [_batch(0, 10, 11, 12)[:-1] + b"?"]}, "corrupt", 0),
+    ],
+)
+def test_records_that_left_the_disk_and_are_not_stored_as_they_were_are_a_flaw(
+    tmp_path, objects, kind, offset
+):
+    assert _tiered(tmp_path, objects).flaws[0][:2] == (kind, offset)

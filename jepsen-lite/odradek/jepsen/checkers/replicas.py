@@ -53,12 +53,14 @@ class Flaw(NamedTuple):
 class Replica:
     """The batches and records of one replica, stored in columns because there may be a million.
 
-    `clean` says that the node shut down cleanly. `end` is the log end offset.
+    `clean` says that the node shut down cleanly. `end` is the log end offset. The batches of a tiered topic below
+    `first_on_disk` are those of the store.
     """
 
     log_start: int = 0
     clean: bool = True
     end: int = 0
+    first_on_disk: int = 0
     bases: array[int] = field(default_factory=lambda: array("q"))
     lasts: array[int] = field(default_factory=lambda: array("q"))
     leader_epochs: array[int] = field(default_factory=lambda: array("q"))

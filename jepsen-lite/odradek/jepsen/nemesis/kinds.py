@@ -34,6 +34,7 @@ class Kind(NamedTuple):
     `only`: it has an effect only on nodes with this role.
     `reads_frames`: the proxy must parse Kafka's requests, which it cannot do through TLS.
     `hits_process`: it hits one of a node's processes, so the nodes must have several.
+    `hits_store`: it hits the store of tiered storage, so the run must have one.
     """
 
     name: str
@@ -48,6 +49,7 @@ class Kind(NamedTuple):
     only: Literal["brokers", "controllers"] | None = None
     reads_frames: bool = False
     hits_process: bool = False
+    hits_store: bool = False
 
 
 class UnknownKindError(ValueError):
@@ -120,6 +122,7 @@ KINDS: Final[dict[str, Kind]] = {
         Kind("membership", ("topology",), ("one",), (3, 10), alone=True, only="controllers"),
         Kind("reassign", ("topology",), ("none",), (2, 10)),
         Kind("leader-move", ("topology",), ("none",), (0.1, 1)),
+        Kind("store-away", ("store",), ("none",), (3, 20), hits_store=True),
         Kind("client-crash", ("client",), ("none",), (0.1, 2)),
         Kind("zombie-producer", ("client",), ("none",), (6, 12)),
         _sick("sick-vanished"),

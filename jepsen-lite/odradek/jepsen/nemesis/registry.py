@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 from odradek.jepsen.db import network
 from odradek.jepsen.db.cluster import ServerCluster
+from odradek.jepsen.db.store import Store
 from odradek.jepsen.nemesis import disks, links, partitions, power
 from odradek.jepsen.nemesis.administration import Administration
 from odradek.jepsen.nemesis.clients import ClientCrash, ZombieProducer
@@ -23,6 +24,7 @@ from odradek.jepsen.nemesis.membership import LeaderMove, Membership, Reassign
 from odradek.jepsen.nemesis.processes import Kill, KillProcess, Pause, PauseProcess
 from odradek.jepsen.nemesis.schedule import Step
 from odradek.jepsen.nemesis.sickness import SickDisk, SickNetwork
+from odradek.jepsen.nemesis.store_outage import StoreAway
 from odradek.jepsen.nemesis.targets import Target, minority
 from odradek.jepsen.ports import Nemesis
 from odradek.jepsen.workloads.processes import Workers
@@ -34,7 +36,7 @@ _APART_S: Final = (0.05, 3.0)
 
 @dataclass(frozen=True)
 class Scene:
-    """The parts of a run that faults act on. Client faults need `workers`, and link faults need `diversions`."""
+    """The parts of a run that faults act on. Only some faults need `workers`, `diversions` or `store`."""
 
     cluster: ServerCluster
     keys: Sequence[str]
@@ -42,6 +44,7 @@ class Scene:
     diversions: Diversions | None = None
     enter: Enter = network.run_in
     wait: Callable[[float], object] = time.sleep
+    store: Store | None = None
 
 
 class _Order(NamedTuple):
@@ -71,6 +74,12 @@ class _Order(NamedTuple):
         if self.scene.diversions is None:
             raise LookupError(f"{self.step.name} needs the proxy")
         return self.scene.diversions
+
+    @property
+    def store(self) -> Store:
+        if self.scene.store is None:
+            raise LookupError(f"{self.step.name} needs the store")
+        return self.scene.store
 
     def split(self) -> tuple[Target, Target]:
         """Split the targets into a minority and one more node. Nodes of the same role come first among the targets."""
@@ -188,6 +197,7 @@ _FACTORIES: Final[dict[str, Callable[[_Order], Nemesis]]] = {
         order.administration, order.random, order.scene.keys, order.cluster.roles.broker_ids
     ),
     "leader-move": lambda order: LeaderMove(order.administration, order.random, order.scene.keys),
+    "store-away": lambda order: StoreAway(order.store),
     "client-crash": lambda order: ClientCrash(order.workers, order.random),
     "zombie-producer": lambda order: ZombieProducer(order.workers, order.random),
 }

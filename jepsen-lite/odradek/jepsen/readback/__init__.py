@@ -4,6 +4,9 @@ Nothing is repaired. Bytes that are not a batch end the reading, as in log recov
 
 A log has a torn tail if its last segment ends with bytes that are not a complete batch with a valid checksum. A power
 cut may leave one, but a clean shutdown (`.kafka_cleanshutdown` beside the folder) must not.
+
+A replica of a tiered topic has only the tail. It is read together with the stored batches before it, so that the
+checkers ask as much of it as of any other: a segment that was deleted without being stored shows as a gap.
 """
 
 from __future__ import annotations
@@ -15,6 +18,7 @@ from typing import Final
 
 from odradek.jepsen.checkers.replicas import Batch, Flaw, Replica
 from odradek.jepsen.payload import Corrupt, decode
+from odradek.jepsen.readback.objects import stored_before
 from odradek.proto.kafka.record_batch import (
     HEADER_SIZE,
     MAGIC,
@@ -46,22 +50,30 @@ def key_of(folder: str) -> str:
     return f"{topic}/{partition}"
 
 
-def read_node(data: Path, keys: Iterable[str], decode: Decode | None = decode) -> dict[str, Replica]:
+def read_node(
+    data: Path, keys: Iterable[str], decode: Decode | None = decode, store: Path | None = None
+) -> dict[str, Replica]:
     """Read the replicas of `keys` in a log directory, skipping keys that have no folder there."""
-    return {key: read_replica(folder, decode) for key in keys if (folder := data / folder_of(key)).is_dir()}
+    folders = {key: data / folder_of(key) for key in keys}
+    return {key: read_replica(folder, decode, store) for key, folder in folders.items() if folder.is_dir()}
 
 
-def read_replica(folder: Path, decode: Decode | None = decode) -> Replica:
-    """Read the log in a "topic-partition" folder. If `decode` is None, read only the batches and not their records."""
+def read_replica(folder: Path, decode: Decode | None = decode, store: Path | None = None) -> Replica:
+    """Read the log in a "topic-partition" folder. If `decode` is None, read only the batches and not their records.
+
+    `store` is the folder with the objects if the topic is tiered.
+    """
     segments = sorted(
         (path for path in folder.glob("*.log") if path.stem.isdecimal()), key=lambda path: int(path.stem)
     )
     first = int(segments[0].stem) if segments else 0
-    start = max(first, _log_start(folder))
-    replica = Replica(log_start=start, clean=_is_clean(folder), end=start)
+    start = max(first, _log_start(folder)) if store is None else 0
+    replica = Replica(log_start=start, clean=_is_clean(folder), end=start, first_on_disk=first)
+    if store is not None and first:
+        _read_stored(replica, key_of(folder.name), stored_before(store, folder, first), decode)
     for segment in segments:
         content = segment.read_bytes()
-        expected = replica.end if len(replica) else first
+        expected = replica.end if len(replica) or store is not None else first
         stopped = _read_segment(replica, key_of(folder.name), content, expected, decode)
         if stopped is not None:
             position, why = stopped
@@ -74,6 +86,14 @@ def read_replica(folder: Path, decode: Decode | None = decode) -> Replica:
             )
             break
     return replica
+
+
+def _read_stored(replica: Replica, key: str, batches: bytes, decode: Decode | None) -> None:
+    stopped = _read_segment(replica, key, batches, 0, decode)
+    if stopped is not None:
+        replica.flaws.append(
+            Flaw("corrupt", replica.end, f"the store has bytes that are no batch: {stopped[1]}")
+        )
 
 
 def _is_clean(folder: Path) -> bool:

@@ -144,6 +144,16 @@ def check_replicas(analysis: Analysis, recorded: Recorded) -> list[Anomaly]:
     )
 
 
+def check_tiers(recorded: Recorded) -> list[Anomaly]:
+    """Give up for each tiered key of which an in-sync replica has freed nothing, since its store was hardly tested."""
+    return [
+        Anomaly(GAVE_UP, f"{key} has tiered storage, but node {node} has deleted none of its segments")
+        for key in recorded.tiered
+        for node in recorded.in_sync.get(key, ())
+        if (replica := recorded.replicas.get(node, {}).get(key)) is not None and not replica.first_on_disk
+    ]
+
+
 def check_logs(logs: Mapping[int, Path], struck: Collection[int] = ()) -> list[Anomaly]:
     """Find crashes in the server logs. Nodes in `struck` may log disk errors."""
     found: list[Anomaly] = []
@@ -172,11 +182,13 @@ def check(analysis: Analysis, recorded: Recorded) -> dict[str, Sequence[Anomaly]
     results = check_history(analysis, recorded.ends, recorded.topics)
     if recorded.keys:
         results["replicas"] = guarded("replicas", lambda: check_replicas(analysis, recorded))
+    if recorded.tiered:
+        results["tiers"] = check_tiers(recorded)
     return {**results, **check_servers(analysis, recorded)}
 
 
 def check_again(analysis: Analysis, recorded: Recorded) -> dict[str, Sequence[Anomaly]]:
-    """Run all checkers except `replicas`, whose data is gone after the run (see `record.load`)."""
+    """Run all checkers except `replicas` and `tiers`, whose data is gone after the run (see `record.load`)."""
     return {**check_history(analysis, recorded.ends, recorded.topics), **check_servers(analysis, recorded)}
 
 

@@ -22,6 +22,7 @@ from odradek.jepsen.db.kafka import Kafka
 from odradek.jepsen.db.node import Flavour, ServerNode
 from odradek.jepsen.db.odradek import Odradek
 from odradek.jepsen.db.process_ids import data_of
+from odradek.jepsen.db.store import Store
 from odradek.jepsen.history import NEMESIS
 from odradek.jepsen.nemesis import clocks
 from odradek.jepsen.nemesis.kinds import GROUPS
@@ -48,6 +49,7 @@ from odradek.jepsen.workloads.spec import (
     SHARE_TOPICS,
     SQS,
     SQS_TOPICS,
+    TIERED_CONFIGS,
     TRANSACTIONS,
     WorkerSpec,
     amqp_worker,
@@ -103,6 +105,8 @@ class Run:
         self._say = say
         self._clock = RunClock()
         self.recorded = Recorded(topics={name: topics_for(name) for name in options.workloads})
+        self.recorded.tiered = keys_of(options.tiered_topics)
+        self._store = Store(options.folder)
         self._compacted = COMPACTED_TOPICS if COMPACTION in options.workloads else {}
         self._shared = SHARE_TOPICS if SHARE in options.workloads else {}
         self._queues = AMQP_TOPICS if AMQP in options.workloads else {}
@@ -129,7 +133,7 @@ class Run:
                 options.controllers,
                 options.processes,
             ) as nodes,
-            prepared(nodes, self._steps, options.seed, loses_answers=self._loses_answers) as (
+            prepared(nodes, self._steps, options.seed, self._store, loses_answers=self._loses_answers) as (
                 build,
                 end_of_losses,
             ),
@@ -156,6 +160,9 @@ class Run:
         if self._options.secure:
             secured.configure(nodes, self._options.folder)
         properties = {**(BROKER_SETTINGS if self._shared else {}), **self._options.properties}
+        if self._options.tiers:
+            self._store.create()
+            properties["odradek.remote.storage.url"] = str(self._store.link)
         for node in nodes.nodes.values():
             for name, value in properties.items():
                 node.set_property(name, value)
@@ -164,7 +171,8 @@ class Run:
         replication = min(3, len(nodes.roles.brokers))
         for topics in self.recorded.topics.values():
             for topic, partitions in topics.items():
-                nodes.create_topic(topic, partitions, replication, self._options.topic_configs)
+                own = TIERED_CONFIGS if topic in self._options.tiered_topics else {}
+                nodes.create_topic(topic, partitions, replication, {**own, **self._options.topic_configs})
         for topic, partitions in self._compacted.items():
             nodes.create_topic(
                 topic, partitions, replication, {**COMPACTED_CONFIGS, **self._options.topic_configs}
@@ -398,6 +406,8 @@ class Run:
     def _read_replicas(self, nodes: Mapping[int, ServerNode]) -> None:
         """Read the logs of all processes of the stopped nodes. An unreadable node becomes a trouble of the run."""
         read: dict[int, Mapping[str, Replica]] = {}
+        tiered = self.recorded.tiered
+        local = [key for key in self.recorded.keys if key not in tiered]
         for number, node in nodes.items():
             if not node.image.mounted:
                 self._trouble(
@@ -406,7 +416,10 @@ class Run:
                 continue
             try:
                 for process in self._options.roles.ids_on(number):
-                    read[process] = read_node(data_of(process, node.data), self.recorded.keys)
+                    data = data_of(process, node.data)
+                    read[process] = read_node(data, local) | read_node(
+                        data, tiered, store=self._store.objects
+                    )
             except OSError as error:
                 self._trouble(GAVE_UP, f"the replicas of node {number} cannot be read: {error}")
         self.recorded.replicas = read

@@ -72,16 +72,22 @@ def survey(options: Options, found: Capabilities) -> Survey:
 
 
 def _asked_for(options: Options) -> list[Kind]:
-    """Return the kinds of `--nemesis`. A group includes those that hit single processes only if nodes have several.
+    """Return the kinds of `--nemesis`. A group includes only those for which the run has something to hit.
 
-    Raises OptionsError if such a kind was requested by name for nodes of one process.
+    Raises OptionsError if another kind was requested by name.
     """
-    if options.processes > 1:
-        return list(resolve(options.nemeses))
     for name in (*options.nemeses, *options.at_least):
-        if name in KINDS and KINDS[name].hits_process:
-            raise OptionsError(f"the fault {name} needs --processes 2 or more")
-    return [kind for kind in resolve(options.nemeses) if not kind.hits_process]
+        if name in KINDS and (option := _missing_option(KINDS[name], options)):
+            raise OptionsError(f"the fault {name} needs {option}")
+    return [kind for kind in resolve(options.nemeses) if not _missing_option(kind, options)]
+
+
+def _missing_option(kind: Kind, options: Options) -> str | None:
+    if kind.hits_process and options.processes == 1:
+        return "--processes 2 or more"
+    if kind.hits_store and not options.tiers:
+        return "--tiers"
+    return None
 
 
 def _unreadable(options: Options) -> list[str]:

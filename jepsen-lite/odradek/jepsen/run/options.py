@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from odradek.jepsen.db.roles import Roles
-from odradek.jepsen.workloads.spec import ACCESS
+from odradek.jepsen.workloads.spec import ACCESS, TIERED_TOPICS, topics_for
 
 MOST_NODES = 7
 MOST_PROCESSES = 8
@@ -27,7 +27,8 @@ class Options:
     `at_least` counts faults that the plan must hold, by kind or group of kinds. `acknowledged` is the number of
     acknowledged records below which a run says "unknown", as an empty history proves nothing. `command` replaces the
     command that starts a node (a planted fault, another build); `properties` are lines for every server.properties,
-    `topic_configs` settings of every topic. `secure`: with TLS, logins and ACLs (`secured`).
+    `topic_configs` settings of every topic. `secure`: with TLS, logins and ACLs (`secured`). `tiers`: the
+    `TIERED_TOPICS` have tiered storage.
     """
 
     seed: int
@@ -50,6 +51,7 @@ class Options:
     topic_configs: Mapping[str, str] = field(default_factory=dict)
     image_mib: int = 256
     secure: bool = False
+    tiers: bool = False
 
     def __post_init__(self) -> None:
         if self.flavour not in FLAVOURS:
@@ -77,6 +79,15 @@ class Options:
             raise OptionsError("--secure cannot be used with --cluster kafka")
         if ACCESS in self.workloads and not self.secure:
             raise OptionsError(f"--workload {ACCESS} needs --secure")
+        self._check_tiers()
+
+    def _check_tiers(self) -> None:
+        if not self.tiers:
+            return
+        if self.flavour != "odradek":
+            raise OptionsError("--tiers cannot be used with --cluster kafka")
+        if not self.tiered_topics:
+            raise OptionsError("--tiers needs the workload queue, idempotent, groups or transactions")
 
     def _check_processes(self) -> None:
         if not 1 <= self.processes <= MOST_PROCESSES:
@@ -88,6 +99,14 @@ class Options:
         for name in ("odradek.processes", "odradek.processes.port.step"):
             if name in self.properties:
                 raise OptionsError(f"--set {name} cannot be used with --processes")
+
+    @property
+    def tiered_topics(self) -> dict[str, int]:
+        """The partition count of each topic of this run that has tiered storage."""
+        if not self.tiers:
+            return {}
+        topics = (topic for workload in self.workloads for topic in topics_for(workload).items())
+        return {topic: count for topic, count in topics if topic in TIERED_TOPICS}
 
     @property
     def roles(self) -> Roles:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from odradek.jepsen.db.cluster import ServerCluster
 from odradek.jepsen.db.network import entering, run_in
+from odradek.jepsen.db.store import Store
 from odradek.jepsen.nemesis import clocks, links
 from odradek.jepsen.nemesis.diversions import Diversions
 from odradek.jepsen.nemesis.kinds import GROUPS
@@ -37,7 +38,7 @@ _ANSWERS_LOST_EVERY = 15
 
 @contextlib.contextmanager
 def prepared(
-    cluster: ServerCluster, steps: Sequence[Step], seed: int, *, loses_answers: bool
+    cluster: ServerCluster, steps: Sequence[Step], seed: int, store: Store, *, loses_answers: bool
 ) -> Iterator[Prepared]:
     """Prepare the clocks and the proxy for a plan, before the nodes start. Stop the proxy on exit."""
     kinds = {step.name for step in steps}
@@ -48,7 +49,7 @@ def prepared(
             standing = links.standing_retries(cluster, diversions, _ANSWERS_LOST_EVERY, seed)
 
         def made(step: Step, workers: Workers, keys: Sequence[str]) -> Nemesis:
-            return build(step, Scene(cluster, keys, workers, diversions))
+            return build(step, Scene(cluster, keys, workers, diversions, store=store))
 
         yield Prepared(made, lambda: None if standing is None else standing.stop().get("answers_dropped", 0))
 

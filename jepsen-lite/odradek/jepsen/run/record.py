@@ -30,6 +30,7 @@ class Recorded:
 
     `in_sync` has the nodes that were in sync, by key, after the final reads; `replicas` those nodes that could be read.
     `answers_lost` are answers that producers lost on purpose; None when they had to lose none.
+    `tiered` are the keys with tiered storage.
     """
 
     history: list[Path] = field(default_factory=list)
@@ -39,6 +40,7 @@ class Recorded:
     answers_lost: int | None = None
     in_sync: Mapping[str, list[int]] = field(default_factory=dict)
     replicas: Mapping[int, Mapping[str, Replica]] = field(default_factory=dict)
+    tiered: list[str] = field(default_factory=list)
     troubles: list[Anomaly] = field(default_factory=list)
     logs: Mapping[int, Path] = field(default_factory=dict)
 
@@ -47,7 +49,7 @@ class Recorded:
         return [key for topics in self.topics.values() for key in keys_of(topics)]
 
     def to_json(self, folder: Path) -> dict[str, Any]:
-        """Return all fields except the replicas, with paths relative to the run's folder."""
+        """Return all fields except `replicas` and `tiered`, with paths relative to the run's folder."""
         return {
             "history": [_within(path, folder) for path in self.history],
             "topics": {name: dict(topics) for name, topics in self.topics.items()},

@@ -36,6 +36,11 @@ COMPACTED_CONFIGS: Final = {
     "min.cleanable.dirty.ratio": "0.01",
 }
 
+TIERED_TOPICS: Final = frozenset({"q3", "i2", "g1", "t1"})
+"""The topics that `--tiers` gives tiered storage: one for each of four workloads."""
+TIERED_CONFIGS: Final = {"remote.storage.enable": "true", "segment.ms": "2000", "local.retention.ms": "5000"}
+"""A follower that is away for a short fault finds its end in the leader's log, and after a long one starts over."""
+
 SHARE: Final = "share"
 SHARE_TOPICS: Final = {"jobs": 2, "brief": 1, "plain": 1}
 """The topics of `share.plan`, which `topics_for` omits too."""

@@ -1,8 +1,11 @@
 """Every kind can be built from a step, and what a machine or a run lacks is named."""
 
+from pathlib import Path
+
 import pytest
 from tests.support.jepsen_fakes import FakeCluster, FakeWorkers
 
+from odradek.jepsen.db.store import Store
 from odradek.jepsen.nemesis.diversions import Diversions
 from odradek.jepsen.nemesis.kinds import KINDS, UnknownKindError
 from odradek.jepsen.nemesis.registry import Scene, build, lacking, resolve
@@ -23,7 +26,9 @@ def scene(whole=True):
         return Scene(cluster, ["t/0"])
     diversions = Diversions(cluster, None, no_shell)  # no fault is started
     waits = []
-    return Scene(cluster, ["t/0"], FakeWorkers(["send-1"]), diversions, no_shell, waits.append)
+    return Scene(
+        cluster, ["t/0"], FakeWorkers(["send-1"]), diversions, no_shell, waits.append, Store(Path("run"))
+    )
 
 
 @pytest.mark.parametrize("name", KINDS)

@@ -106,3 +106,12 @@ def test_a_key_is_told_that_acknowledges_nothing_after_the_last_heal():
     ]
     (found,) = check_history(Analysis.of(events), {})["recovery"]
     assert (found.kind, found.data) == ("unrecovered", "q/0")
+
+
+def test_a_tiered_key_whose_in_sync_replica_has_freed_nothing_was_not_tested():
+    replicas = {1: {"q/0": Replica(first_on_disk=1)}, 2: {"q/0": Replica()}, 3: {"q/0": Replica()}}
+    recorded = Recorded(topics={"queue": {"q": 1}}, in_sync={"q/0": [1, 2]}, replicas=replicas)
+    assert "tiers" not in check(_lost(), recorded)
+    recorded.tiered = ["q/0"]
+    (found,) = check(_lost(), recorded)["tiers"]
+    assert found.kind == GAVE_UP and "node 2" in found.detail

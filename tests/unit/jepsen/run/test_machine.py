@@ -59,7 +59,10 @@ def test_faults_that_need_more_nodes_or_another_cluster_are_left_out():
 
 
 def test_a_secured_run_leaves_out_what_must_read_frames():
-    told = survey(_options(secure=True, processes=2, workloads=("idempotent",), nemeses=("all",)), _machine())
+    told = survey(
+        _options(secure=True, processes=2, tiers=True, workloads=("idempotent",), nemeses=("all",)),
+        _machine(),
+    )
     assert set(KINDS) - set(told.able) == {"acks-dropped", "request-delayed"} and not told.loses_answers
     assert told.lines[-1].endswith(
         "SKIPPED: acks-dropped, request-delayed, lost answers of idempotent producers"
@@ -82,3 +85,10 @@ def test_faults_for_single_processes_need_nodes_that_have_several():
 def test_without_its_jars_there_is_no_apache_kafka():
     with pytest.raises(CannotRun, match="Apache Kafka"):
         survey(_options(flavour="kafka"), _machine(("kafka",)))
+
+
+def test_only_a_run_with_tiers_has_faults_of_the_store():
+    assert "store-away" in survey(_options(nemeses=("default",), tiers=True), _machine()).able
+    assert "store-away" not in survey(_options(nemeses=("default",)), _machine()).able
+    with pytest.raises(OptionsError, match="store-away needs --tiers"):
+        survey(_options(nemeses=("store-away",)), _machine())
