@@ -446,6 +446,37 @@ tests:
               summary: "A transaction is unfinished 2m 0s after its timeout."
               runbook_url: docs/operate/alerts.md#odradektransactionhangs
 
+  - name: the uploads of one topic wait, and an old segment of another is uploaded at once
+    interval: 1m
+    input_series:
+      - {series: 'odradek_tier_oldest_waiting_seconds{instance="a",topic="stuck"}', values: 0+60x25 0}
+      - {series: 'odradek_tier_oldest_waiting_seconds{instance="a",topic="quiet"}', values: 0x20 86400 0x5}
+    alert_rule_test:
+      - {alertname: OdradekUploadsWait, eval_time: 20m, exp_alerts: []}
+      - alertname: OdradekUploadsWait
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {severity: warning, topic: stuck}
+            exp_annotations:
+              summary: "A segment of stuck has waited 21m 0s for its upload."
+              runbook_url: docs/operate/alerts.md#odradekuploadswait
+      - {alertname: OdradekUploadsWait, eval_time: 26m, exp_alerts: []}
+
+  - name: an object is lost until its offsets are trimmed
+    interval: 1m
+    input_series:
+      - {series: 'odradek_tier_unreadable_offsets{instance="a",topic="events"}', values: 0 500x3 0}
+    alert_rule_test:
+      - {alertname: OdradekTieredRecordsLost, eval_time: 1m, exp_alerts: []}
+      - alertname: OdradekTieredRecordsLost
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, topic: events}
+            exp_annotations:
+              summary: "Offsets of events that tiered storage has lost: 500."
+              runbook_url: docs/operate/alerts.md#odradektieredrecordslost
+      - {alertname: OdradekTieredRecordsLost, eval_time: 5m, exp_alerts: []}
+
   - name: a backup is overdue, also while another node takes over the cluster's series
     interval: 1m
     input_series:

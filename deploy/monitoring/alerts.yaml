@@ -283,6 +283,26 @@ groups:
           summary: Unfinished messages or dead letters of queue {{ $labels.queue }} were deleted.
           runbook_url: docs/operate/alerts.md#odradekqueuelostmessages
 
+  - name: odradek-tiered-storage
+    rules:
+      - alert: OdradekUploadsWait
+        expr: max without (instance, pod) (odradek_tier_oldest_waiting_seconds) > 900
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A segment of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for its upload.
+          runbook_url: docs/operate/alerts.md#odradekuploadswait
+
+      - alert: OdradekTieredRecordsLost
+        expr: max without (instance, pod) (odradek_tier_unreadable_offsets) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Offsets of {{ $labels.topic }} that tiered storage has lost: {{ $value }}."
+          runbook_url: docs/operate/alerts.md#odradektieredrecordslost
+
   # The nodes judge what is overdue, from the interval that each command has noted.
   - name: odradek-backups
     rules:

@@ -61,6 +61,7 @@ OWN_APIS = {
     10040: "AwaitClients",
     10041: "ChangeTier",
     10043: "ProbeStore",
+    10045: "ReportTiers",
 }
 """Odradek's own requests, whose messages are written by hand."""
 RELEASED_NAMES = {
@@ -79,6 +80,7 @@ OWN_MODULES = {
     10040: "amqp_clients",
     10041: "tiers",
     10043: "tiers",
+    10045: "tiers",
 }
 """The modules of those that are not in `messages/between_nodes`."""
 

@@ -14,6 +14,7 @@ from tests.promises.http_surface import NOT_EVERYWHERE, used_node
 _SUBJECTS = {
     "lag": r"consumergroup|group_(lag|has)|unknown_shards",
     "progress": r"^odradek_(backup|standby|migration)_",
+    "tiers": r"^odradek_tier_",
     "topics": r"^kafka_(topic|broker)|^odradek_cluster",
     "queues": r"^odradek_queue",
     "groups": r"^odradek_group",

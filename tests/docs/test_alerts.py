@@ -18,6 +18,7 @@ from odradek.client.doctor.diagnosis import diagnose, tls_failure
 from odradek.client.doctor.facts import Facts, GroupSample, LagFact, PartitionFact, StorageFact
 from odradek.client.errors import from_reason
 from odradek.client.queue_descriptions import Queue, QueueCounts, QueuePartition
+from odradek.client.tiers import PartitionTiers, UnreadableRange
 from odradek.proto.progress_notes import ProgressNote, ProgressReport, Task
 
 NOW_MS = 10**12
@@ -103,6 +104,12 @@ CONDITIONS = {
     "OdradekDeadLettersStuck": (queue("no such topic", dead_pending=1), queue(dead_pending=1)),
     "OdradekQueueHoldsRetention": (queue(held_bytes=1), queue(ready=1)),
     "OdradekQueueLostMessages": (queue(lost=1), queue(discarded=1)),
+    "OdradekUploadsWait": tuple(
+        Facts(tiers=(PartitionTiers("t", 0, waiting_ms=ms),)) for ms in (900_001, 900_000)
+    ),
+    "OdradekTieredRecordsLost": tuple(
+        Facts(tiers=(PartitionTiers("t", 0, unreadable=lost),)) for lost in ((UnreadableRange(0, 5),), ())
+    ),
     "OdradekBackupOverdue": tuple(
         progress(Task.BACKUP, interval_ms=30_000, reached_ms=NOW_MS - ms) for ms in (90_001, 90_000)
     ),

@@ -56,7 +56,8 @@ def used_node(folder):
             response = connection.getresponse()
             return response.read().decode() if response.status == 200 else ""
 
-    with Server(Odradek(), folder, secured(ca) | listeners) as node:
+    store = {"odradek.remote.storage.url": str(folder / "store")}
+    with Server(Odradek(), folder, secured(ca) | listeners | store) as node:
         node.start()
         use(grpc, ca)
         asyncio.run(note_progress(grpc, login(ca, "root")))
@@ -74,6 +75,7 @@ def use(grpc, ca):
     root = login(ca, "root")
     with sync.Admin(grpc, security=root) as admin, sync.Producer(grpc, security=root) as producer:
         admin.create_queue("jobs", ordered=True, max_length=10)
+        admin.create_topic("events", configs={"remote.storage.enable": "true"})
         producer.publish("jobs", b"job")
         admin.cancel_message("jobs", producer.publish("jobs", b"discarded").message_id)
         admin.set_group_offsets("readers", {TopicPartition("jobs", 0): 0})

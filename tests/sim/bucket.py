@@ -27,5 +27,9 @@ class SimulatedBucket:
         await asyncio.sleep(LATENCY_S)
         self.objects.pop(name, None)
 
+    async def sizes(self, folder):
+        await asyncio.sleep(LATENCY_S)
+        return {name: len(data) for name, data in self.objects.items() if name.startswith(f"{folder}/")}
+
     def close(self):
         pass

@@ -82,6 +82,9 @@ class RemoteStore(Protocol):
         """Make or replace an object. A write that has failed or was cancelled may still complete later."""
 
     async def delete(self, name: str) -> None: ...
+    async def sizes(self, folder: str) -> dict[str, int]:
+        """List the size of each object below a folder. A listing may leave some out."""
+
     def close(self) -> None: ...
 
 

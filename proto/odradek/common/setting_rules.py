@@ -80,6 +80,9 @@ def may_delete(name: str, old: str | None, new: str | None) -> bool:
         return False
     if name == "unclean.leader.election.enable":
         return (new or "").strip().lower() != "false"
+    if name == "remote.storage.enable":  # switching it off deletes the records that are only in the store
+        was_off = (old or "").strip().lower() == "false"
+        return not was_off and (new or "").strip().lower() != "true"
     if _KEEPS_RECORDS.search(name):
         return _limit(new, unknown=0) < _limit(old, unknown=inf)
     return name in ("cleanup.policy", "log.cleanup.policy")

@@ -31,7 +31,7 @@ class Topic(_message.Message):
     def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., min_in_sync_replicas: _Optional[int] = ...) -> None: ...
 
 class Partition(_message.Message):
-    __slots__ = ("topic", "partition", "leader_id", "leader_epoch", "replicas", "in_sync_replicas", "offline_replicas", "eligible_leader_replicas", "adding_replicas", "removing_replicas", "under_replicated")
+    __slots__ = ("topic", "partition", "leader_id", "leader_epoch", "replicas", "in_sync_replicas", "offline_replicas", "eligible_leader_replicas", "adding_replicas", "removing_replicas", "under_replicated", "tiers")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     LEADER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -43,6 +43,7 @@ class Partition(_message.Message):
     ADDING_REPLICAS_FIELD_NUMBER: _ClassVar[int]
     REMOVING_REPLICAS_FIELD_NUMBER: _ClassVar[int]
     UNDER_REPLICATED_FIELD_NUMBER: _ClassVar[int]
+    TIERS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     leader_id: int
@@ -54,7 +55,48 @@ class Partition(_message.Message):
     adding_replicas: _containers.RepeatedScalarFieldContainer[int]
     removing_replicas: _containers.RepeatedScalarFieldContainer[int]
     under_replicated: bool
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., leader_id: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., replicas: _Optional[_Iterable[int]] = ..., in_sync_replicas: _Optional[_Iterable[int]] = ..., offline_replicas: _Optional[_Iterable[int]] = ..., eligible_leader_replicas: _Optional[_Iterable[int]] = ..., adding_replicas: _Optional[_Iterable[int]] = ..., removing_replicas: _Optional[_Iterable[int]] = ..., under_replicated: _Optional[bool] = ...) -> None: ...
+    tiers: PartitionTiers
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., leader_id: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., replicas: _Optional[_Iterable[int]] = ..., in_sync_replicas: _Optional[_Iterable[int]] = ..., offline_replicas: _Optional[_Iterable[int]] = ..., eligible_leader_replicas: _Optional[_Iterable[int]] = ..., adding_replicas: _Optional[_Iterable[int]] = ..., removing_replicas: _Optional[_Iterable[int]] = ..., under_replicated: _Optional[bool] = ..., tiers: _Optional[_Union[PartitionTiers, _Mapping]] = ...) -> None: ...
+
+class PartitionTiers(_message.Message):
+    __slots__ = ("remote_bytes", "object_count", "remote_end_offset", "local_start_offset", "local_bytes", "waiting_bytes", "waiting_ms", "upload_error", "transaction_offset", "transaction_producer_id", "unreadable", "frees_no_disk")
+    REMOTE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    OBJECT_COUNT_FIELD_NUMBER: _ClassVar[int]
+    REMOTE_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LOCAL_START_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LOCAL_BYTES_FIELD_NUMBER: _ClassVar[int]
+    WAITING_BYTES_FIELD_NUMBER: _ClassVar[int]
+    WAITING_MS_FIELD_NUMBER: _ClassVar[int]
+    UPLOAD_ERROR_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
+    UNREADABLE_FIELD_NUMBER: _ClassVar[int]
+    FREES_NO_DISK_FIELD_NUMBER: _ClassVar[int]
+    remote_bytes: int
+    object_count: int
+    remote_end_offset: int
+    local_start_offset: int
+    local_bytes: int
+    waiting_bytes: int
+    waiting_ms: int
+    upload_error: str
+    transaction_offset: int
+    transaction_producer_id: int
+    unreadable: _containers.RepeatedCompositeFieldContainer[UnreadableRange]
+    frees_no_disk: bool
+    def __init__(self, remote_bytes: _Optional[int] = ..., object_count: _Optional[int] = ..., remote_end_offset: _Optional[int] = ..., local_start_offset: _Optional[int] = ..., local_bytes: _Optional[int] = ..., waiting_bytes: _Optional[int] = ..., waiting_ms: _Optional[int] = ..., upload_error: _Optional[str] = ..., transaction_offset: _Optional[int] = ..., transaction_producer_id: _Optional[int] = ..., unreadable: _Optional[_Iterable[_Union[UnreadableRange, _Mapping]]] = ..., frees_no_disk: _Optional[bool] = ...) -> None: ...
+
+class UnreadableRange(_message.Message):
+    __slots__ = ("start_offset", "end_offset", "object_name", "reason")
+    START_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    OBJECT_NAME_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    start_offset: int
+    end_offset: int
+    object_name: str
+    reason: str
+    def __init__(self, start_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., object_name: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class ListTopicsRequest(_message.Message):
     def _response(self) -> ListTopicsResponse: ...
@@ -141,16 +183,18 @@ class DeleteTopicResponse(_message.Message):
 
 class ListPartitionsRequest(_message.Message):
     def _response(self) -> ListPartitionsResponse: ...
-    __slots__ = ("page_size", "page_token", "topic", "only_unhealthy")
+    __slots__ = ("page_size", "page_token", "topic", "only_unhealthy", "only_tiered")
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     ONLY_UNHEALTHY_FIELD_NUMBER: _ClassVar[int]
+    ONLY_TIERED_FIELD_NUMBER: _ClassVar[int]
     page_size: int
     page_token: str
     topic: str
     only_unhealthy: bool
-    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., topic: _Optional[str] = ..., only_unhealthy: _Optional[bool] = ...) -> None: ...
+    only_tiered: bool
+    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., topic: _Optional[str] = ..., only_unhealthy: _Optional[bool] = ..., only_tiered: _Optional[bool] = ...) -> None: ...
 
 class ListPartitionsResponse(_message.Message):
     __slots__ = ("partitions", "next_page_token")

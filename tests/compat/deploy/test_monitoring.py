@@ -136,9 +136,11 @@ def doctor_alerts(address):
 
 def test_every_query_has_data_and_doctor_agrees_with_the_alerts(tmp_path):
     protocols = ",".join(f"{name}:PLAINTEXT" for name in ("PLAINTEXT", "CONTROLLER", "GRPC", "HTTP"))
-    cluster = TlsCluster(
-        OdradekFromFile(), tmp_path, 3, {"listener.security.protocol.map": f"{protocols},SSL:SSL"}
-    )
+    settings = {
+        "listener.security.protocol.map": f"{protocols},SSL:SSL",
+        "odradek.remote.storage.url": str(tmp_path / "store"),
+    }
+    cluster = TlsCluster(OdradekFromFile(), tmp_path, 3, settings)
     http, grpc = quiet_ports(3), quiet_ports(3)
     for server, http_port, grpc_port in zip(cluster.nodes.values(), http, grpc, strict=True):
         with (server.folder / "server.properties").open("a") as file:
@@ -151,6 +153,7 @@ def test_every_query_has_data_and_doctor_agrees_with_the_alerts(tmp_path):
         cluster.create_topic("orders", 6)
         cluster.create_topic("single", 3, replication=1)
         cluster.create_topic("orders.dlq", 1)
+        cluster.create_topic("events", 1, configs={"remote.storage.enable": "true"})
         cluster.create_topic("strict", 1, configs={"min.insync.replicas": "3"})
         with Admin(door) as admin:
             admin.create_queue("mails", replication_factor=3, ordered=True, max_length=1_000_000)

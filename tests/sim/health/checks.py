@@ -156,6 +156,7 @@ class CheckedStage(Stage):
 def sound_cluster(layout):
     count = 1 if layout == SINGLE else 3
     settings = {"default.replication.factor": count, "min.insync.replicas": min(count, 2)}
+    settings["odradek.remote.storage.url"] = "s3://bucket"
     stage = CheckedStage(settings, count, has_controller=layout == SEPARATE)
     stage.cluster.settings_of[1] |= amqp_settings(stage.node)
     # The simulated listeners have no TLS, which would be a warning in every state.

@@ -331,6 +331,34 @@ def the_markers_of_a_transaction_are_not_sent(stage):
     stage.node.machine.loop.call_soon(markers.send, *unsent[0])
 
 
+def _tiered(stage):
+    """Create a topic with objects in the store."""
+    configs = {"remote.storage.enable": "true", "local.retention.bytes": 0, "internal.segment.bytes": 400}
+    stage.create("events", configs)
+    stage.write("events", times=12)
+    stage.wait(2)
+
+
+@scenario("Uploads of tiered storage have waited 15 minutes", SINGLE)
+def the_store_refuses_writes(stage):
+    _tiered(stage)
+    with patch.object(stage.cluster.bucket, "write", side_effect=PermissionError("the keys have expired")):
+        stage.write("events", times=10)
+        stage.skip(minutes=16)
+        yield stage.node
+
+
+@scenario("An object of tiered storage is lost", SINGLE)
+def an_object_is_deleted_from_the_store(stage):
+    _tiered(stage)
+    objects = stage.cluster.bucket.objects
+    name, data = objects.popitem()
+    stage.restart()
+    stage.wait(2)
+    yield stage.node
+    objects[name] = data
+
+
 def _queue(stage, **options):
     stage.admin("create_queue", "q", partition_count=1, start="earliest", backoff_ms=0, **options)
     stage.topic_ids["q"] = stage.node.broker._node.image.topic("q").topic_id

@@ -81,6 +81,7 @@ from odradek.client.queue_descriptions import (
 )
 from odradek.client.records import Position, TopicPartition, check_int, isolation_of
 from odradek.client.security import Security
+from odradek.client.tiers import PartitionTiers, tiers_of
 from odradek.v1 import cluster_service_pb2 as cluster_pb
 from odradek.v1 import config_service_pb2 as config_pb
 from odradek.v1 import group_service_pb2 as group_pb
@@ -183,6 +184,15 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         async for page in self._pages(request):
             for message in page.partitions:
                 yield value_of(Partition, message)
+
+    async def list_tiers(self, topic: str = "") -> AsyncIterator[PartitionTiers]:
+        """Yield the sizes, waiting uploads and lost offsets of each partition with tiered storage, of a topic or of
+        all topics."""
+        async for page in self._pages(topic_pb.ListPartitionsRequest(topic=topic, only_tiered=True)):
+            if not all(message.HasField("tiers") for message in page.partitions):
+                return  # a node before 0.6.0 lists all partitions, and has no tiered storage
+            for message in page.partitions:
+                yield tiers_of(message)
 
     async def create_partitions(
         self,

@@ -6,7 +6,7 @@ should only know. Each says what is wrong and what to do.
 A finding names the alert of deploy/monitoring/alerts.yaml that has the same condition, if there is one. Advice has
 commands in backquotes, which the console offers to copy: a name that a client chose gets there only by `command_for`.
 
-The rules about disks, links, queues and backups are in `disk_rules`, `link_rules`, `queue_rules` and `progress_rules`.
+Further rules are in `disk_rules`, `link_rules`, `queue_rules`, `tier_rules` and, for backups, `progress_rules`.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from odradek.client.doctor.link_rules import (
 )
 from odradek.client.doctor.progress_rules import progress_findings
 from odradek.client.doctor.queue_rules import NEWS_MS, queue_findings
+from odradek.client.doctor.tier_rules import tier_findings
 from odradek.client.text.quantities import format_duration_ms
 from odradek.client.text.wording import counted, few, printable
 from odradek.common.addresses import format_address, is_loopback, is_wildcard, split_address
@@ -98,6 +99,7 @@ def diagnose_in_steps(facts: Facts) -> Steps[list[DoctorFinding]]:
         _lags(facts),
         _queues(facts),
         _transactions(facts),
+        tier_findings(facts),
         temporary_directories(facts),
         filling_disks(facts),
         _storage(facts),

@@ -73,6 +73,14 @@ def temporary_directories(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 def filling_disks(facts: Facts) -> Iterator[DoctorFinding]:
+    advice = (
+        "Lower retention.ms or retention.bytes of large topics (`odradek cluster logdirs`), move partitions away, or"
+        " add disk space."
+    )
+    if facts.tiers:
+        advice += (
+            " For a topic with tiered storage, lower local.retention.ms or local.retention.bytes instead."
+        )
     for node_id, log_dir in facts.log_dirs:
         if log_dir.total_bytes > 0 and log_dir.usable_bytes < LITTLE_SPACE * log_dir.total_bytes:
             yield DoctorFinding(
@@ -80,8 +88,7 @@ def filling_disks(facts: Facts) -> Iterator[DoctorFinding]:
                 "disk", f"node {node_id} {log_dir.path}",
                 f"{format_size(log_dir.usable_bytes)} of {format_size(log_dir.total_bytes)} are left in"
                 f" {log_dir.path} of node {node_id}.",
-                "Lower retention.ms or retention.bytes of large topics (`odradek cluster logdirs`), move partitions"
-                " away, or add disk space.",
+                advice,
                 "OdradekDiskSpaceLow",
             )  # fmt: skip
 

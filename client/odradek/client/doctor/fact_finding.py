@@ -75,6 +75,7 @@ async def find_facts(seen: NodeSurvey, watch_ms: int = 0, groups: Sequence[str] 
         finder.of_shards(),
         finder.of_roles(),
         finder.of_topics(),
+        finder.of_tiers(),
         finder.of_default_replicas(),
         finder.of_groups(watch_ms, groups),
         finder.of_queues(),
@@ -217,6 +218,10 @@ class _FactFinder:
             growing_letter_topics=growing,
         )
 
+    async def of_tiers(self) -> None:
+        tiers = await self._asked("the tiered storage", all_of(self._admin.list_tiers()), [])
+        self._facts = replace(self._facts, tiers=tuple(tiers))
+
     async def of_default_replicas(self) -> None:
         if self._cluster.controller_id < 0:
             return
@@ -301,6 +306,7 @@ def _storage_in(node_id: int, report: str | None) -> StorageFact | None:
         slow_ms=found.get("slow", {}),
         left_isrs=found.get("left_isrs", ()),
         temporary=found.get("temporary", ()),
+        deletion_error=found.get("deletion_error", ""),
     )
 
 

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
         Transaction,
     )
     from odradek.client.queue_descriptions import Queue
+    from odradek.client.tiers import PartitionTiers
     from odradek.proto.progress_notes import ProgressReport
 
 Severity = Literal["critical", "warning", "note"]
@@ -132,6 +133,8 @@ class StorageFact:
     left_isrs: Sequence[str] = ()
     #: The data and metadata directories that a reboot may erase.
     temporary: Sequence[str] = ()
+    #: Why the node cannot delete objects from the store of tiered storage, or "".
+    deletion_error: str = ""
 
 
 @dataclass(frozen=True)
@@ -157,6 +160,8 @@ class Facts:
     nodes: tuple[ClusterNode, ...] = ()
     listeners: tuple[DialedListener, ...] = ()
     partitions: tuple[PartitionFact, ...] = ()
+    #: The partitions with tiered storage.
+    tiers: tuple[PartitionTiers, ...] = ()
     #: Whether the active controller gives a new topic one replica, although its settings do not ask for that.
     defaults_to_one_replica: bool = False
     #: The topics that a restore has not finished.

@@ -28,6 +28,7 @@ class Admin(BlockingClient[admin.Admin]):
     create_topic = blocking(admin.Admin.create_topic)
     delete_topic = blocking(admin.Admin.delete_topic)
     list_partitions = blocking(admin.Admin.list_partitions)
+    list_tiers = blocking(admin.Admin.list_tiers)
     create_partitions = blocking(admin.Admin.create_partitions)
     delete_records = blocking(admin.Admin.delete_records)
     list_configs = blocking(admin.Admin.list_configs)

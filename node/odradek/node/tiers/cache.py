@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import OrderedDict
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -69,7 +70,7 @@ class PartCache:
 
     def __init__(self, ports: TierPorts) -> None:
         self._store = ports.store
-        self._image = ports.image
+        self.on_lost: Callable[[ObjectPart, FileNotFoundError | CorruptObjectError], None] = lambda *_: None
         self.bytes_max = min(_BYTES_MAX, ports.memory.limit_bytes // _MEMORY_SHARE)
         self._claim = MemoryClaim(ports.memory)
         self._pinned: dict[ObjectPart, _CachedPart] = {}
@@ -157,10 +158,10 @@ class PartCache:
     async def _load(self, part: ObjectPart, entry: _CachedPart) -> None:
         try:
             async with asyncio.timeout(_READ_TIMEOUT_S):
-                entry.result = await self._read(part)
+                entry.result = await self.read_uncached(part)
         except (FileNotFoundError, CorruptObjectError) as error:
             entry.result = ErrorCode.CORRUPT_MESSAGE
-            self._on_lost(part, "it is missing" if isinstance(error, FileNotFoundError) else str(error))
+            self.on_lost(part, error)
         except OSError as error:
             entry.result = ErrorCode.KAFKA_STORAGE_ERROR
             text = "old records cannot be read from the store: %s"
@@ -173,7 +174,8 @@ class PartCache:
         self._timer.schedule(now_ms + _SWEEP_MS)
         entry.loaded.end()
 
-    async def _read(self, part: ObjectPart) -> Trailer | Block:
+    async def read_uncached(self, part: ObjectPart) -> Trailer | Block:
+        """Read and verify a part. Raises OSError or CorruptObjectError."""
         remote = part.remote
         name = remote.name(*part.key)
         if part.place is None:
@@ -181,18 +183,6 @@ class PartCache:
             return read_trailer(data, remote.trailer_crc)
         data = await self._store.read_part(name, part.place.position, part.place.size)
         return await slices.run(read_block(data, part.place))
-
-    def _on_lost(self, part: ObjectPart, reason: str) -> None:
-        topic_id, index = part.key
-        topic = self._image().topics_by_id.get(topic_id)
-        if topic is None:
-            return
-        remote = part.remote
-        name = remote.name(topic_id, index)
-        text = "%s-%d: the object %s with the offsets %d to %d cannot be read: %s"
-        self._warnings.warn(
-            "lost", text, topic.name, index, name, remote.base_offset, remote.end_offset - 1, reason
-        )
 
     def _sweep(self, now_ms: int) -> int | None:
         """Unpin what no reader has come for, forget failures, and free what has not been used for a while."""

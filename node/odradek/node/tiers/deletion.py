@@ -34,6 +34,8 @@ class ObjectDeletion:
         self._rows = rows
         self._task: asyncio.Task[None] | None = None
         self._warnings = RateLimitedLog(log)
+        self.problem = ""
+        """Why the last round has left objects in the store, or empty."""
 
     def stop(self) -> None:
         if self._task is not None:
@@ -43,17 +45,26 @@ class ObjectDeletion:
         """Begin to delete what is due, unless that is under way or another broker's task."""
         live = self._ports.image().live_brokers
         is_own_task = bool(live) and live[0].broker_id == self._ports.config.node_id
-        if is_own_task and (self._task is None or self._task.done()):
+        if not is_own_task:
+            self.problem = ""
+        elif self._task is None or self._task.done():
             self._task = asyncio.create_task(self._delete_due())
 
     async def _delete_due(self) -> None:
+        has_failed = False
         for key in await slices.run(self._due_keys()):
             try:
                 while (objects := self._due_objects(key)) is not None:
                     await self._delete_some(key, objects)
             except (OSError, RowChangeError) as error:
                 text = "objects that are no longer needed stay in the store until the next attempt: %s"
-                self._warnings.warn("delete", text, str(error) or "the store has not answered")
+                problem = str(error) or "the store has not answered"
+                self._warnings.warn("delete", text, problem)
+                if isinstance(error, OSError):
+                    has_failed = True
+                    self.problem = problem
+        if not has_failed:
+            self.problem = ""
 
     def _due_keys(self) -> Steps[list[TierKey]]:
         keys = []

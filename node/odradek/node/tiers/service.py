@@ -20,14 +20,17 @@ from odradek.node.metadata.image import MetadataImage, ResourceType, TopicImage
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.tiers.cache import PartCache
 from odradek.node.tiers.deletion import ObjectDeletion
+from odradek.node.tiers.lost_objects import LostObjects
 from odradek.node.tiers.ports import TierPorts
 from odradek.node.tiers.reads import RemoteReads
 from odradek.node.tiers.retention import RetentionRule, expired_end, freed_end
 from odradek.node.tiers.row_changes import RowChangeError, RowChanges
 from odradek.node.tiers.search import TierSearch
 from odradek.node.tiers.stale_leaders import StaleLeaders
+from odradek.node.tiers.status import leader_status
 from odradek.node.tiers.uploads import Uploads
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.tiers import ReportTiersResponse
 from odradek.proto.tier_changes import TierChange
 from odradek.storage.disk.port import DiskError
 
@@ -46,7 +49,8 @@ class TierService:
         self.reads = RemoteReads(ports.replicas, self._cache)
         self.uploads = Uploads(ports, self._rows)
         self.stale_leaders = StaleLeaders(ports)
-        self._deletion = ObjectDeletion(ports, self._rows)
+        self.deletion = ObjectDeletion(ports, self._rows)
+        self._lost = LostObjects(ports, self._cache)
         self._due: OrderedDict[tuple[str, int], None] = OrderedDict()
         self._has_due = asyncio.Event()
         self._trims: dict[asyncio.Task[None], None] = {}
@@ -60,7 +64,8 @@ class TierService:
             task.cancel()
         self.uploads.stop()
         self.stale_leaders.stop()
-        self._deletion.stop()
+        self.deletion.stop()
+        self._lost.stop()
         self._cache.stop()
         self.store.close()
 
@@ -68,6 +73,26 @@ class TierService:
 
     def search(self, partition: LocalPartition) -> TierSearch:
         return TierSearch(partition, self._replicas, self._cache)
+
+    def report(self, topic_ids: set[bytes]) -> Steps[ReportTiersResponse]:
+        """Describe the partitions of these topics that are led here, and the lost objects that are known here."""
+        lost = yield from self._lost.report()
+        response = ReportTiersResponse(lost=[one for one in lost if one.topic_id in topic_ids])
+        topics = self._ports.image().topics_by_id
+        for topic in filter(None, map(topics.get, sorted(topic_ids))):
+            for index, placed in enumerate(topic.partitions):
+                yield
+                if placed.leader != self._ports.config.node_id:
+                    continue
+                yield from self._replicas.prepare(topic.name, index)
+                partition = self._replicas.find(topic.name, index)
+                if isinstance(partition, ErrorCode) or not self._replicas.leads_tiered(partition):
+                    continue
+                tier = self._replicas.tier_of(partition)
+                waiting = self.uploads.waiting.get(partition)
+                status = yield from leader_status(partition, tier, waiting, self._ports.wall_ms())
+                response.partitions.append(status)
+        return response
 
     def trim_then(self, partition: LocalPartition, offset: int, on_end: Callable[[ErrorCode], None]) -> None:
         """Raise the first offset of a partition that is led here. Without an error, `on_end` raises the local start."""
@@ -131,12 +156,14 @@ class TierService:
 
     def _on_check(self, now_ms: int) -> int:
         self._check_all()
+        if self._ports.image().remote_storage_url:
+            self._lost.check(now_ms)
         return now_ms + self._ports.config.log_retention_check_interval_ms
 
     def _check_all(self) -> None:
         if self._ports.image().remote_storage_url:
             slices.later(self._add_all())
-            self._deletion.check()
+            self.deletion.check()
 
     def _add_all(self) -> Steps[None]:
         image = self._ports.image()

@@ -43,6 +43,9 @@ class ThreadedStore:
     async def delete(self, name: str) -> None:
         await _in_thread(self._changes, partial(self._store.delete, name))
 
+    async def sizes(self, folder: str) -> dict[str, int]:
+        return await _in_thread(self._reads, partial(self._store.sizes, folder))
+
     def close(self) -> None:
         self._store.close()
 

@@ -32,6 +32,7 @@ from odradek.proto.schemas import SCHEMAS_TOPIC
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
     from odradek.client.records import TopicPartition
+    from odradek.client.tiers import PartitionTiers
 
 _DETAILS: Final = {
     "redrive": """\
@@ -67,7 +68,7 @@ def fill(parser: CommandParser) -> None:
     describe.add_argument(
         "--no-offsets",
         action="store_true",
-        help="do not show the partitions' offsets, so that their leaders need not be contacted",
+        help="do not show the partitions' offsets and tiers, so that their leaders need not be contacted",
     )
     delete = verbs.add("delete", _delete, "delete topics with all their records")
     _topics(delete)
@@ -273,10 +274,15 @@ async def _describe(options: argparse.Namespace) -> int:
 
     names = _names(options)
     described, codes = [], []
+    tiers: dict[str, list[PartitionTiers]] = {}
     async with open_admin(options) as admin:
         for name in names:
             try:
-                described.append(await _description(admin, name, with_offsets=not options.no_offsets))
+                topic = await _description(admin, name, with_offsets=not options.no_offsets)
+                if not options.no_offsets and _may_be_tiered(topic["configs"]):
+                    tiers[name] = [one async for one in admin.list_tiers(name)]
+                    _add_tiers(topic, tiers[name])
+                described.append(topic)
                 codes.append(exits.OK)
             except Exception as error:
                 codes.append(report(error, name))
@@ -295,9 +301,28 @@ async def _describe(options: argparse.Namespace) -> int:
         tables.append(
             Table(topic["partitions"], (*columns, "log_start_offset:START", "high_watermark:END"), head)
         )
+        if tiers.get(topic["name"]):
+            from odradek.client.cli.output.tier_views import tier_table
+
+            tables.append(tier_table(tiers[topic["name"]]))
     if described:
         show(options, described, tables)
     return exits.worst(codes)
+
+
+def _may_be_tiered(configs: dict[str, str]) -> bool:
+    """Return whether the settings enable tiered storage, or may be hidden from this user."""
+    return not configs or "remote.storage.enable" in configs
+
+
+def _add_tiers(topic: dict[str, Any], tiers: list[PartitionTiers]) -> None:
+    from dataclasses import asdict
+
+    for row, one in zip(topic["partitions"], tiers):
+        row["tiers"] = {
+            name: value for name, value in asdict(one).items() if name not in ("topic", "partition")
+        }
+        row["tiers"]["unreadable"] = [asdict(lost) for lost in one.unreadable]
 
 
 async def _hides_settings(admin: Admin, name: str) -> bool:

@@ -164,6 +164,8 @@ class _LocalTransport:
             request.page_size = PAGE_SIZE_MAX  # each page costs a pass over all topics
         await self._limiter.later_turn()
         is_local = method.name.startswith(("TopicService/", "ClusterService/GetCluster"))
+        if getattr(request, "only_tiered", False):
+            is_local = False
         began_s = after(0)
         timeout_s = _LOCAL_TIMEOUT_S if is_local else min(WAIT_S, self._deadline_s - began_s)
         if timeout_s <= 0:

@@ -11,7 +11,7 @@ from odradek.v1.cluster_service_pb2 import GetClusterResponse
 _NODES: Final = re.compile(r"(node \d+(?:, \d+)*)(.*)", re.DOTALL)
 _FEW: Final = re.compile(r"(.*?)( and \d+ more|)")
 _PAGE_OF_GROUP: Final = {"group": "groups", "lag": "groups", "queue": "queues"}
-_ABOUT_TOPICS: Final = ("partition", "replication", "restore", "dead-letters")
+_ABOUT_TOPICS: Final = ("partition", "replication", "restore", "dead-letters", "tiers")
 
 
 def verdict_of(cluster: GetClusterResponse, findings: Sequence[Mapping[str, Any]]) -> dict[str, str]:

@@ -205,6 +205,7 @@ TABLE: Final = (
     Api(Key.DESCRIBE_MOVE, 0, 0, move_tasks.describe, LEADER, CLUSTER, Op.CLUSTER_ACTION, by.managed_partition),
     Api(Key.CHANGE_TIER, 0, 0, tiers.change, CONTROLLER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.PROBE_STORE, 0, 0, tiers.probe, BROKER, CLUSTER, Op.CLUSTER_ACTION),
+    Api(Key.REPORT_TIERS, 0, 0, tiers.report, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.FORWARD_REPLIES, 0, 0, amqp.forward_replies, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.REVOKE_TASKS, 0, 0, amqp.revoke_tasks, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.CLOSE_CONNECTIONS, 0, 0, users.close_connections, BROKER, CLUSTER, Op.CLUSTER_ACTION),

@@ -11,6 +11,7 @@ Source: kafka_exporter's `collect`, for names, labels and meanings.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
@@ -20,6 +21,7 @@ from odradek.common.addresses import format_address
 from odradek.common.slices import Steps, release, run
 from odradek.node.api.metrics.progress import write_progress
 from odradek.node.api.metrics.text import Page, labels
+from odradek.node.api.metrics.tiers import write_tiers
 from odradek.node.gateway.admin.unread_records import (
     FirstUnread,
     SearchResults,
@@ -36,7 +38,9 @@ from odradek.node.history.lag import (
     take_groups,
     take_offsets,
 )
+from odradek.node.history.tiers import TierState, collect_tiers, tiered_topics
 from odradek.node.metadata.image import MetadataImage, TopicImage, is_under_replicated
+from odradek.node.metadata.tiers import TierKey
 from odradek.node.node import Node
 from odradek.node.requests.router import after
 from odradek.proto.kafka.messages.between_nodes import ReportOffsetsRequest
@@ -56,6 +60,7 @@ class ClusterOffsets(NamedTuple):
     unknown_shards: int
     read: list[TopicProgress]
     unread: SearchResults
+    tiers: Mapping[TierKey, TierState]
 
 
 class UnreadFinder:
@@ -90,7 +95,11 @@ class UnreadFinder:
 async def collect_offsets(node: Node, finder: UnreadFinder) -> ClusterOffsets:
     """Ask all live brokers and all leaders of shards for their offsets."""
     asked = [*(broker.broker_id for broker in node.image.live_brokers), *node.coordinators.leaders()]
-    reports = await ask_nodes(node.router, asked, ReportOffsetsRequest(), after(WAIT_S))
+    tiered = await run(tiered_topics(node.image))
+    reports, tiers = await asyncio.gather(
+        ask_nodes(node.router, asked, ReportOffsetsRequest(), after(WAIT_S)),
+        collect_tiers(node.router, node.image, tiered, after(WAIT_S)),
+    )
     image = node.image
     groups, unknown = take_groups(reports, node.coordinators.leaders())
     held = await run(take_offsets(reports, image, image.topics_by_id))
@@ -103,7 +112,7 @@ async def collect_offsets(node: Node, finder: UnreadFinder) -> ClusterOffsets:
 
     await run(find_read())
     unread = await finder.find(image, read if node.config.http_metrics_partitions else [])
-    return ClusterOffsets(image, held, groups, len(unknown), read, unread)
+    return ClusterOffsets(image, held, groups, len(unknown), read, unread, tiers)
 
 
 def _is_whole(topic: TopicImage, held: HeldOffsets) -> bool:
@@ -119,6 +128,7 @@ def write_cluster(page: Page, node: Node, offsets: ClusterOffsets) -> Iterator[N
     image, per_partition = offsets.image, node.config.http_metrics_partitions
     _write_brokers(page, image)
     write_progress(page, image, node.wall_ms())
+    yield from write_tiers(page, image, offsets.tiers)
     yield from _write_replicas(page, image, per_partition)
     yield from _write_offsets(page, image, offsets.held, per_partition)
     groups = _GroupFamilies(page, image, offsets.held, per_partition)

@@ -2,24 +2,32 @@
 
 Without a commit, the node does not know where a consumer began. But wherever that was, it has to read what was written
 after it got the partition. So only such a record is *certain* to be unread.
+
+Searches that may need the store of tiered storage run apart from the others, and for a shorter time. If one gets no
+result, the metadata gives a lower bound of the age.
 """
 
 from __future__ import annotations
 
+import asyncio
 import math
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, run
 from odradek.node.calls import partition_requests
 from odradek.node.calls.partition_requests import AskedOffset, ListedOffset, ask_leaders
 from odradek.node.history.lag import TopicProgress
 from odradek.node.metadata.image import MetadataImage
+from odradek.node.metadata.remote_objects import NO_OBJECTS, RemoteObject
+from odradek.node.metadata.tiers import NO_TIER
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from odradek.proto.kafka.timestamps import LATEST
+
+_STORE_WAIT_S: Final = 0.75
 
 
 class UnreadSearch(NamedTuple):
@@ -69,7 +77,59 @@ async def find_unread(
     search_s: float = math.inf,
 ) -> SearchResults:
     """Return the results that the leaders find until `deadline_s`. Requests begin for at most `search_s`."""
+    on_disk = _SearchRounds()
+    in_store = _SearchRounds()
+    estimates: SearchResults = {}
 
+    def divide() -> Steps[None]:
+        for search in searches:
+            if search is None:
+                yield
+                continue
+            remote = yield from _first_object(image, search)
+            if remote is None:
+                on_disk.add(search)
+            else:
+                in_store.add(search)
+                estimates[search] = _estimate(search, remote)
+            yield
+        yield from on_disk.sort()
+        yield from in_store.sort()
+
+    await run(divide())
+    store_deadline_s = min(deadline_s, after(_STORE_WAIT_S))
+    await asyncio.gather(
+        _run_rounds(router, context, image, on_disk, deadline_s, search_s),
+        _run_rounds(router, context, image, in_store, store_deadline_s, search_s),
+    )
+    return estimates | in_store.found | on_disk.found
+
+
+def _first_object(image: MetadataImage, search: UnreadSearch) -> Steps[RemoteObject | None]:
+    """Return the first object of tiered storage that a search may have to read."""
+    topic = image.topic(search.topic) if image.remote_storage_url and search.offsets else None
+    stored = (
+        NO_OBJECTS if topic is None else image.tiers.get((topic.topic_id, search.partition), NO_TIER).stored
+    )
+    for remote in stored.following(search.offsets.start):
+        if remote.max_timestamp >= search.since_ms:
+            return remote
+        yield
+    return None
+
+
+def _estimate(search: UnreadSearch, remote: RemoteObject) -> FirstUnread:
+    return FirstUnread(max(search.offsets.start, remote.base_offset), remote.max_timestamp)
+
+
+async def _run_rounds(
+    router: Router,
+    context: RequestContext,
+    image: MetadataImage,
+    rounds: _SearchRounds,
+    deadline_s: float,
+    search_s: float,
+) -> None:
     async def ask(leader: int, request: ListOffsetsRequest) -> ListOffsetsResponse:
         if after(0) >= stop_s:
             raise NoAnswerError(ErrorCode.REQUEST_TIMED_OUT, "no time is left for more partitions")
@@ -79,13 +139,10 @@ async def find_unread(
         partition = image.partition(topic, index)
         return None if partition is None else partition.leader
 
-    rounds = _SearchRounds()
-    await run(rounds.add(searches))
     stop_s = min(deadline_s, after(search_s))
     while rounds.waiting and after(0) < stop_s:
         answers = await ask_leaders(ask, leader_of, rounds.questions(), 0, partition_requests.SEARCHES_MAX)
         await run(rounds.take(answers))
-    return rounds.found
 
 
 class _SearchRounds:
@@ -96,14 +153,14 @@ class _SearchRounds:
         self.waiting: dict[tuple[str, int], list[UnreadSearch]] = {}
         self._reached: dict[UnreadSearch, int] = {}  # -1 until its time has been looked up
 
-    def add(self, searches: Iterable[UnreadSearch | None]) -> Steps[None]:
-        for search in searches:
-            if search and not search.offsets:
-                self.found[search] = FirstUnread()
-            elif search and search not in self._reached:
-                self._reached[search] = search.offsets.start if search.since_ms < 0 else -1
-                self.waiting.setdefault(search[:2], []).append(search)
-            yield
+    def add(self, search: UnreadSearch) -> None:
+        if not search.offsets:
+            self.found[search] = FirstUnread()
+        elif search not in self._reached:
+            self._reached[search] = search.offsets.start if search.since_ms < 0 else -1
+            self.waiting.setdefault(search[:2], []).append(search)
+
+    def sort(self) -> Steps[None]:
         for some in self.waiting.values():
             # The last runs first. If time runs out, large lags remain, which are hardly all markers.
             some.sort(key=lambda one: (one.since_ms, one.offsets.start))

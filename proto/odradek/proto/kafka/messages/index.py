@@ -143,6 +143,7 @@ class ApiKey(IntEnum):
     AWAIT_CLIENTS = 10040
     CHANGE_TIER = 10041
     PROBE_STORE = 10043
+    REPORT_TIERS = 10045
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -275,4 +276,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10040: ("AwaitClients", "amqp_clients", 0, 0, 0, False),
     10041: ("ChangeTier", "tiers", 0, 0, 0, False),
     10043: ("ProbeStore", "tiers", 0, 0, 0, False),
+    10045: ("ReportTiers", "tiers", 0, 0, 0, False),
 }

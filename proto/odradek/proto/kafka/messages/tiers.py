@@ -3,8 +3,21 @@
 from __future__ import annotations
 
 from enum import IntEnum
+from typing import TypeAlias
 
-from odradek.proto.kafka.schema import Message, Request, int8, int16, int32, int64, octets, string, uuid
+from odradek.proto.kafka.schema import (
+    Message,
+    Request,
+    Struct,
+    array,
+    int8,
+    int16,
+    int32,
+    int64,
+    octets,
+    string,
+    uuid,
+)
 
 
 class ChangeTierResponse(Message, key=10041, versions="0", flexible="0+"):
@@ -51,3 +64,45 @@ class ProbeStoreRequest(Request[ProbeStoreResponse], key=10043, versions="0", fl
     test_id: bytes = uuid("0+")
     writer_id: int = int32("0+")
     """The broker whose probe is meant."""
+
+
+class ReportTiersResponse(Message, key=10045, versions="0", flexible="0+"):
+    class UnreadableOffsets(Struct):
+        """Offsets of a partition whose records are lost. `end_offset` is exclusive."""
+
+        topic_id: bytes = uuid("0+")
+        partition: int = int32("0+")
+        start_offset: int = int64("0+")
+        end_offset: int = int64("0+")
+        object_name: str = string("0+")
+        """The first of the objects that are missing or corrupt. Empty if no object has these offsets."""
+        reason: str = string("0+")
+
+    class LeaderTiers(Struct):
+        """What only the leader of a tiered partition knows. `PartitionTiers` of the gRPC API describes the fields."""
+
+        topic_id: bytes = uuid("0+")
+        partition: int = int32("0+")
+        local_start_offset: int = int64("0+")
+        local_bytes: int = int64("0+")
+        waiting_bytes: int = int64("0+")
+        waiting_ms: int = int64("0+")
+        upload_error: str = string("0+")
+        transaction_offset: int = int64("0+", default=-1)
+        transaction_producer_id: int = int64("0+", default=-1)
+        gaps: list[ReportTiersResponse.UnreadableOffsets] = array("UnreadableOffsets", "0+")
+
+    error_code: int = int16("0+")
+    partitions: list[LeaderTiers] = array("LeaderTiers", "0+")
+    lost: list[UnreadableOffsets] = array("UnreadableOffsets", "0+")
+    """The objects that this broker has found missing or corrupt, whoever leads their partitions."""
+
+
+class ReportTiersRequest(Request[ReportTiersResponse], key=10045, versions="0", flexible="0+"):
+    """Asks a broker for the state of the partitions that it leads of these tiered topics, and for lost objects."""
+
+    topic_ids: list[bytes] = array(uuid, "0+")
+
+
+LeaderTiers: TypeAlias = ReportTiersResponse.LeaderTiers
+UnreadableOffsets: TypeAlias = ReportTiersResponse.UnreadableOffsets

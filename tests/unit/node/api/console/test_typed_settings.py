@@ -22,7 +22,7 @@ async def test_values_are_read_as_by_the_command(api):
     expected = {"values": {"retention.ms": "5400000"}, "warnings": [], "mayDelete": False}
     assert await preview(api, "retention.ms", "1h30m") == expected
     assert "is 7ms" in (await preview(api, "retention.ms", "7"))["warnings"][0]
-    assert "no effect" in (await preview(api, "local.retention.ms", "7d"))["warnings"][0]
+    assert "no effect" in (await preview(api, "remote.copy.lag.ms", "7d"))["warnings"][0]
     for body, status in ("[", 400), ({"changes": 1}, 400), (" " * 70_000, 429):
         assert (await api.post("/console/settings", body)).status == status
 
@@ -47,6 +47,11 @@ async def test_the_present_value_counts_only_for_a_user_who_may_read_it(start, w
         ("log.retention.ms", None, "1000", True),
         ("log.retention.check.interval.ms", "2", "1", False),
         ("min.compaction.lag.ms", "2", "1", True),
+        ("local.retention.ms", "1000", "900", False),
+        ("remote.storage.enable", "true", "false", True),
+        ("remote.storage.enable", "true", None, True),
+        ("remote.storage.enable", None, "true", False),
+        ("remote.storage.enable", "false", None, False),
         ("cleanup.policy", "delete", "compact", True),
         ("cleanup.policy", "delete", "delete", False),
         ("unclean.leader.election.enable", "false", None, True),

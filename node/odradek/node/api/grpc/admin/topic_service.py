@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from odradek.common.slices import Steps, collect, in_order, release, run
+from odradek.node.api.grpc.admin.partition_tiers import add_tiers
 from odradek.node.api.grpc.arguments import distinct_partitions, non_empty, optional, pattern_of, required
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
@@ -15,6 +16,7 @@ from odradek.node.calls.partition_requests import drained
 from odradek.node.metadata.image import (
     NO_LEADER,
     RESTORE_ID,
+    MetadataImage,
     PartitionImage,
     ResourceType,
     TopicImage,
@@ -70,9 +72,11 @@ async def get_topic(call: GrpcCall, request: pb.GetTopicRequest) -> pb.GetTopicR
 
 async def list_partitions(call: GrpcCall, request: pb.ListPartitionsRequest) -> pb.ListPartitionsResponse:
     filters: list[str | int] = [request.topic, request.only_unhealthy]
+    if request.only_tiered:  # the other tokens are also valid on nodes that do not know this field
+        filters.append("tiered")
     paging = Paging("partitions", filters, request.page_size, request.page_token)
     image = call.node.image
-    page, token = await run(_page_of_partitions(call, request, paging))
+    page, token = await run(_page_of_partitions(call, image, request, paging))
     alive = {broker.broker_id for broker in image.live_brokers}
     answer = pb.ListPartitionsResponse(next_page_token=token)
 
@@ -94,21 +98,22 @@ async def list_partitions(call: GrpcCall, request: pb.ListPartitionsRequest) -> 
             yield
 
     await run(describe())
+    if request.only_tiered:
+        await add_tiers(call, image, answer.partitions)
     return answer
 
 
 def _page_of_partitions(
-    call: GrpcCall, request: pb.ListPartitionsRequest, paging: Paging
+    call: GrpcCall, image: MetadataImage, request: pb.ListPartitionsRequest, paging: Paging
 ) -> Steps[tuple[list[tuple[str, int, PartitionImage]], str]]:
-    topics = (
-        {request.topic: _existing(call, "ListPartitions", request.topic)}
-        if request.topic
-        else call.node.image.topics_by_name
-    )
+    topics: Mapping[str, TopicImage] = image.topics_by_name
+    if request.topic:
+        topics = {request.topic: _existing(call, "ListPartitions", request.topic)}
     last_name, last_index = paging.after or ("", -1)
     page: list[tuple[str, int, PartitionImage]] = []
     for name in (yield from in_order(name for name in topics if name >= str(last_name))):
-        images = topics[name].partitions if is_allowed(call, Operation.DESCRIBE, name) else ()
+        is_wanted = not request.only_tiered or image.is_tiered(name)
+        images = topics[name].partitions if is_wanted and is_allowed(call, Operation.DESCRIBE, name) else ()
         yield
         for index in range(int(last_index) + 1 if name == last_name else 0, len(images)):
             partition_image = images[index]

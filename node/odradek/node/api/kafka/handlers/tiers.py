@@ -1,7 +1,8 @@
-"""Handles the requests between nodes for tiered storage: ChangeTier on the controller, and ProbeStore on a broker."""
+"""Handles the requests between nodes for tiered storage: ChangeTier on the controller, the others on a broker."""
 
 from __future__ import annotations
 
+from odradek.common.slices import Steps
 from odradek.node.controller.item_error import ItemError
 from odradek.node.controller.tiers import AskedChange, change_tier
 from odradek.node.metadata.image import MetadataImage
@@ -14,6 +15,8 @@ from odradek.proto.kafka.messages.tiers import (
     ChangeTierResponse,
     ProbeStoreRequest,
     ProbeStoreResponse,
+    ReportTiersRequest,
+    ReportTiersResponse,
 )
 
 
@@ -53,3 +56,11 @@ async def probe(
     from odradek.node.tiers.probe import take_step
 
     return await take_step(node.tiers.store, node.config.remote_storage_url, request)
+
+
+def report(
+    node: Node, context: RequestContext, request: ReportTiersRequest, version: int
+) -> Steps[ReportTiersResponse]:
+    if node.tiers is None or node.service_state.why_out:  # other nodes may lead its partitions by now
+        return ReportTiersResponse()
+    return (yield from node.tiers.report(set(request.topic_ids)))

@@ -16,6 +16,7 @@ import { GroupList } from "./groups.js";
 import { Message } from "./message.js";
 import { Messages } from "./messages.js";
 import { QueuesOfTopic } from "./queues.js";
+import { TierTrouble, Tiers, remoteSize } from "./tiers.js";
 import { Trouble, recordCount } from "./topics.js";
 
 const TABS = { messages: "Messages", partitions: "Partitions", groups: "Groups", settings: "Settings" };
@@ -26,6 +27,7 @@ export function Topic({ name, rest: [word, partition, offset], query }) {
   const topic = state.data;
   const tab = Object.hasOwn(TABS, word) ? word : "messages";
   const partitions = useLoad((options) => topic && loadPartitions(name, mayDescribeCluster, options), [topic?.topicId]);
+  const tiered = useLoad((options) => topic && loadTiers(name, options), [topic?.topicId]).data;
   const bytes =
     partitions.data?.every((one) => one.bytes !== undefined) && sum(partitions.data.map((one) => one.bytes));
   const records = recordCount(partitions.data);
@@ -33,7 +35,8 @@ export function Topic({ name, rest: [word, partition, offset], query }) {
     plural(topic.partitionCount, "partition"),
     plural(topic.replicationFactor, "replica"),
     records !== undefined && plural(records, "record"),
-    bytes > 0 && size(bytes),
+    bytes > 0 && `${size(bytes)}${tiered?.length ? " on disk" : ""}`,
+    remoteSize(tiered),
     topic.configs["cleanup.policy"]?.includes("compact") && "compacted",
   ];
   const actions = html`
@@ -62,11 +65,12 @@ export function Topic({ name, rest: [word, partition, offset], query }) {
         ${(rows) => html`<${Table} label="Partitions" columns=${COLUMNS} rows=${rows} />`}
       <//>`
     }
+    ${tab === "partitions" && html`<${Tiers} partitions=${tiered} />`}
     ${tab === "groups" && html`<${GroupList} topic=${name} /><${QueuesOfTopic} topic=${name} />`}
     ${tab === "settings" && html`<${Settings} type="topic" name=${name} />`}
   `;
-  const about =
-    topic && html`${facts.filter(Boolean).join(" · ")}${"\u2002"}<${Trouble} partitions=${partitions.data} />`;
+  const badges = html`<${Trouble} partitions=${partitions.data} /> <${TierTrouble} partitions=${tiered} />`;
+  const about = topic && html`${facts.filter(Boolean).join(" · ")}${"\u2002"}${badges}`;
   return html`
     <${Page} title=${name} parent="Topics" about=${about} actions=${topic && actions}>
       <${Loaded} state=${state}>${content}<//>
@@ -83,6 +87,9 @@ async function loadPartitions(topic, withSizes, { signal, show }) {
   ]);
   return partitions.map((one, at) => ({ ...one, ...ranges[at], bytes: sizes?.get(topic)?.[one.partition] }));
 }
+
+const loadTiers = (topic, { signal }) =>
+  list("TopicService/ListPartitions", "partitions", { topic, onlyTiered: true }, { signal });
 
 const number = (title, value, format, isMinor) => ({
   title,

@@ -1,0 +1,123 @@
+"""The rules of `diagnosis` about tiered storage. `odradek topic describe` uses their wording too."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from odradek.client.doctor.facts import DoctorFinding, Facts, command_for
+from odradek.client.text.quantities import format_duration_ms, format_size
+from odradek.client.text.wording import counted, few, printable
+from odradek.client.tiers import PartitionTiers, UnreadableRange
+
+#: The age of a closed segment from which its wait for the upload is reported.
+LONG_WAIT_MS: Final = 15 * 60_000
+_RANGES_MAX: Final = 3
+_MANUAL: Final = "docs/operate/tiered-storage.md"
+
+
+def tier_findings(facts: Facts) -> Iterator[DoctorFinding | None]:
+    """Yield the findings, and None where the work may pause."""
+    names = {one.producer_id: one.transactional_id for one in facts.transactions}
+    waiting: dict[tuple[str, str], list[PartitionTiers]] = defaultdict(list)
+    kept_whole: dict[str, None] = {}
+    for one in facts.tiers:
+        yield None
+        if one.unreadable:
+            yield _unreadable(one)
+        if (one.waiting_ms or 0) > LONG_WAIT_MS:
+            waiting[_cause_and_advice(one, names)].append(one)
+        if one.frees_no_disk:
+            kept_whole[one.topic] = None
+    for (cause, advice), some in waiting.items():
+        yield _waiting(some, cause, advice)
+    if kept_whole:
+        yield _frees_no_disk(list(kept_whole))
+    yield from _undeleted(facts)
+
+
+def describe_unreadable(lost: UnreadableRange) -> str:
+    offsets = f"offsets {lost.start_offset} to {lost.end_offset - 1}"
+    if not lost.object_name:
+        return f"{offsets} (in neither tier)"
+    return f"{offsets} (object {lost.object_name}: {lost.reason})"
+
+
+def _unreadable(tiers: PartitionTiers) -> DoctorFinding:
+    name = f"{tiers.topic}/{tiers.partition}"
+    ranges = ", ".join(map(describe_unreadable, tiers.unreadable[:_RANGES_MAX]))
+    if (more := len(tiers.unreadable) - _RANGES_MAX) > 0:
+        ranges += f", and {counted(more, 'further range')}"
+    end = tiers.unreadable[-1].end_offset
+    trim = command_for(f"topic trim-prefix -p {tiers.partition} -o {end}", tiers.topic, "TOPIC")
+    restore = f"`odradek backup restore LOCATION --topic={tiers.topic} --as NEW_TOPIC`"
+    advice = (
+        f"Put the objects back if the store has earlier versions, or get the records from a backup: {restore}."
+        f" To give up all records before offset {end}, also the readable ones: {trim}."
+        f" See {_MANUAL}#if-an-object-is-lost."
+    )
+    if tiers.local_start_offset is not None and tiers.local_start_offset <= tiers.unreadable[0].start_offset:
+        problem = f"The store has lost records of {name} that are still on its disks: {ranges}."
+        advice = f"Raise the local retention, so that they stay there, and make a backup. {advice}"
+    else:
+        problem = f"Consumers of {name} stop at records that are lost: {ranges}."
+    return DoctorFinding("critical", "tiers", name, problem, advice, "OdradekTieredRecordsLost")
+
+
+def _cause_and_advice(tiers: PartitionTiers, transactional_ids: Mapping[int, str]) -> tuple[str, str]:
+    producer_id = tiers.transaction_producer_id
+    if producer_id is not None and producer_id in transactional_ids:
+        transactional_id = transactional_ids[producer_id]
+        abort = command_for("transaction abort", transactional_id, "ID")
+        cause = f"Transaction {printable(transactional_id)} is open, and holds up the uploads"
+        return cause, f"If its producer is gone, {abort} ends it."
+    if tiers.transaction_offset is not None:
+        producer = "" if producer_id is None else f" of producer {producer_id}"
+        advice = (
+            "Look for it with `odradek transaction list`, as a user who may describe it. If no coordinator knows it,"
+            " use Kafka's kafka-transactions.sh find-hanging."
+        )
+        return f"An open transaction{producer} holds up the uploads", advice
+    if tiers.upload_error:
+        advice = "Check the store, its keys, and the network to it. The nodes try again by themselves."
+        return "An upload has failed", advice
+    advice = (
+        "The store hangs or is too slow, unless the topic has just got tiered storage and is catching up."
+        " `odradek topic describe TOPIC` shows whether the waiting bytes shrink."
+    )
+    return "No upload has failed", advice
+
+
+def _waiting(some: Sequence[PartitionTiers], cause: str, advice: str) -> DoctorFinding:
+    oldest = max(some, key=lambda one: one.waiting_ms or 0)
+    size = format_size(sum(one.waiting_bytes or 0 for one in some))
+    problem = (
+        f"{size} of {counted(len(some), 'partition')} wait for their upload, the oldest segment for"
+        f" {format_duration_ms(oldest.waiting_ms or 0)}, and cannot leave the disks. {cause}"
+    )
+    if oldest.upload_error and oldest.transaction_offset is None:
+        problem += f": {printable(oldest.upload_error).rstrip('.')}"
+    subject = few([f"{one.topic}/{one.partition}" for one in some])
+    return DoctorFinding("warning", "tiers", subject, f"{problem}.", advice, "OdradekUploadsWait")
+
+
+def _frees_no_disk(topics: Sequence[str]) -> DoctorFinding:
+    who = f"Topic {topics[0]} has" if len(topics) == 1 else f"{len(topics)} topics have"
+    return DoctorFinding(
+        "note", "tiers", few(topics),
+        f"{who} tiered storage, but no local retention below the total one: uploads free no disk space.",
+        "Set one, as in `odradek config set topic:TOPIC local.retention.ms=1d`.",
+    )  # fmt: skip
+
+
+def _undeleted(facts: Facts) -> Iterator[DoctorFinding]:
+    for node in facts.storage:
+        if node.deletion_error:
+            yield DoctorFinding(
+                "warning", "store", f"node {node.node_id}",
+                f"Node {node.node_id} cannot delete the objects of expired or deleted records from the store:"
+                f" {printable(node.deletion_error).rstrip('.')}.",
+                "Check that the store is reachable, and that the node's keys may delete there. It tries again by"
+                " itself.",
+            )  # fmt: skip
