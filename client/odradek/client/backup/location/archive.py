@@ -23,7 +23,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterat
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
-from itertools import pairwise
+from itertools import filterfalse, pairwise
 from typing import Final, NamedTuple, TypeVar
 
 from google.protobuf import json_format
@@ -91,10 +91,15 @@ class Backup(NamedTuple):
 
     def checked(self, sizes: Mapping[str, int]) -> Backup:
         """Return the backup with a problem if a chunk is not among the stored `sizes`."""
-        chunks = self.manifest.chunks
+        chunks = filterfalse(is_span, self.manifest.chunks)
         if any(sizes.get(name_of(one)) != (one.pack_size_bytes or one.size_bytes) for one in chunks):
             return self._replace(problem="files of records are missing or cut off")
         return self
+
+
+def is_span(entry: BackupChunk) -> bool:
+    """Whether an entry stands for many `settled` chunks."""
+    return bool(entry.chunk_list) and not entry.sha256
 
 
 def name_of(chunk: BackupChunk) -> str:
@@ -109,8 +114,16 @@ def list_name(digest: str) -> str:
 
 
 def files_of(manifest: BackupManifest) -> set[str]:
-    """Return the names of the files below `records` that a backup needs."""
-    return {*map(name_of, manifest.chunks), *map(list_name, manifest.chunk_lists)}
+    """Return the names of the files below `records` that a backup needs, except those of its spans."""
+    chunks = filterfalse(is_span, manifest.chunks)
+    return {*map(name_of, chunks), *map(list_name, manifest.chunk_lists)}
+
+
+def with_entries(manifest: BackupManifest, chunks: list[BackupChunk]) -> BackupManifest:
+    """Return a copy of a manifest with other chunks."""
+    fields = {field.name: value for field, value in manifest.ListFields()}
+    fields["chunks"] = chunks
+    return BackupManifest(**fields)
 
 
 def backup_of_pack(pack: str) -> str:
@@ -285,10 +298,8 @@ class Archive:
     async def write(self, backup_id: str, manifest: BackupManifest) -> int:
         """Store a manifest without its listed chunks, and return the file's size."""
         version = _format_of(manifest)
-        fields = {field.name: value for field, value in manifest.ListFields()}
-        fields["chunks"] = [one for one in manifest.chunks if not one.chunk_list]
         body = json_format.MessageToJson(
-            BackupManifest(**fields),
+            with_entries(manifest, [one for one in manifest.chunks if not one.chunk_list]),
             preserving_proto_field_name=True,
             indent=None if manifest.interval_ms else 1,
         ).encode()

@@ -26,8 +26,10 @@ from odradek.client.backup.location.archive import (
     backup_of_pack,
     describe,
     files_of,
+    is_span,
     name_of,
     next_id,
+    with_entries,
 )
 from odradek.client.backup.location.catalog import (
     CATALOG,
@@ -39,6 +41,7 @@ from odradek.client.backup.location.catalog import (
     manifests_in,
 )
 from odradek.client.backup.location.identity import ClusterIdentity
+from odradek.client.backup.location.settled import SettledChunks
 from odradek.client.backup.snapshots import topic_ids
 from odradek.common.object_store.store import StoreUnavailableError
 from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest
@@ -61,6 +64,8 @@ class Inventory:
         """The files that were found to be missing, unreadable or changed."""
         self.sources: list[Backup] = []
         """The newest whole backup, and for each topic that it lacks the last one that has the topic."""
+        self.settled = SettledChunks()
+        """What the spans of the `sources` stand for."""
         self.awaited: dict[str, float] = {}
         """The backups whose manifests may still arrive or come back, each with the Unix time until which they may."""
         self.listed_names: set[str] = set()
@@ -74,6 +79,7 @@ class Inventory:
         self._catalog: Catalog | None = None
         self._unlisted = ""
         """A file that exists, and that a listing has lacked since the last `refresh`."""
+        self._damaged_at_fold: frozenset[str] = frozenset()
         self._own_ids: set[str] = set()
         """The backups that this command has begun since its last complete one."""
 
@@ -86,6 +92,7 @@ class Inventory:
         named_ids = {*catalog.backup_ids, *catalog.announced} if catalog else set()
         self.knows_all_backups = not named_ids.isdisjoint(found.manifests)
         complete_ids = {*self.manifests, *(catalog.backup_ids if catalog else ())}
+        self.is_stale |= self._may_have_damaged_span()
         self.is_just_listed = self.is_stale or found.manifests != self.manifests
         if self.is_just_listed:
             self.is_stale = True
@@ -132,6 +139,7 @@ class Inventory:
 
     async def _find_sources(self, archive: Archive) -> None:
         self.sources = []
+        self.settled = SettledChunks()
         async for backup in archive.each(sorted(self.manifests, reverse=True)):
             is_foreign = self._catalog and self._catalog.is_foreign(
                 backup.backup_id, backup.manifest.snapshot
@@ -156,7 +164,7 @@ class Inventory:
 
     async def look_up_files(self, archive: Archive, manifest: BackupManifest) -> None:
         """Ask the store for the files of a backup that the listing lacks."""
-        unseen = files_of(manifest) - self.sizes.keys() - self.damaged
+        unseen = {name for name in files_of(manifest) if name not in self.sizes} - self.damaged
         found = await look_up(archive.store, unseen)
         self._note_unlisted(found)
         self.sizes |= found
@@ -207,6 +215,8 @@ class Inventory:
                 del self.sizes[name]
 
     def has(self, chunk: BackupChunk) -> bool:
+        if is_span(chunk):
+            return True
         name = name_of(chunk)
         return (
             self.sizes.get(name) == (chunk.pack_size_bytes or chunk.size_bytes) and name not in self.damaged
@@ -243,6 +253,23 @@ class Inventory:
             raise
         del self.awaited[backup_id]
         self._add_backup(backup, manifest_bytes)
+
+    def fold(self) -> None:
+        """Give the backup that was just published spans, unless its chunks have been folded before."""
+        newest = self.sources[0]
+        if newest.manifest.chunk_lists and not self.settled.has_spans:
+            self.settled = SettledChunks(newest.manifest.chunks)
+            self.sources[0] = newest._replace(manifest=with_entries(newest.manifest, self.settled.entries))
+            self._damaged_at_fold = frozenset(self.damaged)
+
+    def _may_have_damaged_span(self) -> bool:
+        return self.settled.has_spans and not self.damaged <= self._damaged_at_fold
+
+    def may_need_damaged_file(self) -> bool:
+        """Whether the newest backup may do so."""
+        return self._may_have_damaged_span() or not self.damaged.isdisjoint(
+            files_of(self.sources[0].manifest)
+        )
 
     async def update_catalog(self, archive: Archive) -> None:
         """Bring the catalog up to date if there is one. A failure only costs later commands some time."""

@@ -14,12 +14,14 @@ from __future__ import annotations
 import asyncio
 import math
 from dataclasses import dataclass
+from itertools import chain, filterfalse
 
 from odradek.client.backup.location.archive import CUT_OFF, PACKS, Archive, Backup, BackupError, files_of
 from odradek.client.backup.location.catalog import manifest_name
 from odradek.client.backup.location.holds import held_ids
 from odradek.client.backup.location.inventory import Inventory
 from odradek.client.backup.location.keeping import Rule, Summary, kept_ids, of_newest_cluster
+from odradek.client.backup.location.settled import SpanStart, span_starts
 from odradek.client.filling.calls import for_each
 
 
@@ -47,6 +49,12 @@ class Pruner:
         self._users: dict[str, int] = {}
         """The bits of the backups that need each file."""
         self._bits = 0
+        self._settled = inventory.settled
+        self._settled_users: dict[str, int] = {}
+        """Takes the place of `_users` for the files of spans. These all stay until `_settled` is replaced."""
+        self._span_users: dict[SpanStart, int] = {}
+        self._stale_bits = 0
+        """Those of forgotten backups that the two tables above still have."""
 
     def forget_all(self) -> None:
         """Free the memory, while nothing may be deleted."""
@@ -54,12 +62,13 @@ class Pruner:
 
     def backups_that_need(self, name: str) -> list[str]:
         """Return the ids of the backups that were read and need a file, oldest first."""
-        bits = self._users.get(name, 0)
+        bits = self._users_of({name})
         return sorted(backup_id for backup_id, one in self._backups.items() if one.bit & bits)
 
     async def read(self, archive: Archive, until_s: float = math.inf) -> bool:
         """Catch up with the inventory, which is refreshed. Returns whether all manifests are read."""
         inventory = self._inventory
+        self._follow_fold()
         known = self._backups.items()
         self._forget([key for key, one in known if inventory.manifests.get(key) != one.manifest_bytes])
         if inventory.is_just_listed:  # files may have vanished, or come back
@@ -73,6 +82,19 @@ class Pruner:
             await inventory.look_up_files(archive, backup.manifest)
             self._add(backup)
         return True
+
+    def _follow_fold(self) -> None:
+        """Bring the files of outdated spans back into `_users`, and take out those of new ones."""
+        if self._settled is self._inventory.settled:
+            return
+        for name, bits in chain(self._settled_users.items(), self._settled.users_of_files(self._span_users)):
+            if left := bits & self._bits:
+                self._users[name] = self._users.get(name, 0) | left
+        self._settled = self._inventory.settled
+        self._settled_users = {name: self._users.pop(name, 0) for name in self._settled.files()}
+        self._users = dict(self._users)  # a dict does not shrink by itself
+        self._span_users = {}
+        self._stale_bits = 0
 
     def outdated(self, rule: Rule) -> list[Summary]:
         """Return the backups to delete, oldest first. Raises BackupError."""
@@ -108,7 +130,7 @@ class Pruner:
     def _users_of(self, files: set[str]) -> int:
         bits = 0
         for name in files:
-            bits |= self._users.get(name, 0)
+            bits |= self._users.get(name, 0) | self._settled_users.get(name, 0)
         return bits
 
     async def delete(self, archive: Archive, backups: list[Summary], until_s: float = math.inf) -> list[str]:
@@ -117,7 +139,8 @@ class Pruner:
         Raises BackupError if a listing was short."""
         inventory = self._inventory
         assert self._backups.keys() == inventory.manifests.keys(), "an unread backup may need any file"
-        unused = inventory.sizes.keys() - self._users.keys()
+        assert self._settled is inventory.settled, "a span may stand for any file"
+        unused = self._unused_files()
         if backups or unused:
             await inventory.list_again(archive)
         inventory.check_listing()
@@ -131,8 +154,8 @@ class Pruner:
             inventory.damaged.discard(manifest_name(one.backup_id))
             deleted.append(one.backup_id)
         released = self._forget(deleted)
-        inventory.damaged -= released - inventory.sizes.keys()
-        files = released & inventory.sizes.keys()
+        files = {name for name in released if name in inventory.sizes}
+        inventory.damaged -= released - files
         if inventory.knows_all_backups:
             files |= unused
         if not all(one.is_readable or one.problem == CUT_OFF for one in self._backups.values()):
@@ -153,7 +176,8 @@ class Pruner:
 
     def _add(self, backup: Backup) -> None:
         previous = next(reversed(self._backups.values()), None)
-        bit = ~self._bits & (self._bits + 1)  # the lowest that is free
+        taken = self._bits | self._stale_bits
+        bit = ~taken & (taken + 1)  # the lowest that is free
         self._bits |= bit
         self._backups[backup.backup_id] = _Known(
             summary=Summary.of(backup, previous.summary if previous else None),
@@ -164,6 +188,8 @@ class Pruner:
         )
         for name in files_of(backup.manifest):
             self._users[name] = self._users.get(name, 0) | bit
+        for start in span_starts(backup.manifest.chunks):
+            self._span_users[start] = self._span_users.get(start, 0) | bit
         if backup.problem != CUT_OFF and not backup.manifest.HasField("snapshot"):
             self._inventory.damaged.add(manifest_name(backup.backup_id))
 
@@ -172,10 +198,23 @@ class Pruner:
         if not backup_ids:
             return set()
         for backup_id in backup_ids:
-            self._bits &= ~self._backups.pop(backup_id).bit
+            bit = self._backups.pop(backup_id).bit
+            self._bits &= ~bit
+            if self._settled_users:
+                self._stale_bits |= bit
         before = self._users
         self._users = {name: left for name, bits in before.items() if (left := bits & self._bits)}
-        return before.keys() - self._users.keys()
+        return {name for name in before if not self._is_used(name)}
+
+    def _is_used(self, name: str) -> bool:
+        return name in self._users or name in self._settled_users
+
+    def _unused_files(self) -> set[str]:
+        sizes = self._inventory.sizes
+        # Most backups leave none, and the search takes as long as the history is.
+        if not self._inventory.is_just_listed and len(sizes) == len(self._users) + len(self._settled_users):
+            return set()
+        return set(filterfalse(self._is_used, sizes))
 
 
 def _is_over(until_s: float) -> bool:

@@ -196,7 +196,7 @@ async def copy_cluster(
         copier.continue_from(source.manifest, wanted, snapshot)
         wanted -= topic_ids(source.manifest.snapshot.topics)
     manifest = await _copy_all(calls, copier, snapshot, warn)
-    await note_trims(writer.archive, manifest, [one.manifest for one in inventory.sources])
+    await note_trims(writer.archive, inventory, manifest)
     return manifest
 
 
@@ -308,6 +308,7 @@ class _Copier:
         self._calls = calls
         self._writer = writer
         self._inventory = inventory
+        self._settled = inventory.settled
         self._progress = progress
         self._is_full = is_full
         self._copies: defaultdict[tuple[bytes, int], _Copy] = defaultdict(_Copy)
@@ -349,7 +350,7 @@ class _Copier:
     def _has_history(self, chunks: list[BackupChunk]) -> bool:
         """Whether later manifests can refer to the time of this copy, and to its chunk lists."""
         inventory = self._inventory
-        lists = {list_name(one.chunk_list) for one in chunks if one.chunk_list}
+        lists = map(list_name, self._settled.lists_of(chunks))
         has_lists = all(name in inventory.sizes and name not in inventory.damaged for name in lists)
         return bool(chunks[-1].copy_time_ms) and has_lists
 
@@ -367,7 +368,7 @@ class _Copier:
                 copy, end = self._copies[topic.topic_id, index], partition.high_watermark
                 if copy.log.leader_run_id != partition.leader_run_id:
                     copy.begin(partition)
-                copy.chunks = [one for one in copy.chunks if one.end_offset > partition.log_start_offset]
+                copy.chunks = self._settled.above(copy.chunks, partition.log_start_offset)
                 is_within = copy.chunks and copy.chunks[0].first_offset <= partition.log_start_offset
                 if not is_within or copy.end_offset > end:
                     copy.chunks = []
@@ -443,6 +444,10 @@ class _Copier:
         offset = max(copy.end_offset, partition.log_start_offset)
         end = partition.high_watermark
         epoch = copy.chunks[-1].leader_epoch if copy.chunks else None
+        if not copy.chunks:
+            copy.boundaries = {
+                one.end_offset: one for one in self._settled.unfolded(copy.boundaries.values())
+            }
         chunk = BackupChunk(topic=topic.name, partition=index, first_offset=offset)
         data = bytearray()
         is_whole = True
@@ -489,7 +494,7 @@ class _Copier:
             is_compacted = copy.log.compaction_id != copy.saved_log.compaction_id
             return await self._has_last_batch(copy.chunks[-1], is_compacted=is_compacted)
         compared = 0
-        for chunk in reversed(copy.chunks):
+        for chunk in reversed(self._settled.unfolded(copy.chunks)):
             if await fetch_chunk(self._calls, chunk) is None:
                 return False
             if (compared := compared + chunk.size_bytes) >= _COMPARED_BYTES:
@@ -550,5 +555,5 @@ class _Copier:
             await self._writer.tidy(partitions, self._added_bytes)
         for chunks in partitions:
             manifest.chunks.extend(chunks)
-        manifest.chunk_lists.extend(sorted({one.chunk_list for one in manifest.chunks} - {""}))
+        manifest.chunk_lists.extend(sorted(self._settled.lists_of(manifest.chunks)))
         return manifest

@@ -54,6 +54,8 @@ class Scrubber:
         self._tell = tell
         self._pending: list[str] = []
         """The files that this pass has yet to read."""
+        self._total_bytes = 0
+        """What a pass reads, as of the last listing."""
         self._credit_bytes = 0.0
         self._tried_s: dict[str, float] = {}
         """When the damaged files were read last."""
@@ -82,8 +84,9 @@ class Scrubber:
             self._pending = [name for name in sizes if name.endswith(_SUFFIXES)]
             random.shuffle(self._pending)
         least_bytes = ROUND_BYTES // _FILES_PER_ROUND
-        total_bytes = sum(max(size, least_bytes) for size in sizes.values())
-        share_bytes = max(ROUND_BYTES, total_bytes * self._interval_ms / _PASS_MS)
+        if self._inventory.is_just_listed:
+            self._total_bytes = sum(max(size, least_bytes) for size in sizes.values())
+        share_bytes = max(ROUND_BYTES, self._total_bytes * self._interval_ms / _PASS_MS)
         self._credit_bytes = min(self._credit_bytes, 0) + share_bytes
         due = [manifest_name(random.choice(list(self._inventory.manifests)))]
         while self._pending and self._credit_bytes > 0:
@@ -131,13 +134,13 @@ class Scrubber:
             first_id = backup_of_pack(name.removeprefix(PACKS))
             ids = sorted(one for one in self._inventory.manifests if one >= first_id)
         backups = [*self._inventory.sources, *[one async for one in archive.each(ids[:2])]]
-        chunks = (chunk for one in backups for chunk in one.manifest.chunks)
+        chunks = self._inventory.settled.unfolded(chunk for one in backups for chunk in one.manifest.chunks)
         return list({one.pack_position: one for one in chunks if name_of(one) == name}.values())
 
     async def _rebuilt_list(self, name: str) -> bytes | None:
         """Return the content of a chunk list, if the newest backup still has all its entries."""
-        newest = self._inventory.sources[0].manifest
-        listed = BackupManifest(chunks=[one for one in newest.chunks if list_name(one.chunk_list) == name])
+        newest = self._inventory.settled.unfolded(self._inventory.sources[0].manifest.chunks)
+        listed = BackupManifest(chunks=[one for one in newest if list_name(one.chunk_list) == name])
         for chunk in listed.chunks:
             chunk.ClearField("chunk_list")
         content = listed.SerializeToString()

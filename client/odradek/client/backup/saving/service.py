@@ -21,7 +21,6 @@ from odradek.client.backup.location.archive import (
     Backup,
     BackupError,
     FinalBackupError,
-    files_of,
 )
 from odradek.client.backup.location.inventory import Inventory
 from odradek.client.backup.location.keeping import thinned
@@ -118,9 +117,7 @@ class BackupService:
     def _longest_pause_s(self) -> float:
         if self._retry_s:
             return self._retry_s
-        last = self._inventory.sources[0]
-        damaged = self._inventory.damaged
-        if last.missing_topics or (damaged and damaged & files_of(last.manifest)):
+        if self._inventory.sources[0].missing_topics or self._inventory.may_need_damaged_file():
             return _MENDING_PAUSE_S
         return math.inf
 
@@ -173,6 +170,7 @@ class BackupService:
             if note := self._inventory.why_records_stay():
                 self._tell(note)
             await self._thin(archive)
+            self._inventory.fold()
             await self._scrub(calls, archive)
             attempt.damaged_file_count = len(self._inventory.damaged)
 

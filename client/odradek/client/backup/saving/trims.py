@@ -11,11 +11,12 @@ which after the first few times counts once an hour.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
 from odradek.client.backup.location.archive import CHUNKS_AT_ONCE, Archive, BackupError
+from odradek.client.backup.location.inventory import Inventory
+from odradek.client.backup.location.settled import SettledChunks
 from odradek.client.backup.snapshots import queue_topics
 from odradek.client.filling.calls import for_each
 from odradek.client.filling.settings import effective
@@ -33,18 +34,22 @@ class _SavedTopic:
 
     manifest: BackupManifest
     topic: TopicSnapshot
-    chunks: dict[int, list[BackupChunk]]
+    entries: dict[int, list[BackupChunk]]
     """By partition."""
+    settled: SettledChunks
+
+    def chunks(self, index: int) -> list[BackupChunk]:
+        return self.settled.unfolded(self.entries[index])
 
     def settings(self) -> dict[str, str]:
         return effective(self.manifest.snapshot, self.topic)
 
 
-async def note_trims(archive: Archive, manifest: BackupManifest, sources: Iterable[BackupManifest]) -> None:
-    """Fill a new manifest's `trim_times_ms`, from the earlier backups that it continues, newest first."""
+async def note_trims(archive: Archive, inventory: Inventory, manifest: BackupManifest) -> None:
+    """Fill a new manifest's `trim_times_ms`, from the earlier backups that it continues."""
     earlier: dict[bytes, _SavedTopic] = {}
-    for source in sources:
-        earlier = _saved_topics(source) | earlier
+    for source in inventory.sources:
+        earlier = _saved_topics(source.manifest, inventory.settled) | earlier
     snapshot = manifest.snapshot
     queues = queue_topics(snapshot)
 
@@ -64,13 +69,15 @@ async def note_trims(archive: Archive, manifest: BackupManifest, sources: Iterab
         if count:
             manifest.trim_counts[name] = count
 
-    await for_each(_saved_topics(manifest).values(), compare, CHUNKS_AT_ONCE)
+    await for_each(_saved_topics(manifest, inventory.settled).values(), compare, CHUNKS_AT_ONCE)
 
 
-def _saved_topics(manifest: BackupManifest) -> dict[bytes, _SavedTopic]:
-    topics = {one.name: _SavedTopic(manifest, one, defaultdict(list)) for one in manifest.snapshot.topics}
+def _saved_topics(manifest: BackupManifest, settled: SettledChunks) -> dict[bytes, _SavedTopic]:
+    topics = {
+        one.name: _SavedTopic(manifest, one, defaultdict(list), settled) for one in manifest.snapshot.topics
+    }
     for chunk in manifest.chunks:
-        topics[chunk.topic].chunks[chunk.partition].append(chunk)
+        topics[chunk.topic].entries[chunk.partition].append(chunk)
     return {one.topic.topic_id: one for one in topics.values()}
 
 
@@ -103,11 +110,11 @@ async def _has_lost_records(archive: Archive, old: _SavedTopic, now: _SavedTopic
         settings = now.settings()
         if "delete" not in settings["cleanup.policy"]:  # such a topic refuses DeleteRecords
             continue
-        if await _fills(archive, now.chunks[index], after.log_start_offset, int(settings["retention.bytes"])):
+        if await _fills(archive, now.chunks(index), after.log_start_offset, int(settings["retention.bytes"])):
             continue
         retention_ms = int(settings["retention.ms"])
         expired_ms = now.manifest.snapshot.time_ms - retention_ms
-        if retention_ms < 0 or not await _is_older(archive, old.chunks[index], removed[-1], expired_ms):
+        if retention_ms < 0 or not await _is_older(archive, old.chunks(index), removed[-1], expired_ms):
             return True
     return False
 
