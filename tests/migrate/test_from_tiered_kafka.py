@@ -25,7 +25,7 @@ TIERED = {"remote.storage.enable": "true", "local.retention.ms": "1000", "local.
 
 @pytest.fixture(scope="module")
 def kafka(tmp_path_factory):
-    """Has the tiered topic `events`, and the share group `workers` that has read from it."""
+    """Has the tiered topic `events`, and the share group `workers` that has read all of it."""
     folder = tmp_path_factory.mktemp("kafka")
     toolchains.needed("mvn", "Maven fetches Kafka's plug-in for tiered storage")
     properties = presets.PROPERTIES | presets.QUICK_GROUPS | tiered_storage_properties(folder / "remote")
@@ -52,7 +52,10 @@ def read_as_share_group(cluster, admin):
     settings = {"bootstrap.servers": cluster.bootstrap, "group.id": "workers"}
     with contextlib.closing(ShareConsumer(settings)) as member:
         member.subscribe(["events"])
-        wait_for(lambda: len(member.poll(0.1)), "records for the share group")
+        counts = []
+        wait_for(
+            lambda: counts.append(len(member.poll(0.1))) or sum(counts) >= PARTITIONS * RECORDS, "records"
+        )
         member.commit_sync()
 
 
@@ -76,4 +79,15 @@ def test_the_plan_counts_remote_bytes_and_a_target_without_tiers_gets_all(kafka,
         assert "are estimated" in said and "its disks must hold all records of events" in said
         move.run("finish")
         assert own_settings(target) == TIERED | {"remote.storage.enable": "false"}
+        assert_same_records(kafka, target, "events")
+
+
+def test_a_target_with_tiers_frees_its_disks_and_refuses_the_share_group(kafka, tmp_path):
+    store = {"odradek.remote.storage.url": str(tmp_path / "store")}
+    with one_node(tmp_path, presets.PROPERTIES | presets.QUICK_GROUPS | store) as target:
+        said = Move(kafka.bootstrap, target).run("plan", 1)
+        assert "group 'workers': it is a share group" in said and "its disks must hold" not in said
+        Move(kafka.bootstrap, target, "--skip-group", "workers").run("finish")
+        assert own_settings(target) == TIERED
+        wait_for(lambda: len(list(tmp_path.rglob("events-*/*.log"))) <= 2 * PARTITIONS, "freed disks")
         assert_same_records(kafka, target, "events")

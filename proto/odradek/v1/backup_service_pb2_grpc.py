@@ -126,6 +126,9 @@ class BackupServiceServicer:
         """Writes batches of records from a backup to a partition, where the records keep their original offsets. The call
         responds when all in-sync replicas have the batches. Call the partition's leader. Fails with FAILED_PRECONDITION
         (POLICY_VIOLATION) if the request's `restore_id` differs from the topic's setting `internal.restore.id`.
+
+        With tiered storage, the call fails with RESOURCE_EXHAUSTED (THROTTLING_QUOTA_EXCEEDED) while three segments of the
+        partition wait for their upload, and with KAFKA_STORAGE_ERROR if those uploads fail. Repeat it in both cases.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -22,7 +22,7 @@ Progress = Callable[[int, int], None]
 
 PARALLEL_MAX: Final = 8
 PATIENCE_S: Final = 60.0
-"""For how long a call is repeated."""
+"""For how long a call is repeated, unless it is only throttled."""
 _ATTEMPT_MS: Final = 30_000
 _LAG_S: Final = 5.0
 """For how long a leader may not know a partition that another node has named."""
@@ -143,6 +143,7 @@ class Calls:
     async def _repeat(self, attempt: Callable[[], Awaitable[T]]) -> T:
         now_s = asyncio.get_running_loop().time
         began_s = now_s()
+        give_up_s = began_s + PATIENCE_S
         for number in count():
             try:
                 return await attempt()
@@ -150,11 +151,15 @@ class Calls:
                 if self._connection.is_replaced(self._cluster_id):
                     text = f"cluster {self._cluster_id} was replaced by cluster {self._connection.cluster_id}"
                     raise from_reason(OTHER_CLUSTER, f"{text}: run the command again") from None
-                if not is_transient(error) or now_s() > began_s + PATIENCE_S:
+                is_throttled = error.reason == "THROTTLING_QUOTA_EXCEEDED"
+                if is_throttled:  # the node works, and takes the call in its turn
+                    give_up_s = now_s() + PATIENCE_S
+                elif not is_transient(error) or now_s() > give_up_s:
                     raise
                 if now_s() > began_s + _LAG_S and error.reason not in self._told:
                     self._told.add(error.reason)
-                    self._on_waiting(f"{error.message}; trying again for up to a minute")
+                    limit = "" if is_throttled else " for up to a minute"
+                    self._on_waiting(f"{error.message}; trying again{limit}")
             await asyncio.sleep(self._connection.backoff_ms(number) / 1000)
         raise AssertionError("unreachable")
 

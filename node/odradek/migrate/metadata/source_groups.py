@@ -76,7 +76,7 @@ class GroupReading:
         self.problems: dict[str, Problem] = {}
         self.failures: list[TryAgainError] = []
         self.shared_topics: dict[str, set[str]] = {}
-        """The topics of each share group, also those in which the source has stored no offset for it yet."""
+        """The topics in which each share group has offsets or members. Kafka stores the first offset only later."""
 
     async def read(self, skipped: Sequence[str], expected: Iterable[str] = ()) -> None:
         """Read the listed groups and the `expected` ones. Raises CommandError if the source cannot list them."""
@@ -122,6 +122,10 @@ class GroupReading:
         group = SourceGroup(name, listing.kind)
         if group.kind == SHARE:
             await self._read_start_offsets(group, listing.broker)
+            subscribed = await self._subscribed(group, listing.broker) if listing.has_members else set()
+            self.shared_topics[name] = subscribed.intersection(self._topics) | {
+                key[0] for key in group.offsets
+            }
         else:
             await self._read_offsets(group, listing.broker)
         if self._with_activity and listing.has_members:
@@ -157,7 +161,6 @@ class GroupReading:
         keys = await self._share_partitions(group, broker)
         if not keys:
             return
-        self.shared_topics[group.name] = {name for name, _ in keys}
         if self._source.is_odradek:
             await self._refuse_queue(group.name)
         # Kafka's stored start offset trails the last acknowledgements. Without lag, the group is at the end.

@@ -6,7 +6,7 @@ restore sends, and a batch below the log end is a repetition. Followers fetch th
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from odradek.common.slices import Steps
@@ -32,8 +32,15 @@ _OTHER_RESTORE: Final = AppendResult.failed(
 class RestoredAppend(Deferred[AppendResult]):
     """One RestoreRecords call. It resolves to an error, or when the high watermark has passed its `last_offset`."""
 
-    def __init__(self, produce: ProduceService, replicas: Replicas) -> None:
+    def __init__(
+        self,
+        produce: ProduceService,
+        replicas: Replicas,
+        refusal: Callable[[LocalPartition], AppendResult | None] | None,
+    ) -> None:
+        """`refusal` may hold back further batches, as tiered storage does until it has uploaded the earlier ones."""
         super().__init__()
+        self._refusal = refusal
         self._produce = produce
         self._replicas = replicas
         self._last_offset = -1
@@ -64,7 +71,11 @@ class RestoredAppend(Deferred[AppendResult]):
         end = partition.log.log_end_offset
         for position, header in iter_headers(piece):
             if header.last_offset >= end:
-                result = self._replicas.append_restored(partition, piece[position:], self._produce.clock())
+                result = self._refusal(partition) if self._refusal else None
+                if result is None:
+                    result = self._replicas.append_restored(
+                        partition, piece[position:], self._produce.clock()
+                    )
                 if result.error:
                     self.resolve(result)
                 return

@@ -20,6 +20,7 @@ from odradek.node.metadata.image import MetadataImage, ResourceType, TopicImage
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.tiers.cache import PartCache
 from odradek.node.tiers.deletion import ObjectDeletion
+from odradek.node.tiers.filling import filling_refusal
 from odradek.node.tiers.lost_objects import LostObjects
 from odradek.node.tiers.ports import TierPorts
 from odradek.node.tiers.reads import RemoteReads
@@ -33,6 +34,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.tiers import ReportTiersResponse
 from odradek.proto.tier_changes import TierChange
 from odradek.storage.disk.port import DiskError
+from odradek.storage.partition.append_result import AppendResult
 
 log = logging.getLogger(__name__)
 
@@ -93,6 +95,13 @@ class TierService:
                 status = yield from leader_status(partition, tier, waiting, self._ports.wall_ms())
                 response.partitions.append(status)
         return response
+
+    def filling_refusal(self, partition: LocalPartition) -> AppendResult | None:
+        """Return why a tiered partition that is being restored takes no batches now, or None."""
+        waiting = self.uploads.waiting.get(partition)
+        if waiting is None:
+            return None
+        return filling_refusal(partition, self._replicas.tier_of(partition), waiting.problem)
 
     def trim_then(self, partition: LocalPartition, offset: int, on_end: Callable[[ErrorCode], None]) -> None:
         """Raise the first offset of a partition that is led here. Without an error, `on_end` raises the local start."""

@@ -123,7 +123,8 @@ def test_their_files_stay_for_exactly_the_backups_that_need_them(site):
         await asyncio.sleep(HOUR_S / 2)
         log = await settle(site)
         for _ in range(24):
-            log.retain(log.end - log.start - 1)
+            add_chunks(log, 6)
+            log.retain(30)
             await site.back_up(HOUR_S / 7.5)
             await assert_exactly_the_needed_files(site)
         assert site.backups[0].backup_id not in await site.ids()

@@ -1,4 +1,4 @@
-"""A Fetch whose records are not ready, as while a leader reads them from tiered storage."""
+"""Calls to a leader that reads from tiered storage, or waits for its uploads."""
 
 import asyncio
 from itertools import chain, repeat
@@ -38,22 +38,28 @@ class Leader(Calls):
 
 
 @pytest.mark.parametrize("answer", [EMPTY, FAILED], ids=["slow", "away"])
-def test_it_is_repeated_until_it_has_them(answer):
+def test_a_fetch_is_repeated_until_it_has_its_records(answer):
     leader = Leader(chain(repeat(answer, 30), [FULL]))
     assert leader.fetch(8) == FULL
     assert len(leader.told) == 1 and "offset 8" in leader.told[0]
 
 
 @pytest.mark.parametrize("answer", [EMPTY, FAILED], ids=["slow", "away"])
-def test_it_fails_in_the_end_and_names_the_offset(answer):
+def test_a_fetch_fails_in_the_end_and_names_the_offset(answer):
     leader = Leader(repeat(answer))
     with pytest.raises(OdradekError, match=r"t/0: its leader .* offset 3 .*tiered storage"):
         leader.fetch(3)
     assert leader.waited_s >= PATIENCE_S
 
 
-def test_it_is_empty_at_the_end_and_after_a_divergence():
+def test_a_fetch_is_empty_at_the_end_and_after_a_divergence():
     assert Leader([EMPTY]).fetch(9) == EMPTY
     assert Leader([EMPTY]).fetch(5, isolation_level=ISOLATION_LEVEL_READ_COMMITTED) == EMPTY
     diverging = FetchedPartition(high_watermark=9, diverging={"end_offset": 2})
     assert Leader([diverging]).fetch(3) == diverging
+
+
+def test_a_throttled_call_is_repeated_for_as_long_as_that_lasts():
+    throttled = FetchedPartition(error={"reason": "THROTTLING_QUOTA_EXCEEDED", "retriable": True})
+    leader = Leader(chain(repeat(throttled, 600), [FAILED, FULL]))
+    assert leader.fetch(8) == FULL and leader.waited_s > 600

@@ -77,7 +77,7 @@ class SettledChunks:
 
     def lists_of(self, chunks: Iterable[BackupChunk]) -> set[str]:
         """Return the chunk lists that have these entries."""
-        digests = set()
+        digests: set[str] = set()
         for one in chunks:
             if is_span(one):
                 list_ends = self._partitions[one.topic, one.partition].list_ends

@@ -54,6 +54,7 @@ async def take_snapshot(own: GrpcCall, snapshot: pb.ClusterSnapshot, *, allow_of
     usable = (one for one in image.brokers.values() if one.is_active and not image.is_cordoned(one.broker_id))
     snapshot.host_count = len({one.host_id for one in usable})
     snapshot.producer_expiration_ms = node.node_config.producer_id_expiration_ms
+    snapshot.has_tiered_storage = bool(node.config.remote_storage_url)
     snapshot.has_authorizer = node.access.is_enabled
 
 

@@ -57,7 +57,7 @@ _POLL_S: Final = 0.005
 async def append_restored(
     node: Node, context: RequestContext, request: AppendRestoredRequest, version: int
 ) -> AppendRestoredResponse:
-    append = RestoredAppend(node.produce, node.replicas)
+    append = RestoredAppend(node.produce, node.replicas, node.tiers.filling_refusal if node.tiers else None)
     deadline = after(request.timeout_ms / 1000)
     await run(append.run(request.topic, request.partition, request.restore_id, bytearray(request.batches)))
     try:
