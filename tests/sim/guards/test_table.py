@@ -114,6 +114,7 @@ DELETE_QUEUE = "DELETE /api/queues/VHOST/NAME"
 PURGE_QUEUE = f"{DELETE_QUEUE}/contents"
 KEY_IDS = "confluent.key.schema.validation=true"
 RETENTION = "retention.ms=1 segment.ms=1"
+TIERED = "remote.storage.enable=true"
 QUEUE_ONLY = "odradek.queue.enable=true"
 
 # fmt: off
@@ -145,6 +146,7 @@ TABLE = (
     Row("ELECT_LEADERS", "unclean", calls.elect_unclean_leader,                 NOT_NEEDED, NOT_NEEDED, NOT_NEEDED),
     # Kafka: configs of the topic
     Row(ALTER, "compaction", calls.alter(TOPIC, "cleanup.policy=compact"),      CONFIG, CONFIG, CONFIG),
+    Row(ALTER, "tiered storage", calls.alter(TOPIC, TIERED),                    CONFIG, CONFIG, CONFIG),
     Row(ALTER, "retention.ms", calls.alter(TOPIC, RETENTION),                   CONFIG, sets(RETENTION), CONFIG),
     Row(ALTER, "retention.bytes", calls.alter(TOPIC, "retention.bytes=1000000"),
                                                                     CONFIG, sets("retention.bytes=1000000"), CONFIG),
@@ -158,6 +160,7 @@ TABLE = (
     Row(ALTER, "timestamps", calls.alter(TOPIC, "message.timestamp.type=LogAppendTime"),
             sets("message.timestamp.type=LogAppendTime"), sets("message.timestamp.type=LogAppendTime"), SAME),
     Row("ALTER_CONFIGS", "topic", calls.replace(TOPIC, "segment.ms=1"),         CONFIG, CONFIG, CONFIG),
+    Row("ALTER_CONFIGS", "tiered storage", calls.replace(TOPIC, TIERED),        CONFIG, CONFIG, CONFIG),
     Row("ALTER_CONFIGS", "topic of a queue", calls.replace(TOPIC, QUEUE_ONLY),  CONFIG, DEFAULT_TIMES, CONFIG),
     Row("ALTER_CONFIGS", "whole topic", calls.write_back(TOPIC, "segment.ms=1"),
                                                                     sets("segment.ms=1"), sets("segment.ms=1"), CONFIG),
@@ -339,6 +342,7 @@ ONLY_OF_NODES = """
 """
 SETTINGS = {
     "odradek.http.api": "read-write",
+    "odradek.remote.storage.url": "s3://bucket",
     "transaction.abort.timed.out.transaction.cleanup.interval.ms": 1000,
 }
 

@@ -1,4 +1,4 @@
-"""Says what a request may not do to the topics and groups of queues, of the schema registry and of a standby.
+"""Says what a request may not do to the topics and groups of queues, the registry, tiered storage and a standby.
 
 Each function returns why a change is refused, or None. The Kafka handlers and the controller call them, so the rules
 hold for gRPC and HTTP too. A gRPC call of several steps also asks before its first step, because the controller or
@@ -9,7 +9,8 @@ and is lost when a node sends its own without an Envelope. Only requests for the
 sender's identity.
 
 The handlers of CreateTopics and Produce themselves let only the registry create and write its topic, and
-`controller/configs/effective_configs` keeps a queue's topic from compaction. `tests/sim/guards` tries every API.
+`controller/configs/effective_configs` keeps a queue's topic from compaction and from tiered storage.
+`tests/sim/guards` tries every API.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from typing import Final, NamedTuple
 
 from odradek.node.metadata.image import MIGRATION_NOTES, ConfigResource, MetadataImage, ResourceType
 from odradek.node.metadata.queue_kinds import kind_of
+from odradek.node.metadata.tiers import REMOTE_STORAGE_ENABLE, is_tiered
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, DELETING, QUEUE_MARK, is_queue
 from odradek.proto.schemas import SCHEMAS_TOPIC
@@ -53,6 +55,20 @@ def topic_creation(image: MetadataImage, restore_id: str) -> Refusal | None:
     if not restore_id and is_standby(notes):
         message = "the cluster is a standby, and takes no topics before `odradek standby promote`"
         return Refusal(ErrorCode.POLICY_VIOLATION, message)
+    return None
+
+
+def tiering(image: MetadataImage, name: str, configs: Mapping[str, str | None]) -> Refusal | None:
+    """A new topic's configs, or the changes of an old one. A group may name its dead-letter topic before it exists."""
+    if not is_tiered(configs) or image.is_tiered(name):
+        return None
+    for (kind, group_id), own in image.configs.items():
+        if kind == ResourceType.GROUP and own.get(DEAD_LETTER_TOPIC, "").strip() == name:
+            message = (
+                f"{REMOTE_STORAGE_ENABLE}=true is not possible on topic '{name}':"
+                f" it is the dead-letter topic of '{group_id}', and queues read it from the disk"
+            )
+            return Refusal(ErrorCode.INVALID_CONFIG, message)
     return None
 
 
@@ -105,6 +121,22 @@ def config_change(
         return Refusal(
             ErrorCode.INVALID_CONFIG, "the settings of the schema registry's topic cannot be changed"
         )
+    if kind == ResourceType.TOPIC and (refusal := tiering(image, name, changes)):
+        return refusal
+    dead_letter_topic = (changes.get(DEAD_LETTER_TOPIC) or "").strip()
+    if kind == ResourceType.GROUP and image.is_tiered(dead_letter_topic):
+        message = (
+            f"topic '{dead_letter_topic}' has tiered storage ({REMOTE_STORAGE_ENABLE}=true),"
+            " and cannot take dead letters: name another dead-letter topic"
+        )
+        return Refusal(ErrorCode.INVALID_CONFIG, message)
+    return _fixed_config_change(image, resource, changes)
+
+
+def _fixed_config_change(
+    image: MetadataImage, resource: ConfigResource, changes: Mapping[str, str | None]
+) -> Refusal | None:
+    kind, name = resource
     queue = image.declared_queue_of(name)
     if queue is None or image.is_being_restored(name):
         return None
@@ -190,8 +222,21 @@ def topic_removal(group_id: str, topic: str, *, keeps_a_topic: bool, message_cou
     return None
 
 
+def share_reading(image: MetadataImage, topic: str) -> Refusal | None:
+    """Share groups read only the local log, and would skip the records that have left it."""
+    if not image.is_tiered(topic):
+        return None
+    message = (
+        f"topic '{topic}' has tiered storage ({REMOTE_STORAGE_ENABLE}=true), which queues and share groups cannot"
+        " read: use a consumer group"
+    )
+    return Refusal(ErrorCode.INVALID_REQUEST, message)
+
+
 def share_subscription(image: MetadataImage, group_id: str, topic: str) -> Refusal | None:
-    """A declared queue's topic and group go only with each other."""
+    """A declared queue's topic and group go only with each other, and a tiered topic goes with no share group."""
+    if refusal := share_reading(image, topic):
+        return refusal
     if group_id == topic:
         return None
     if queue := image.declared_queue_of(topic):

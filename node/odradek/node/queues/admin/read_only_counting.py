@@ -331,14 +331,14 @@ def _aged_ms(partition: LocalPartition, queue: ShareQueue, counts: ShareCounts, 
 
 
 def countable_partition(ports: SharePorts, topic: TopicImage, index: int) -> Steps[LocalPartition | None]:
-    """Load the log of a partition, and return it if this broker leads it and knows its end."""
+    """Load the log of a partition, and return it if this broker leads it, knows its end and has all of it."""
     yield from ports.replicas.prepare(topic.name, index)
     partition = ports.replicas.find(topic.name, index)
     if not isinstance(partition, LocalPartition) or partition.topic_id != topic.topic_id:
         return None
     if partition.log.is_offline or partition.log.config.restore_id or partition.replica.is_catching_up:
         return None
-    return partition
+    return None if partition.log.config.remote_storage_enable else partition
 
 
 def copy_of(

@@ -230,6 +230,8 @@ class ShareRequest:
         topic_id, _ = key
         topic = image.topics_by_id.get(topic_id)
         if topic is not None and (refusal := guards.share_subscription(image, group_id, topic.name)):
+            # Java's consumer shows no message of a partition's error.
+            self._shares.refusals.warn("fetch", "share group %r cannot fetch: %s", group_id, refusal.message)
             raise ShareError(*refusal)
         return self._shares.find(group_id, key)
 

@@ -232,6 +232,9 @@ class SharePartition:
         # A restore replaces the stored state, so the one that was loaded meanwhile ends with it.
         if partition.log.config.restore_id != self._restore_id:
             return False
+        # The local start of a tiered log passes records that still exist, and the stored state must not follow it.
+        if partition.log.config.remote_storage_enable:
+            return False
         return partition.replica.is_leader and partition.replica.leader_epoch == self.leader_epoch
 
     def configure(self, settings: ShareSettings) -> None:

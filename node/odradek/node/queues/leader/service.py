@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from itertools import chain
 from typing import Final
 
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import UNPAUSED_STEPS, Steps, begin
 from odradek.node.coordinator.runtime import Shard
+from odradek.node.metadata import guards
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.node_bound import has_ended_with_node
@@ -30,6 +33,8 @@ from odradek.proto.kafka.messages.between_nodes import HandedPartition
 _RESPONSE_BYTES_MAX: Final = 4 * 1024 * 1024
 """The most bytes of records in a response, because they are copied into memory without a pause."""
 
+log = logging.getLogger(__name__)
+
 
 class ShareService:
     """Finds and loads the share partitions that this broker leads, like Kafka's `SharePartitionManager`."""
@@ -39,6 +44,7 @@ class ShareService:
         self.access = ports.access
         self.memory = memory
         self.response_bytes_max = min(ports.config().fetch_max_bytes, _RESPONSE_BYTES_MAX)
+        self.refusals = RateLimitedLog(log)
         self.groups: dict[str, GroupStore] = {}
         self.acls = ports.image().acls
         sessions_max = int(str(ports.config().value("group.share.max.share.sessions")))
@@ -75,6 +81,8 @@ class ShareService:
             raise ShareError(partition)
         if partition.topic_id != topic_id:
             raise ShareError(ErrorCode.UNKNOWN_TOPIC_ID)
+        if refusal := guards.share_reading(self.ports.image(), topic.name):
+            raise ShareError(*refusal)
         if self._is_stopped:
             raise ShareError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if partition.log.is_offline:

@@ -18,7 +18,7 @@ def test_resources():
 def test_a_setting_without_effect_is_accepted_with_a_warning(odradek):
     for command in (
         "topic create ignoring --config preallocate=true",
-        "topic alter-config ignoring --set local.retention.ms=5d",
+        "topic alter-config ignoring --set remote.copy.lag.ms=5d",
         "config set topic:ignoring retention.ms=5d preallocate=true",
         "config set cluster num.io.threads=4 log.retention.ms=5d --dry-run",
     ):
